@@ -1,27 +1,13 @@
 //! The wall clock of one Region jumps by days and back. Nothing is destroyed, the Region reports the problem, and it
-//! works again as soon as the clock is right. Needs Debian's package `faketime`.
+//! works again as soon as the clock is right.
 
 use crate::alone;
+use crate::faults::WallClock;
 use meridian_tests::installed::Installed;
 use meridian_tests::{EU, US, eventually, http1};
 use serde_json::{Value, json};
-use std::path::{Path, PathBuf};
 
 const WITNESS: &str = "eu-north-1";
-
-/// Finds the library that changes a process's wall clock. The monotonic clocks are not affected.
-fn library() -> PathBuf {
-    let folders = std::fs::read_dir("/usr/lib").unwrap().map(|entry| entry.unwrap().path());
-    let found = folders.map(|folder| folder.join("faketime/libfaketime.so.1")).find(|library| library.exists());
-    found.expect("apt-get install faketime")
-}
-
-/// Sets the clock of a node that was started with this file.
-fn set(file: &Path, offset: &str) {
-    let new = file.with_extension("new");
-    std::fs::write(&new, offset).unwrap();
-    std::fs::rename(&new, file).unwrap();
-}
 
 async fn ready(cluster: &Installed, region: &str) -> (u16, String) {
     let answer = http1::get(&cluster.operations(region), "/readyz").await;
@@ -32,17 +18,9 @@ async fn ready(cluster: &Installed, region: &str) -> (u16, String) {
 async fn a_clock_jump_destroys_nothing_and_ends_when_the_clock_is_right() {
     let _alone = alone().await;
     let mut cluster = Installed::start(&[US, EU], &[WITNESS]).await;
-    let offset = cluster.directory().join("offset");
-    set(&offset, "+0");
-    let library = library();
-    let environment = [
-        ("LD_PRELOAD", library.to_str().unwrap()),
-        ("FAKETIME_TIMESTAMP_FILE", offset.to_str().unwrap()),
-        ("FAKETIME_NO_CACHE", "1"),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ];
+    let clock = WallClock::new(&cluster.directory());
     cluster.kill(US);
-    cluster.start_again_in(US, &environment).await;
+    cluster.start_again_in(US, &clock.environment()).await;
 
     let mut keys = Vec::new();
     for multi_region in [false, true] {
@@ -53,7 +31,7 @@ async fn a_clock_jump_destroys_nothing_and_ends_when_the_clock_is_right() {
         keys.push(key_id);
     }
 
-    set(&offset, "+8d");
+    clock.set("+8d");
     eventually("the Region reports that its clock is wrong", || async {
         let (status, text) = ready(&cluster, US).await;
         (status == 503 && text.contains("the clock of this Region")).then_some(())
@@ -72,7 +50,7 @@ async fn a_clock_jump_destroys_nothing_and_ends_when_the_clock_is_right() {
     })
     .await;
 
-    set(&offset, "+0");
+    clock.set("+0");
     eventually("signatures are verified with the right time again", || async {
         (cluster.call(US, "ListKeys", &json!({})).await.0 == 200).then_some(())
     })

@@ -2,10 +2,9 @@
 //! properties: what was acknowledged is there afterwards, in every Region.
 
 use crate::alone;
+use crate::faults::{copy, sealing_key_is_kept};
 use crate::register::{Outcome, Register};
 use meridian_tests::{AP, Cluster, EU, Kms, REGIONS, US, eventually, keys};
-use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::task::JoinSet;
@@ -73,10 +72,6 @@ impl Writer {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
-    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
-}
-
 /// Waits until the clients of these Regions have seen more changes acknowledged.
 async fn more_changes(counts: &[(&str, Arc<AtomicU64>)], in_regions: impl Fn(&str) -> bool) {
     for (region, count) in counts.iter().filter(|(region, _)| in_regions(region)) {
@@ -99,11 +94,7 @@ async fn lost_disks_and_older_copies_undo_nothing_that_was_acknowledged() {
         let (stop, count) = (Arc::clone(&stop), Arc::new(AtomicU64::new(0)));
         counts.push((region, Arc::clone(&count)));
         writers.spawn(async move { writer.write_until(&stop, &count).await });
-        eventually("the sealing key is kept", || async {
-            let answer = cluster.cli_async(&["region", "sealing-key", region, "--output", "json"]).await;
-            (answer.code == 0 && answer.json()["kept"] == true).then_some(())
-        })
-        .await;
+        sealing_key_is_kept(&cluster, region).await;
     }
     for (victim, fault) in [(EU, Fault::Lost), (AP, Fault::OlderCopy), (US, Fault::OlderCopy)] {
         let (data, older) = (cluster.region_dir(victim).join("data"), cluster.region_dir(victim).join("older"));

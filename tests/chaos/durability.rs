@@ -3,7 +3,7 @@
 use crate::alone;
 use crate::register::{Outcome, Register};
 use aws_sdk_kms::types::Tag;
-use meridian_tests::random::{Random, say};
+use meridian_tests::random::{Random, rounds, say};
 use meridian_tests::{Cluster, Kms, REGIONS, eventually, keys};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -234,7 +234,8 @@ async fn acknowledged_changes_survive_kills_at_random_times() {
             acknowledged: 0,
         })
         .collect();
-    for round in 0..ROUNDS {
+    let rounds = rounds(ROUNDS);
+    for round in 0..rounds {
         let before: u64 = writers.iter().map(|writer| writer.acknowledged).sum();
         writers = one_round(&cluster, writers, &mut random).await;
         for writer in &mut writers {
@@ -259,7 +260,7 @@ async fn acknowledged_changes_survive_kills_at_random_times() {
     }
     let keys: usize = writers.iter().map(|writer| writer.keys.len()).sum();
     let changes: u64 = writers.iter().map(|writer| writer.acknowledged).sum();
-    say(&format!("{ROUNDS} rounds, {keys} keys, {changes} acknowledged changes, none lost"));
+    say(&format!("{rounds} rounds, {keys} keys, {changes} acknowledged changes, none lost"));
 }
 
 /// Writes, kills one, two or three nodes in between, and restarts them.

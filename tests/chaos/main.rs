@@ -7,11 +7,14 @@ mod audit;
 mod clock_leaps;
 mod disks;
 mod durability;
+mod faults;
 mod history;
+mod mixed;
 mod outage;
 mod partitions;
 mod register;
 mod slow_link;
+mod workload;
 
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{PromoteRequest, PromoteResult};

@@ -11,7 +11,7 @@ use std::{
 
 use rustix::io::Errno;
 
-use crate::random::Random;
+use meridian_tests::random::Random;
 
 pub(crate) const ROOT: u64 = 1;
 /// Size of the blocks that a disk writes, in bytes.

@@ -6,7 +6,6 @@
 mod filesystem;
 mod history;
 mod image;
-mod random;
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +18,7 @@ use std::{
 use filesystem::{Fault, Mount};
 use image::{Cut, Image};
 use kms_store::{Keyspace, SledStore, Store, StoreError, StoreOptions, WriteBatch, scan_prefix};
-use random::Random;
+use meridian_tests::random::{Random, rounds};
 
 /// Number of cuts in each test.
 const CUTS: u32 = 60;
@@ -42,19 +41,19 @@ enum Loss {
 
 #[test]
 fn acknowledged_writes_survive_the_loss_of_unsynced_data() {
-    let random = Random::for_test("acknowledged_writes_survive_the_loss_of_unsynced_data");
+    let random = Random::for_test("power_cut", "acknowledged_writes_survive_the_loss_of_unsynced_data");
     cut_again_and_again(random, "barrier", |_| Cut::ForgetUnsynced);
 }
 
 #[test]
 fn acknowledged_writes_survive_reordered_writes() {
-    let random = Random::for_test("acknowledged_writes_survive_reordered_writes");
+    let random = Random::for_test("power_cut", "acknowledged_writes_survive_reordered_writes");
     cut_again_and_again(random, "barrier", reorder);
 }
 
 #[test]
 fn acknowledged_writes_survive_a_long_import() {
-    let random = Random::for_test("acknowledged_writes_survive_a_long_import");
+    let random = Random::for_test("power_cut", "acknowledged_writes_survive_a_long_import");
     cut_again_and_again(random, "import", reorder);
 }
 
@@ -65,7 +64,7 @@ fn reorder(random: &mut Random) -> Cut {
 
 #[test]
 fn without_the_barrier_acknowledged_writes_are_lost() {
-    let mut random = Random::for_test("without_the_barrier_acknowledged_writes_are_lost");
+    let mut random = Random::for_test("power_cut", "without_the_barrier_acknowledged_writes_are_lost");
     let rounds = 20;
     let mut losses = 0;
     for _ in 0..rounds {
@@ -115,7 +114,8 @@ fn cut_again_and_again(mut random: Random, load: &str, cut: impl Fn(&mut Random)
     let started = Instant::now();
     let mut image = Image::empty();
     let mut acknowledged = Acknowledged::new();
-    for round in 0..CUTS {
+    let cuts = rounds(CUTS);
+    for round in 0..cuts {
         let requests = 1 + random.below(REQUESTS_MAX);
         let news;
         (image, news) = write_until_cut(image, load, requests, cut(&mut random));
@@ -128,8 +128,8 @@ fn cut_again_and_again(mut random: Random, load: &str, cut: impl Fn(&mut Random)
         }
     }
     let batches: u64 = acknowledged.values().sum();
-    eprintln!("{CUTS} cuts, {batches} batches acknowledged, none lost, {:.0?}", started.elapsed());
-    assert!(batches > u64::from(CUTS), "there was hardly any load");
+    eprintln!("{cuts} cuts, {batches} batches acknowledged, none lost, {:.0?}", started.elapsed());
+    assert!(batches > u64::from(cuts), "there was hardly any load");
 }
 
 /// Runs a writing process until the power is cut. Returns the disk and the acknowledged batches.

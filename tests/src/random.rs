@@ -1,6 +1,7 @@
 //! A small random generator. The printed seed is its whole state.
 
 use std::hash::{BuildHasher, RandomState};
+use std::str::FromStr;
 use std::time::Duration;
 
 /// SplitMix64 (Steele, Lea, Flood: Fast splittable pseudorandom number generators, 2014).
@@ -10,14 +11,17 @@ pub struct Random(u64);
 impl Random {
     /// Creates the generator of a test from `MERIDIAN_SEED`, or from a random seed. Prints how to repeat the run.
     pub fn for_test(target: &str, name: &str) -> Self {
-        let seed = match std::env::var_os("MERIDIAN_SEED") {
-            Some(seed) => seed.to_str().and_then(|seed| seed.parse().ok()).expect("MERIDIAN_SEED is a number"),
-            None => RandomState::new().hash_one(Duration::ZERO),
-        };
+        let seed = from_environment("MERIDIAN_SEED").unwrap_or_else(|| RandomState::new().hash_one(Duration::ZERO));
         say(&format!(
             "{name}: seed {seed}; repeat with MERIDIAN_SEED={seed} cargo test --release -p meridian-tests \
              --features faults --test {target} {name}"
         ));
+        Self(seed)
+    }
+
+    /// Creates a generator that always makes the same choices.
+    #[must_use]
+    pub const fn from_seed(seed: u64) -> Self {
         Self(seed)
     }
 
@@ -50,6 +54,17 @@ impl Random {
     pub fn bytes(&mut self, count: usize) -> Vec<u8> {
         std::iter::repeat_with(|| self.number().to_le_bytes()).flatten().take(count).collect()
     }
+}
+
+/// Returns the number of rounds of a random test: `MERIDIAN_ROUNDS` for a long run, else the usual one.
+#[must_use]
+pub fn rounds(usual: u32) -> u32 {
+    from_environment("MERIDIAN_ROUNDS").unwrap_or(usual)
+}
+
+fn from_environment<T: FromStr>(name: &str) -> Option<T> {
+    let number = std::env::var_os(name)?.to_str().and_then(|text| text.parse().ok());
+    Some(number.unwrap_or_else(|| panic!("{name} must be a number")))
 }
 
 /// Prints a line of the test's output.
