@@ -2,10 +2,10 @@
 //!
 //! Each round has new keys and a history of its own, which keeps the search for a linearisation short.
 
+use crate::alone;
 use crate::faults::{self, WallClock};
 use crate::history::CutOff;
 use crate::workload::{Pace, Workload, check_ciphertexts};
-use crate::alone;
 use meridian_tests::random::{Random, rounds, say};
 use meridian_tests::{Cluster, ClusterOptions, REGIONS, binary, eventually, http1};
 use std::fs::File;

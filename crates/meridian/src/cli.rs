@@ -35,6 +35,7 @@ mod tests;
 use crate::exit::{Exit, exit_of, with_causes};
 use crate::output;
 use clap::{Parser, Subcommand};
+use futures::FutureExt as _;
 use std::process::ExitCode;
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
@@ -122,6 +123,15 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
 }
 
 /// Creates a runtime for commands that wait for the network.
-fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    Ok(tokio::runtime::Builder::new_multi_thread().enable_all().build()?)
+fn runtime() -> anyhow::Result<Runtime> {
+    Ok(Runtime(tokio::runtime::Builder::new_multi_thread().enable_all().build()?))
+}
+
+/// Passes futures to tokio as trait objects. Otherwise its schedulers are compiled again for each command.
+struct Runtime(tokio::runtime::Runtime);
+
+impl Runtime {
+    fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.0.block_on(future.boxed_local())
+    }
 }

@@ -48,6 +48,7 @@ use backups::Backups;
 use catch_up::CaughtUp;
 use configured_files::ConfiguredFiles;
 pub(crate) use configured_files::check;
+use futures::FutureExt as _;
 use handles::Handles;
 use kek_rotation::{KekRotation, KekRotationParts};
 use key_figures::CountedRequests;
@@ -101,6 +102,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     let handles = Arc::new(parts.handles);
 
     let stop = CancellationToken::new();
+    // Boxed, because tokio's code for a task is compiled again for each type of future.
     let mut tasks = JoinSet::new();
     let reconciler = reconciler::run(
         Arc::clone(&handles.service),
@@ -108,47 +110,50 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         Arc::clone(&handles.missing),
         stop.clone(),
     );
-    tasks.spawn(reconciler);
-    tasks.spawn(schedules::run(Arc::clone(&handles.service), stop.clone()));
-    tasks.spawn(Arc::clone(&handles.keks).run(stop.clone()));
-    tasks.spawn(last_uses::run(Arc::clone(&handles.service), stop.clone()));
-    tasks.spawn(destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn(reconciler.boxed());
+    tasks.spawn(schedules::run(Arc::clone(&handles.service), stop.clone()).boxed());
+    tasks.spawn(Arc::clone(&handles.keks).run(stop.clone()).boxed());
+    tasks.spawn(last_uses::run(Arc::clone(&handles.service), stop.clone()).boxed());
+    tasks.spawn(destroyed_keys::run(Arc::clone(&handles.service), stop.clone()).boxed());
     let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
-    tasks.spawn(line.run(stop.clone()));
+    tasks.spawn(line.run(stop.clone()).boxed());
     let audit_directory = audit::directory(&config.data_dir);
     let recorded_to = RecordedTo::default();
     let interval = config.audit.checkpoint_interval;
     let checkpoints =
         Checkpoints::new(Arc::clone(&handles), audit_directory, interval, recorded_to.clone(), parts.own_log);
-    tasks.spawn(checkpoints.run(stop.clone()));
+    tasks.spawn(checkpoints.run(stop.clone()).boxed());
     let events = Events::new(Arc::clone(&handles), Arc::clone(&parts.store), recorded_to)?;
-    tasks.spawn(events.run(stop.clone()));
-    tasks.spawn(Faults::new(Arc::clone(&handles)).run(stop.clone()));
-    tasks.spawn(clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()));
-    tasks.spawn(Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()));
+    tasks.spawn(events.run(stop.clone()).boxed());
+    tasks.spawn(Faults::new(Arc::clone(&handles)).run(stop.clone()).boxed());
+    tasks.spawn(clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()).boxed());
+    tasks.spawn(Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()).boxed());
     if parts.role == RegionRole::Full {
         let identities = Arc::clone(&handles.identity.identities);
-        tasks.spawn(identities::confirm(handles.control.clone(), identities, stop.clone()));
-        tasks.spawn(identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
+        tasks.spawn(identities::confirm(handles.control.clone(), identities, stop.clone()).boxed());
+        tasks.spawn(identities::keep_secrets(Arc::clone(&handles.service), stop.clone()).boxed());
     }
     let (catching_up, patience) = (Arc::clone(&handles), config.raft.election_timeout_max * CATCH_UP_ELECTIONS);
     let stopped = stop.clone();
-    tasks.spawn(async move {
-        catching_up.caught_up.run(&catching_up.control, patience, &stopped).await;
-        catching_up.missing.await_first_try(&catching_up.pending, &stopped).await;
-    });
+    tasks.spawn(
+        async move {
+            catching_up.caught_up.run(&catching_up.control, patience, &stopped).await;
+            catching_up.missing.await_first_try(&catching_up.pending, &stopped).await;
+        }
+        .boxed(),
+    );
     let recorder = prometheus.clone();
-    tasks.spawn(metrics::upkeep(metrics::UPKEEP_INTERVAL, move || recorder.run_upkeep(), stop.clone()));
-    tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), prometheus, stop.clone()));
+    tasks.spawn(metrics::upkeep(metrics::UPKEEP_INTERVAL, move || recorder.run_upkeep(), stop.clone()).boxed());
+    tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), prometheus, stop.clone()).boxed());
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
-        tasks.spawn(parts.counted.clone().run(stop.clone()));
+        tasks.spawn(parts.counted.clone().run(stop.clone()).boxed());
         serve_api(&mut tasks, config, api_listener, &handles, &parts.api, &stop);
     }
-    tasks.spawn(reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
+    tasks.spawn(reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()).boxed());
     let server = grpc::Server::new(config, Arc::clone(&handles));
     let (mut grpc, stop_grpc) = (JoinSet::new(), CancellationToken::new());
-    grpc.spawn(server.serve(grpc_listener, stop_grpc.clone()));
+    grpc.spawn(server.serve(grpc_listener, stop_grpc.clone()).boxed());
     tracing::info!(region = %config.region, elapsed_ms = millis(started.elapsed()), "node started");
 
     let outcome = tokio::select! {
@@ -205,14 +210,17 @@ fn serve_api(
 ) {
     let (handles, api, stop) = (Arc::clone(handles), Arc::clone(api), stop.clone());
     let (proxies, limits) = (Proxies::new(config.api_proxies.clone()), config.limits);
-    tasks.spawn(async move {
-        tokio::select! {
-            () = handles.caught_up.done() => {}
-            () = turn_away(&listener, limits.api_request_timeout) => return,
-            () = stop.cancelled() => return,
+    tasks.spawn(
+        async move {
+            tokio::select! {
+                () = handles.caught_up.done() => {}
+                () = turn_away(&listener, limits.api_request_timeout) => return,
+                () = stop.cancelled() => return,
+            }
+            api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
         }
-        api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
-    });
+        .boxed(),
+    );
 }
 
 /// Builds the parts in the order in which they need each other.

@@ -1,5 +1,6 @@
 //! What signals ask of this process: SIGTERM and Ctrl-C to end, SIGHUP to read its files again.
 
+use futures::FutureExt as _;
 use std::io::IsTerminal as _;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -30,22 +31,25 @@ pub(super) fn listen() -> anyhow::Result<Signals> {
     let (asked, reloads) = mpsc::channel(1);
     let (cancelled, had_terminal) = (shutdown.clone(), has_terminal());
     // Runs until the process ends.
-    drop(tokio::spawn(async move {
-        loop {
-            tokio::select! {
-                _ = terminate.recv() => break,
-                _ = interrupt.recv() => break,
-                _ = hangup.recv() => {
-                    if had_terminal && !has_terminal() {
-                        break;
+    drop(tokio::spawn(
+        async move {
+            loop {
+                tokio::select! {
+                    _ = terminate.recv() => break,
+                    _ = interrupt.recv() => break,
+                    _ = hangup.recv() => {
+                        if had_terminal && !has_terminal() {
+                            break;
+                        }
+                        // Fails while a reload waits already.
+                        let _asked = asked.try_send(());
                     }
-                    // Fails while a reload waits already.
-                    let _asked = asked.try_send(());
                 }
             }
+            cancelled.cancel();
         }
-        cancelled.cancel();
-    }));
+        .boxed(),
+    ));
     Ok(Signals { shutdown, reloads })
 }
 

@@ -2,6 +2,7 @@
 
 use super::links::LinkStatus;
 use anyhow::{Context as _, ensure};
+use futures::FutureExt as _;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -112,7 +113,7 @@ pub(super) fn listen(path: &Path) -> anyhow::Result<(ControlSocket, mpsc::Receiv
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
     let (sender, calls) = mpsc::channel(CALLS_MAX);
     let mut tasks = JoinSet::new();
-    tasks.spawn(accept_loop(listener, sender));
+    tasks.spawn(accept_loop(listener, sender).boxed());
     Ok((ControlSocket { _tasks: tasks }, calls))
 }
 
@@ -137,11 +138,14 @@ async fn accept_loop(listener: UnixListener, calls: mpsc::Sender<Call>) {
         match listener.accept().await {
             Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
                 let calls = calls.clone();
-                connections.spawn(async move {
-                    if let Err(error) = serve(stream, calls).await {
-                        tracing::debug!(%error, "a control connection failed");
+                connections.spawn(
+                    async move {
+                        if let Err(error) = serve(stream, calls).await {
+                            tracing::debug!(%error, "a control connection failed");
+                        }
                     }
-                });
+                    .boxed(),
+                );
             }
             Ok(_too_many) => {}
             Err(_error) => tokio::time::sleep(Duration::from_millis(50)).await,

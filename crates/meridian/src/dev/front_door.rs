@@ -9,18 +9,17 @@ use super::scope;
 use super::supervisor::{ProcessState, Route};
 use crate::listen::{self, Door, Guarded, HeaderNames, Patience};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http::header::{HOST, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, Uri, Version};
-use http_body_util::{Either, Full, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::{Body as _, Incoming};
-use hyper::service::service_fn;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kms_aws::WireError;
 use kms_service::RequestId;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 const CONNECTIONS_MAX: usize = 1024;
 /// Largest request body: more than any KMS request has.
 const BODY_BYTES_MAX: usize = 1 << 20;
-/// Longest wait for the beginning of a Region's response; longer than the Regions' own limit.
+/// Longest wait for a Region's response; longer than the Regions' own limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for a connection to a Region on this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -43,8 +42,6 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Headers that apply to one connection only (RFC 9110 §7.6.1).
 const HOP_BY_HOP: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "te", "upgrade"];
-
-type Answer = Response<Either<Incoming, Full<Bytes>>>;
 
 /// The listening endpoint; closes its connections when dropped.
 #[derive(Debug)]
@@ -76,7 +73,7 @@ pub(super) fn serve(
     let client = Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).set_host(false).build(connector);
     let routes = Arc::new(Routes { regions, client });
     let mut tasks = JoinSet::new();
-    tasks.spawn(accept_loop(listener, routes));
+    tasks.spawn(accept_loop(listener, routes).boxed());
     Ok(FrontDoor { _tasks: tasks })
 }
 
@@ -89,18 +86,18 @@ async fn accept_loop(listener: TcpListener, routes: Arc<Routes>) {
     let connections = listen::accept(listener, door, &never, |socket, _, usage| {
         let (routes, names) = (Arc::clone(&routes), names.clone());
         async move {
-            let socket = TokioIo::new(Guarded::new(socket, Arc::clone(&usage)));
-            let service = service_fn(move |request| {
+            let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
+            let connection = listen::serve_http(&listen::http_server(ANSWER_TIMEOUT), socket, None, move |request| {
                 let (routes, names, in_use) = (Arc::clone(&routes), names.clone(), usage.begin());
-                async move {
+                Box::pin(async move {
                     let mut answer = routes.answer(request).await;
                     names.spell(&mut answer);
                     drop(in_use);
-                    Ok::<_, Infallible>(answer)
-                }
+                    answer.map(Full::new)
+                })
             });
             // An error means that the client has disconnected, which is normal.
-            drop(listen::http_server(ANSWER_TIMEOUT).serve_connection(socket, service).await);
+            drop(connection.await);
         }
     });
     drop(connections.await);
@@ -108,18 +105,18 @@ async fn accept_loop(listener: TcpListener, routes: Arc<Routes>) {
 
 impl Routes {
     /// Answers a request: with the Region's response, or in the form of AWS for a client of that service.
-    async fn answer(&self, request: Request<Incoming>) -> Answer {
+    async fn answer(&self, request: Request<Incoming>) -> Response<Bytes> {
         let (head, body) = request.into_parts();
         match self.forward(&head, body).await {
-            Ok(response) => response.map(Either::Left),
+            Ok(response) => response,
             Err(error) => {
                 let request_id = RequestId::from_random(*uuid::Uuid::new_v4().as_bytes());
-                kms_aws::refusal(&head, request_id, error).map(|body| Either::Right(Full::new(body)))
+                kms_aws::refusal(&head, request_id, error)
             }
         }
     }
 
-    async fn forward(&self, head: &Parts, body: Incoming) -> Result<Response<Incoming>, WireError> {
+    async fn forward(&self, head: &Parts, body: Incoming) -> Result<Response<Bytes>, WireError> {
         let unavailable = |text: String| Err(WireError::RegionUnavailable(text));
         let wanted = scope::region_of(&head.headers, head.uri.query());
         let Some(Route { region, api: address, state }) = self.choose(wanted.as_deref()) else {
@@ -138,7 +135,11 @@ impl Routes {
         }
         let head = readdress(head.clone(), address).ok_or(WireError::MalformedHttpRequest)?;
         let request = Request::from_parts(head, Limited::new(body, BODY_BYTES_MAX));
-        match tokio::time::timeout(ANSWER_TIMEOUT, self.client.request(request)).await {
+        let response = async {
+            let (head, body) = self.client.request(request).await?.into_parts();
+            anyhow::Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+        };
+        match tokio::time::timeout(ANSWER_TIMEOUT, response).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(_error)) => unavailable(format!("Region {region} cannot be reached.")),
             Err(_elapsed) => unavailable(format!("Region {region} did not answer in time.")),

@@ -6,6 +6,7 @@
 //! ends, all of them are reset.
 
 use super::bandwidth::{Lane, Lanes};
+use futures::FutureExt as _;
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -44,7 +45,7 @@ impl Relay {
         let address = listener.local_addr()?;
         let (state, watched) = watch::channel(LinkState { latency, ..LinkState::default() });
         let mut accepting = JoinSet::new();
-        accepting.spawn(accept_loop(listener, target, watched, lanes.clone()));
+        accepting.spawn(accept_loop(listener, target, watched, lanes.clone()).boxed());
         Ok(Self { address, state, lanes, _accepting: accepting })
     }
 
@@ -107,7 +108,7 @@ async fn accept_loop(listener: TcpListener, target: SocketAddr, state: watch::Re
             Ok((socket, _peer)) => {
                 while connections.try_join_next().is_some() {}
                 if connections.len() < CONNECTIONS_MAX {
-                    connections.spawn(serve(socket, target, state.clone(), lanes.clone()));
+                    connections.spawn(serve(socket, target, state.clone(), lanes.clone()).boxed());
                 }
             }
             Err(_error) => tokio::time::sleep(ACCEPT_PAUSE).await,

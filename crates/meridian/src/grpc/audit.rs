@@ -8,6 +8,7 @@ mod reader;
 
 use super::recording::Call;
 use crate::node::handles::Handles;
+use futures::FutureExt as _;
 use kms_audit::{Cursor, Day, Elements, Filter, Member, WantedOutcome};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::audit_server::Audit;
@@ -68,7 +69,7 @@ impl AuditService {
         let stopped = self.shutdown.clone();
         let mut readers = self.readers.lock();
         while readers.try_join_next().is_some() {}
-        readers.spawn(async move { stopped.run_until_cancelled(read).await.unwrap_or_default() });
+        readers.spawn(async move { stopped.run_until_cancelled(read).await.unwrap_or_default() }.boxed());
     }
 
     fn search(&self, asked: &pb::SearchAuditRequest) -> Result<Pages, Status> {

@@ -6,6 +6,7 @@ mod restoring;
 use super::recording::Call;
 use crate::config::BackupRecipients;
 use crate::node::handles::Handles;
+use futures::FutureExt as _;
 use kms_audit::{Elements, Member};
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
@@ -74,10 +75,13 @@ impl Backup for BackupService {
         let (handles, shutdown) = (Arc::clone(&self.handles), self.shutdown.clone());
         let mut running = self.running.lock();
         while running.try_join_next().is_some() {}
-        running.spawn(async move {
-            making::run(handles, recipient, recording, sender, shutdown).await;
-            drop(place);
-        });
+        running.spawn(
+            async move {
+                making::run(handles, recipient, recording, sender, shutdown).await;
+                drop(place);
+            }
+            .boxed(),
+        );
         Ok(Response::new(ReceiverStream::new(parts)))
     }
 

@@ -1,6 +1,7 @@
 //! Reads request bodies within a memory limit that all connections share.
 
 use bytes::{Bytes, BytesMut};
+use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Incoming};
 use std::sync::Arc;
@@ -134,6 +135,6 @@ impl Held {
 pub(crate) fn discard(mut body: Incoming) {
     if !body.is_end_stream() {
         let reading = async move { while let Some(Ok(_)) = body.frame().await {} };
-        drop(tokio::spawn(tokio::time::timeout(DISCARD_TIMEOUT, reading)));
+        drop(tokio::spawn(tokio::time::timeout(DISCARD_TIMEOUT, reading).map(drop).boxed()));
     }
 }

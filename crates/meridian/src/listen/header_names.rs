@@ -1,15 +1,12 @@
 //! Writes the names of headers in HTTP/1.1 responses with AWS's capitalisation. HTTP ignores case, but some clients do
 //! not: libmongocrypt requires exactly `Content-Length`.
 
-use http::{Extensions, Request, Response};
-use http_body_util::Empty;
-use hyper::body::{Bytes, Incoming};
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use std::convert::Infallible;
+use super::{plain_http_server, serve_http};
+use http::{Extensions, Response};
 use std::future::ready;
 use std::sync::Arc;
 use std::sync::mpsc;
+use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 
 /// A request with the names that AWS does not write in title case. The server's `title_case_headers` writes the others.
@@ -24,16 +21,14 @@ impl HeaderNames {
     /// with a private type, which only its parser creates
     /// (`hyper::server::conn::http1::Builder::preserve_header_case`).
     pub(crate) async fn of_aws() -> Self {
-        let (mut client, server) = tokio::io::duplex(SPECIMEN.len() * 4);
+        let (mut client, socket) = tokio::io::duplex(SPECIMEN.len() * 4);
         let (parsed, spelling) = mpsc::channel();
-        let service = service_fn(move |request: Request<Incoming>| {
-            let sent = parsed.send(request.into_parts().0.extensions);
-            drop(sent);
-            ready(Ok::<_, Infallible>(Response::new(Empty::<Bytes>::new())))
+        let mut server = plain_http_server(Duration::ZERO).http1_only();
+        server.http1().preserve_header_case(true);
+        let server = serve_http(&server, Box::new(socket), None, move |request| {
+            drop(parsed.send(request.into_parts().0.extensions));
+            Box::pin(ready(Response::default()))
         });
-        let server = hyper::server::conn::http1::Builder::new()
-            .preserve_header_case(true)
-            .serve_connection(TokioIo::new(server), service);
         // Neither can fail in memory. Without the extension these names would be in title case too.
         let (_written, _served) = tokio::join!(client.write_all(SPECIMEN), server);
         Self(Arc::new(spelling.try_recv().unwrap_or_default()))

@@ -1,6 +1,7 @@
 //! Accepts a limited number of connections. When the limit is reached, a new connection replaces an unused one.
 
 use super::{Patience, Usage};
+use futures::FutureExt as _;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -119,7 +120,7 @@ where
             continue;
         }
         let usage = Usage::new(door.patience);
-        let task = tasks.spawn(serve(socket, peer, Arc::clone(&usage)));
+        let task = tasks.spawn(serve(socket, peer, Arc::clone(&usage)).boxed());
         open.push(Open { usage, task });
     }
 }

@@ -5,7 +5,7 @@ mod body;
 use super::metrics::RequestMetrics;
 use super::traces::Traces;
 use crate::config::Limits;
-use crate::listen::{self, Admission, Allowance, Bodies, Door, Guarded, HeaderNames, Patience, Proxies, Usage};
+use crate::listen::{self, Admission, Allowance, Bodies, Door, Guarded, HeaderNames, Patience, Proxies, Socket, Usage};
 use crate::tls::{ServerTls, TlsDoor};
 use bytes::Bytes;
 use futures::future::Either;
@@ -13,18 +13,15 @@ use http::request::Parts;
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
 use kms_aws::{Api, ApiOperation, Outcome, RequestKind};
 use kms_service::{Origin, TlsConnection};
 use opentelemetry::trace::FutureExt as _;
 use rustls::ProtocolVersion;
-use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
@@ -91,20 +88,21 @@ async fn connection(
 ) -> anyhow::Result<()> {
     let mut socket = Guarded::new(socket, Arc::clone(&client.usage));
     let Some(source_ip) = proxies.client(&mut socket, peer.ip()).await else { return Ok(()) };
-    let origin = |tls: Option<TlsConnection>| Origin {
-        source_ip: Some(source_ip),
-        secure_transport: tls.is_some(),
-        tls: tls.map(Arc::new),
-        user_agent: None,
-    };
-    match tls {
+    let (socket, tls): (Box<dyn Socket>, _) = match tls {
         Some(door) => {
             let Some(stream) = door.handshake(socket, source_ip, &client.usage).await else { return Ok(()) };
             let negotiated = negotiated(stream.get_ref().1);
-            http(stream, Client { origin: origin(Some(negotiated)), ..client }, watcher).await
+            (Box::new(stream), Some(Arc::new(negotiated)))
         }
-        None => http(socket, Client { origin: origin(None), ..client }, watcher).await,
-    }
+        None => (Box::new(socket), None),
+    };
+    let origin = Origin { source_ip: Some(source_ip), secure_transport: tls.is_some(), tls, user_agent: None };
+    let server = listen::http_server(client.limits.api_request_timeout);
+    let client = Arc::new(Client { origin, ..client });
+    let connection = listen::serve_http(&server, socket, Some(watcher), move |request| {
+        Box::pin(answer(Arc::clone(&client), request))
+    });
+    connection.await.map_err(|error| anyhow::anyhow!("{error}"))
 }
 
 /// Returns the result of the handshake. The names of rustls differ from IANA's only for TLS 1.3.
@@ -119,19 +117,8 @@ fn negotiated(connection: &rustls::ServerConnection) -> TlsConnection {
     TlsConnection { version, cipher_suite }
 }
 
-async fn http<S>(stream: S, client: Client, watcher: hyper_util::server::graceful::Watcher) -> anyhow::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
-    let server = listen::http_server(client.limits.api_request_timeout);
-    let client = Arc::new(client);
-    let service = service_fn(move |request| answer(Arc::clone(&client), request));
-    let connection = server.serve_connection(TokioIo::new(stream), service).into_owned();
-    watcher.watch(connection).await.map_err(|error| anyhow::anyhow!("{error}"))
-}
-
 /// Answers a request, or refuses it if too many are in work.
-async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Result<Response<Full<Bytes>>, Infallible> {
+async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let started = Instant::now();
     let Client { api, usage, names, .. } = &*client;
     let _in_use = usage.begin();
@@ -149,7 +136,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Result<Respo
     };
     api.metrics.record(&outcome, started.elapsed());
     names.spell(&mut response);
-    Ok(response.map(Full::new))
+    response.map(Full::new)
 }
 
 /// Reads the body within its bounds and hands the request over. Each has the whole request timeout, so that a slow client
@@ -164,7 +151,8 @@ async fn work(client: &Client, kind: RequestKind, head: Parts, body: Incoming) -
     });
     let answer = match body::read(&api.api, &head, body, room, usage, deadline).await {
         Ok(mut body) => {
-            let handled = api.api.handle(request_id, origin.clone(), Request::from_parts(head, body.take()));
+            // Pinned here, so that the wrappers below don't copy this large future.
+            let handled = pin!(api.api.handle(request_id, origin.clone(), Request::from_parts(head, body.take())));
             let handled = match &span {
                 Some(span) => Either::Left(handled.with_context(span.context().clone())),
                 None => Either::Right(handled),

@@ -12,6 +12,7 @@ mod watched_store;
 use crate::config::NodeConfig;
 use crate::files;
 use crate::signatures::RegionSigner;
+use futures::FutureExt as _;
 use kms_audit::{
     Archive, ArchiveError, AuditError, AuditLog, DamagedDays, Day, DiskVolume, Head, LogFiles, LogName, LogState,
     OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, Unrecordable, Uuid,
@@ -97,7 +98,7 @@ impl RegionAudit {
             anyhow::Error::new(error).context(format!("the audit log in {place} cannot be opened{advice}"))
         })?;
         let (answers, to_hand_over) = unbounded_channel();
-        tokio::spawn(hand_over(to_hand_over));
+        tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
             log,
             answers,

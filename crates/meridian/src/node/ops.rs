@@ -8,10 +8,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use metrics_exporter_prometheus::PrometheusHandle;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -37,16 +34,15 @@ pub(crate) async fn serve(
     let connections = listen::accept(listener, door, &shutdown, |socket, _, usage| {
         let (handles, prometheus) = (Arc::clone(&handles), prometheus.clone());
         async move {
-            let socket = TokioIo::new(Guarded::new(socket, Arc::clone(&usage)));
-            let service = service_fn(move |request| {
-                let _in_use = usage.begin();
-                let response = answer(&handles, &prometheus, &request);
-                async move { Ok::<_, Infallible>(response) }
-            });
-            let mut server = hyper::server::conn::http1::Builder::new();
+            let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
+            let mut server = listen::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
             // `Guarded` has the deadline for heads.
-            server.header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-            if let Err(error) = server.serve_connection(socket, service).await {
+            server.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
+            let connection = listen::serve_http(&server, socket, None, move |request| {
+                let _in_use = usage.begin();
+                Box::pin(std::future::ready(answer(&handles, &prometheus, &request)))
+            });
+            if let Err(error) = connection.await {
                 tracing::debug!(%error, "an operations connection ended");
             }
         }

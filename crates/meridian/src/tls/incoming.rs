@@ -3,6 +3,7 @@
 use super::PeerIdentity;
 use super::handshake::{ServerTls, TlsDoor};
 use crate::listen::{self, Door, Guarded, Patience, Usage};
+use futures::FutureExt as _;
 use kms_types::ClusterId;
 use std::io;
 use std::net::IpAddr;
@@ -70,7 +71,7 @@ pub(crate) fn incoming(
 ) -> Incoming {
     let (sender, connections) = mpsc::channel(READY_MAX);
     let mut tasks = JoinSet::new();
-    tasks.spawn(accept(listener, config, settings, sender, shutdown));
+    tasks.spawn(accept(listener, config, settings, sender, shutdown).boxed());
     Incoming { connections, _tasks: tasks }
 }
 

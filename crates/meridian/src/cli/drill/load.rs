@@ -8,6 +8,7 @@ use super::journal::Journal;
 use super::registers::Register;
 use super::samples::{Sample, Samples, Work};
 use crate::cli::client::failure;
+use futures::FutureExt as _;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::{PutPolicyRequest, UserName};
 use kms_proto::kms::v1::kms_client::KmsClient;
@@ -111,11 +112,11 @@ impl Load {
         let mut tasks = self.tasks.lock();
         for index in 0..self.callers.regions.len() {
             for first_turn in 0..u64::from(per_region) {
-                tasks.spawn(use_key(Arc::clone(&self.callers), index, first_turn));
+                tasks.spawn(use_key(Arc::clone(&self.callers), index, first_turn).boxed());
             }
-            tasks.spawn(change(Arc::clone(&self.callers), index));
+            tasks.spawn(change(Arc::clone(&self.callers), index).boxed());
         }
-        tasks.spawn(show(Arc::clone(&self.callers)));
+        tasks.spawn(show(Arc::clone(&self.callers)).boxed());
     }
 
     /// Records that the next changes come after the cut.
