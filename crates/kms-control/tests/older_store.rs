@@ -5,8 +5,10 @@
 #[path = "cluster/harness.rs"]
 mod harness;
 
+use futures::FutureExt as _;
 use harness::{Cluster, ELECTION_MAX, PATIENCE, REGIONS, eventually, region, registered};
 use kms_control::{ControlRole, Doubt, PeerProbe};
+use kms_core::control::ProposalId;
 use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError};
 use kms_store::{Keyspace, MemoryStore, Store, WriteBatch};
@@ -242,6 +244,8 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     if cluster.node(2).doubt().is_some() {
         let refused = cluster.node(2).propose(harness::register(2)).await;
         assert_eq!(refused, Err(ControlLogError::NoMajority { sent: false }));
+        let repeatable = cluster.node(2).propose_as(ProposalId([7; 16]), harness::register(2)).now_or_never();
+        assert_eq!(repeatable, Some(refused));
     }
     cluster.heal();
     cluster.same_state(&[0, 1, 2]).await;

@@ -39,14 +39,14 @@ enum Miss {
 
 impl ControlLog for ControlNode {
     fn propose(&self, body: ControlBody) -> PortFuture<'_, Result<Committed, ControlLogError>> {
-        Box::pin(async {
-            self.inner.check_state()?;
-            self.inner.propose(body).await
-        })
+        self.propose_as((self.inner.ports.draw_proposal_id)(), body)
     }
 
     fn propose_as(&self, id: ProposalId, body: ControlBody) -> PortFuture<'_, Result<Committed, ControlLogError>> {
-        Box::pin(self.inner.propose_as(id, body))
+        Box::pin(async move {
+            self.inner.check_state()?;
+            self.inner.propose_as(id, body).await
+        })
     }
 
     fn read_barrier(&self, deadline: Duration) -> PortFuture<'_, Result<u64, ControlLogError>> {
@@ -118,12 +118,12 @@ impl Inner {
                 // An earlier attempt may have an entry before this one in the log, and that entry took effect.
                 Ok(Committed { outcome, index: (attempts == 1).then_some(index) })
             }
-            Err(error) => self.last_look(proposal_id, error, attempts > 0),
+            Err(error) => self.outcome_after_deadline(proposal_id, error, attempts > 0),
         }
     }
 
     /// Returns the outcome after the deadline, if it is known by then.
-    fn last_look(
+    fn outcome_after_deadline(
         &self,
         proposal_id: ProposalId,
         error: ControlLogError,
