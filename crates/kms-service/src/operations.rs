@@ -66,6 +66,7 @@ mod external_origin;
 mod grant_tokens;
 mod initial_properties;
 mod key_quota;
+mod key_set_size;
 mod key_use;
 mod message;
 mod page;

@@ -6,6 +6,7 @@
 use super::create_key::bypass;
 use super::initial_properties::ForNewKey;
 use super::key_metadata::{KeyMetadata, MultiRegionConfiguration};
+use super::key_set_size::check_size;
 use super::refused::{control_refused, not_primary, unknown_region};
 use crate::authorise::{Access, Resource};
 use crate::names::with_account_arns;
@@ -186,6 +187,7 @@ impl Service {
         if set.is_external() {
             return Ok(boxes);
         }
+        check_size(set.materials.len(), set.holders.len() + 1)?;
         for version in &set.materials {
             let (key_id, material_id) = (&set.key_id, &version.material_id);
             // This Region may not have installed the material of a recent rotation or of a former primary yet.

@@ -5,6 +5,7 @@
 //! `background/synchronise.rs` activates it when all of them have it.
 
 use super::external_origin::{nothing_pending, wrong_origin};
+use super::key_set_size::check_size;
 use super::refused::{control_refused, regional_refused};
 use crate::resolve::Accept;
 use crate::unresolved::{Asked, Attempt};
@@ -158,6 +159,7 @@ impl Service {
     }
 
     fn sealed_stage(&self, set: &KeySet, rotation_type: RotationType) -> Result<StageMaterial, KmsError> {
+        check_size(set.materials.len() + 1, set.holders.len())?;
         let key_id = set.key_id;
         let material = self.keyring().generate(set.spec)?;
         let mut boxes = BTreeMap::new();

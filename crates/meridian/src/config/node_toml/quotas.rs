@@ -26,7 +26,7 @@ struct Quota {
 const KEYS_PER_ACCOUNT: Quota = Quota { name: "keys_per_account", range: 1..=10_000_000 };
 const ALIASES_PER_KEY: Quota = Quota { name: "aliases_per_key", range: 1..=10_000 };
 const GRANTS_PER_KEY: Quota = Quota { name: "grants_per_key", range: 1..=1_000_000 };
-const ON_DEMAND_ROTATIONS_PER_KEY: Quota = Quota { name: "on_demand_rotations_per_key", range: 1..=1_000 };
+const ON_DEMAND_ROTATIONS_PER_KEY: Quota = Quota { name: "on_demand_rotations_per_key", range: 1..=10_000 };
 
 /// Reads `NAME=NUMBER`, as in `keys_per_account=5`.
 ///
