@@ -99,7 +99,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
 pub fn encode_key(key: &KeyBackup) -> Vec<u8> {
     let record = RegionalChange::PutKey(Arc::clone(&key.record));
     let aliases = key.aliases.iter().map(|alias| RegionalChange::PutAlias(Arc::clone(alias)));
-    let last_use = key.last_use.iter().map(|used| RegionalChange::PutLastUse(key.record.key_id, used.clone()));
+    let last_use = key.last_use.iter().map(|used| RegionalChange::PutLastUse(key.record.key_id, used.clone().into()));
     let grants = key.grants.iter().map(|grant| RegionalChange::PutGrant(Arc::clone(grant)));
     let rows = [record].into_iter().chain(aliases).chain(last_use).chain(grants).map(|change| {
         let row = regional_codec::change_to_row(&change);
@@ -142,7 +142,15 @@ pub fn decode_key(bytes: &[u8]) -> Result<KeyBackup, FormatError> {
         }
     }
     let set = m.key_set.as_deref().map(|value| decode_key_set(&record.key_id, value)).transpose()?;
-    let key = KeyBackup { record, set, aliases, last_use, grants, part: m.part, more: m.more };
+    let key = KeyBackup {
+        record,
+        set,
+        aliases,
+        last_use: last_use.map(Arc::unwrap_or_clone),
+        grants,
+        part: m.part,
+        more: m.more,
+    };
     KEY.canonical(bytes, &encode_key(&key))?;
     Ok(key)
 }

@@ -106,7 +106,9 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<RegionalChange, FormatE
             RegionalChange::PutMaterial(key_id, NewMaterial { material_id, wrapped: message.wrapped })
         }
         Some((&GRANT_PREFIX, _)) => RegionalChange::PutGrant(Arc::new(grant::decode(value)?)),
-        Some((&LAST_USE_PREFIX, rest)) => RegionalChange::PutLastUse(parse_key_id(rest)?, last_use::decode(value)?),
+        Some((&LAST_USE_PREFIX, rest)) => {
+            RegionalChange::PutLastUse(parse_key_id(rest)?, Arc::new(last_use::decode(value)?))
+        }
         Some((&RESTORATION_PREFIX, rest)) => {
             let message: pb::KeyRestoration = RESTORATION.message(value)?;
             RESTORATION.version(message.format)?;

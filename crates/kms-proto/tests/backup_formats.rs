@@ -56,7 +56,7 @@ fn key() -> KeyBackup {
         unreachable!("samples of other kinds")
     };
     let (aliases, grants) = (vec![alias], vec![grant]);
-    KeyBackup { record, set: None, aliases, last_use: Some(last_use), grants, part: 1, more: true }
+    KeyBackup { record, set: None, aliases, last_use: Some((*last_use).clone()), grants, part: 1, more: true }
 }
 
 fn multi_region_key() -> KeyBackup {

@@ -143,13 +143,16 @@ impl UseBoard {
     fn add(&self, uses: impl IntoIterator<Item = (KeyId, UsesByClass)>, now: Timestamp) {
         let mut board = self.board.lock();
         board.fade(now);
+        // Weights only grow within this call, so a number of uses that got no series gets none later.
+        let mut too_few = 0;
         for (key_id, uses) in uses {
             let sum: u64 = uses.iter().sum();
             if sum == 0 {
                 continue;
             }
             add(&mut board.total, &uses);
-            if !board.keys.contains_key(&key_id) && !board.make_room(self.places, sum) {
+            if !board.keys.contains_key(&key_id) && (sum <= too_few || !board.make_room(self.places, sum)) {
+                too_few = too_few.max(sum);
                 add(&mut board.other, &uses);
                 continue;
             }

@@ -5,9 +5,15 @@ use crate::{Caller, KeyEntry, KmsError, RequestId, Service, UseClass};
 use kms_core::regional::{LastUse, RegionalBody};
 use kms_types::{KmsOperation, Timestamp};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::time::Duration;
 
 /// Most keys in one command, which limits the size of a batch of the regional log.
 const KEYS_PER_COMMAND: usize = 512;
+/// Most keys of one saving whose stored use is younger than [`STALE`]. Without this bound, a load that is spread over many
+/// keys would write a row for each request.
+const FRESH_KEYS_MAX: usize = 1024;
+/// A use is always saved if it differs from the stored one by this much. A restart loses no more.
+const STALE: Duration = Duration::from_secs(3600);
 
 /// One successful use of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +32,8 @@ pub(crate) struct LastUseCell {
     /// Milliseconds since the Unix epoch above one byte for the operation; zero for a key that was never used.
     at_and_operation: AtomicU64,
     request_id: [AtomicU64; 2],
+    /// Milliseconds since the Unix epoch of the stored use; zero without one.
+    stored_at: AtomicU64,
     /// Whether there is a use that has not been taken for saving.
     unsaved: AtomicBool,
 }
@@ -40,6 +48,7 @@ impl LastUseCell {
 
     /// Restores a saved use, unless a later one has been recorded.
     pub(crate) fn restore(&self, saved: &LastUse) {
+        self.stored_at.store(saved.at.millis(), Ordering::Relaxed);
         let Some(request_id) = RequestId::parse(&saved.request_id) else { return };
         if self.read().is_none_or(|noted| noted.at < saved.at) {
             self.write(&Use { operation: saved.operation, at: saved.at, request_id });
@@ -64,6 +73,10 @@ impl LastUseCell {
     fn take(&self) -> Option<Use> {
         self.unsaved.swap(false, Ordering::AcqRel);
         self.read()
+    }
+
+    fn distance_from_stored(&self, at: Timestamp) -> Duration {
+        Duration::from_millis(self.stored_at.load(Ordering::Relaxed).abs_diff(at.millis()))
     }
 
     fn write(&self, used: &Use) {
@@ -109,32 +122,35 @@ impl Service {
         }
     }
 
-    /// Saves the uses recorded since the last call.
+    /// Saves the uses recorded since the last call. If there are many, skips keys whose stored use is recent.
     ///
     /// # Errors
     /// Returns a [`KmsError`] when the regional log fails. The next call saves these uses as well.
     pub async fn save_last_uses(&self) -> Result<(), KmsError> {
-        loop {
-            let keys = self.published().take_unsaved_uses(KEYS_PER_COMMAND);
-            if keys.is_empty() {
-                return Ok(());
-            }
+        let (published, stale) = (self.published(), self.config().day_length.scale(STALE));
+        let mut fresh_left = FRESH_KEYS_MAX;
+        for keys in published.unsaved_uses().chunks(KEYS_PER_COMMAND) {
             let uses = keys.iter().filter_map(|key_id| {
+                published.remove_unsaved_use(key_id);
                 // A deleted key has no last use.
-                let Use { operation, at, request_id } = self.published().key(key_id)?.live.last_use.take()?;
+                let entry = published.key(key_id)?;
+                let Use { operation, at, request_id } = entry.live.last_use.take()?;
+                if entry.live.last_use.distance_from_stored(at) < stale {
+                    fresh_left = fresh_left.checked_sub(1)?;
+                }
                 Some((*key_id, LastUse { operation, at, request_id: request_id.to_string() }))
             });
             let uses = uses.collect();
             // After taking the last uses: a later use marks its key again.
-            self.gather_uses(&keys);
-            // The regional log ignores unknown keys and refuses nothing else.
+            self.gather_uses(keys);
+            // The regional log ignores unknown keys and refuses nothing else. An empty command writes nothing, and
+            // lets requests run between two chunks.
             if let Err(error) = self.submit(RegionalBody::RecordUse(uses)).await {
-                for key_id in keys {
-                    self.published().add_unsaved_use(key_id);
-                }
+                keys.iter().for_each(|key_id| published.add_unsaved_use(*key_id));
                 return Err(error);
             }
         }
+        Ok(())
     }
 }
 

@@ -76,6 +76,19 @@ impl PublishedState {
         read(&states.regional, &states.control)
     }
 
+    /// Publishes the regional state that a node has loaded at its start, before any other regional row.
+    pub fn load_regional(&self, regional: &RegionalState) {
+        let mut states = self.states.write();
+        states.regional = regional.clone();
+        self.entries.pin().reserve(regional.key_count());
+        for record in regional.keys_after(None) {
+            self.publish(&mut states, &record.key_id);
+        }
+        for alias in regional.aliases() {
+            self.aliases.pin().insert((alias.account, alias.name.clone()), alias.target);
+        }
+    }
+
     /// Publishes regional rows.
     pub fn absorb_regional(&self, changes: &[RegionalChange]) {
         let mut states = self.states.write();
@@ -190,15 +203,9 @@ impl PublishedState {
         self.unsaved_uses.pin().keys().copied().collect()
     }
 
-    /// Removes and returns at most `limit` keys with an unsaved use.
-    pub(crate) fn take_unsaved_uses(&self, limit: usize) -> Vec<KeyId> {
-        let unsaved = self.unsaved_uses.pin();
-        let taken: Vec<KeyId> = unsaved.keys().take(limit).copied().collect();
-        // This comes before the uses are read, so that a later use adds its key again.
-        for key_id in &taken {
-            unsaved.remove(key_id);
-        }
-        taken
+    /// Removes a key from those with an unsaved use. Must come before the use is read, so that a later use adds it again.
+    pub(crate) fn remove_unsaved_use(&self, key_id: &KeyId) {
+        self.unsaved_uses.pin().remove(key_id);
     }
 
     fn with_live(&self, key_id: &KeyId, change: impl FnOnce(&Live)) {
@@ -207,11 +214,8 @@ impl PublishedState {
         }
     }
 
-    /// Returns the part of a key that all its entries share. For a new key it is created from the rows.
-    fn live(&self, states: &States, key_id: &KeyId) -> Arc<Live> {
-        if let Some(entry) = self.entries.pin().get(key_id) {
-            return Arc::clone(&entry.live);
-        }
+    /// Creates the part of a new key that all its entries share.
+    fn live(states: &States, key_id: &KeyId) -> Arc<Live> {
         let live = Live::default();
         states.regional.grants_of(key_id, None).for_each(|grant| live.grants.insert(grant));
         if let Some(last_use) = states.regional.last_use(key_id) {
@@ -227,13 +231,13 @@ impl PublishedState {
                 let is_same = |entry: &Arc<KeyEntry>| {
                     entry.policy.names() == record.policy_names && entry.record.policy == record.policy
                 };
-                let before = self.key(key_id).filter(is_same);
-                let policy = match before {
+                let before = self.key(key_id);
+                let live = before.as_ref().map_or_else(|| Self::live(states, key_id), |entry| Arc::clone(&entry.live));
+                let policy = match before.filter(is_same) {
                     Some(entry) => Arc::clone(&entry.policy),
                     None => states.policies.compiled(&record.policy, record.policy_names, key_id),
                 };
                 let aliases = states.regional.aliases_of(key_id).cloned().collect();
-                let live = self.live(states, key_id);
                 let entry = KeyEntry::new(self.partition, &self.region, record, set, policy, aliases, live);
                 self.entries.pin().insert(*key_id, Arc::new(entry));
             }

@@ -27,7 +27,7 @@ impl RequestId {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let id = Self(Uuid::parse_str(text).ok()?);
-        (id.to_string() == text).then_some(id)
+        (id.0.hyphenated().encode_lower(&mut Uuid::encode_buffer()) == text).then_some(id)
     }
 
     /// Returns the 16 bytes.

@@ -231,7 +231,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let tls = Arc::new(tls);
 
     let store_trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
-    let store = store_trouble.open(&config.data_dir)?;
+    let store = store_trouble.open(&config.data_dir, config.limits.store_cache_bytes)?;
     // Before anything is written: a store without rows is new.
     let system_clock = Arc::new(SystemClock::open(store.as_ref(), config.peers.len(), config.day_length)?);
     let clock = Arc::clone(&system_clock) as Arc<dyn kms_service::Clock>;

@@ -166,7 +166,10 @@ impl RegionalState {
                 latest.insert(*key_id, last_use);
             }
         }
-        latest.into_iter().map(|(key_id, last_use)| RegionalChange::PutLastUse(key_id, last_use.clone())).collect()
+        latest
+            .into_iter()
+            .map(|(key_id, last_use)| RegionalChange::PutLastUse(key_id, last_use.clone().into()))
+            .collect()
     }
 
     fn edit(&self, key_id: &KeyId, operation: KmsOperation, change: impl FnOnce(&mut KeyRecord)) -> Step {

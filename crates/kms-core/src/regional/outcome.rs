@@ -113,7 +113,7 @@ pub enum RegionalChange {
     /// Deletes a grant.
     DeleteGrant(KeyId, GrantId),
     /// Records the last use of a key.
-    PutLastUse(KeyId, LastUse),
+    PutLastUse(KeyId, Arc<LastUse>),
     /// Deletes the last use together with its key.
     DeleteLastUse(KeyId),
     /// Records how much of a key has returned from a backup.

@@ -15,7 +15,7 @@ pub struct RegionalState {
     /// Alias names by target; derived from the aliases.
     aliases_by_key: BTreeMap<KeyId, BTreeSet<AliasName>>,
     grants: Grants,
-    last_uses: BTreeMap<KeyId, LastUse>,
+    last_uses: BTreeMap<KeyId, Arc<LastUse>>,
     /// Keys that have returned from a backup.
     restorations: BTreeMap<KeyId, Restoration>,
     /// Destroyed single-Region keys that the control log does not have on record yet.
@@ -46,6 +46,12 @@ impl RegionalState {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(*id));
         self.keys.range((from, Bound::Unbounded)).map(|(_, record)| record)
+    }
+
+    /// Returns the IDs of the multi-Region keys, without reading the others.
+    pub fn multi_region_keys(&self) -> impl Iterator<Item = &KeyId> {
+        // `mrk-` sorts after every hex digit.
+        self.keys.range(KeyId::multi_region([0; 16])..).map(|(key_id, _)| key_id)
     }
 
     /// Returns the number of keys.
@@ -142,7 +148,7 @@ impl RegionalState {
     /// Returns when a key was last used.
     #[must_use]
     pub fn last_use(&self, key_id: &KeyId) -> Option<&LastUse> {
-        self.last_uses.get(key_id)
+        self.last_uses.get(key_id).map(Arc::as_ref)
     }
 
     /// Returns how much of a key has returned from a backup; `None` if nothing has.
@@ -222,7 +228,7 @@ impl RegionalState {
             RegionalChange::PutGrant(grant) => self.grants.insert(grant),
             RegionalChange::DeleteGrant(key_id, grant_id) => self.grants.remove(key_id, grant_id),
             RegionalChange::PutLastUse(key_id, last_use) => {
-                self.last_uses.insert(*key_id, last_use.clone());
+                self.last_uses.insert(*key_id, Arc::clone(last_use));
             }
             RegionalChange::DeleteLastUse(key_id) => {
                 self.last_uses.remove(key_id);
@@ -243,12 +249,18 @@ impl RegionalState {
         }
     }
 
+    /// Frees the spare memory of a loaded state. Insertions in order leave the nodes of a B-tree half empty.
+    pub fn compact(&mut self) {
+        self.keys = std::mem::take(&mut self.keys).into_iter().collect();
+        self.last_uses = std::mem::take(&mut self.last_uses).into_iter().collect();
+    }
+
     /// Returns every row of the state except wrapped material, which only the store has.
     pub fn rows(&self) -> impl Iterator<Item = RegionalChange> {
         let keys = self.keys.values().map(|k| RegionalChange::PutKey(Arc::clone(k)));
         let aliases = self.aliases.values().map(|a| RegionalChange::PutAlias(Arc::clone(a)));
         let grants = self.grants.iter().map(|g| RegionalChange::PutGrant(Arc::clone(g)));
-        let uses = self.last_uses.iter().map(|(key_id, u)| RegionalChange::PutLastUse(*key_id, u.clone()));
+        let uses = self.last_uses.iter().map(|(key_id, u)| RegionalChange::PutLastUse(*key_id, Arc::clone(u)));
         let restorations = self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, *r));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
         keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported)

@@ -17,7 +17,8 @@ fn the_latest_use_is_kept_in_a_row_of_its_own() {
     let mut region = Region::with_keys(2);
     region.now = 50;
     let (_, changes) = region.apply(RegionalBody::RecordUse(vec![used(1, 20), used(2, 5), used(1, 30), used(1, 25)]));
-    let expected = [used(1, 30), used(2, 5)].map(|(key_id, last_use)| RegionalChange::PutLastUse(key_id, last_use));
+    let expected =
+        [used(1, 30), used(2, 5)].map(|(key_id, last_use)| RegionalChange::PutLastUse(key_id, last_use.into()));
     assert_eq!(changes, expected);
     let (_, changes) = region.apply(RegionalBody::RecordUse(vec![used(1, 29), used(1, 30)]));
     assert_eq!(changes, []);

@@ -33,6 +33,11 @@ pub(super) fn encode(record: &KeyRecord) -> Vec<u8> {
 pub(super) fn decode(bytes: &[u8]) -> Result<KeyRecord, FormatError> {
     let m: pb::KeyRecord = F.message(bytes)?;
     F.version(m.format)?;
+    // `collect` would reserve room for four versions, and most keys have one.
+    let mut materials = Vec::with_capacity(m.materials.len());
+    for material in &m.materials {
+        materials.push(parse_material(material)?);
+    }
     Ok(KeyRecord {
         key_id: F.key_id(&m.key_id)?,
         account: F.account(&m.account)?,
@@ -44,7 +49,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<KeyRecord, FormatError> {
         policy: m.policy.into(),
         tags: texts(m.tags),
         lifecycle: parse_lifecycle(F.required(m.lifecycle, "key state")?)?,
-        materials: m.materials.iter().map(parse_material).collect::<Result<_, _>>()?,
+        materials,
         rotation: m.rotation.map(parse_schedule),
         on_demand_rotations: m.on_demand_rotations,
         policy_names: NameEpoch(m.policy_names),

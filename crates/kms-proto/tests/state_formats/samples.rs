@@ -514,7 +514,7 @@ fn plain_grant() -> GrantRecord {
 pub(crate) fn last_use_row() -> RegionalChange {
     let request_id = "7d5f6a3c-0b9e-4c51-9a0d-2f6f1f8c2c11".to_owned();
     let last_use = LastUse { operation: KmsOperation::GenerateDataKey, at: at(8), request_id };
-    RegionalChange::PutLastUse(single(), last_use)
+    RegionalChange::PutLastUse(single(), last_use.into())
 }
 
 pub(crate) fn key_row() -> RegionalChange {

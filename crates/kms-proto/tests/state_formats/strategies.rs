@@ -287,7 +287,7 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
         RegionalChange::PutMaterial(key_id, NewMaterial { material_id, wrapped })
     });
     let last_use = (key(), select(uses()), time(), ".{0,12}").prop_map(|(key_id, operation, at, request_id)| {
-        RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id })
+        RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id }.into())
     });
     let restoration = (key(), select(vec![Restoration::Begun, Restoration::Complete]))
         .prop_map(|(key_id, restoration)| RegionalChange::PutRestoration(key_id, restoration));

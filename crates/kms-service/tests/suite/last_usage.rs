@@ -195,3 +195,26 @@ async fn a_deleted_key_has_no_last_use() {
     let gone = cluster.at(A).get_key_last_usage(admin(GetKeyLastUsageRequest { key_id })).await;
     assert!(matches!(gone, Err(KmsError::KeyNotFound(_))), "{gone:?}");
 }
+
+#[tokio::test]
+async fn a_saving_of_many_uses_skips_only_keys_with_a_recent_stored_use() {
+    let cluster = Cluster::new(&[A]);
+    let mut keys = Vec::new();
+    for _ in 0..1_100 {
+        keys.push(cluster.key(A).await);
+    }
+    for (minutes_later, expected) in [(0, 1_100), (1, 1_024), (60, 1_100)] {
+        cluster.advance(Duration::from_secs(minutes_later * 60));
+        for key_id in &keys {
+            cluster.encrypt(A, key_id, "x").await.unwrap();
+        }
+        cluster.at(A).save_last_uses().await.unwrap();
+        let mut saved = 0;
+        for key_id in &keys {
+            let id = KeyId::parse(key_id).unwrap();
+            let stored = cluster.at(A).published().read(|regional, _| regional.last_use(&id).unwrap().at);
+            saved += usize::from(last(&cluster, A, key_id).await.unwrap().1 == stored);
+        }
+        assert_eq!(saved, expected, "{minutes_later} minutes later");
+    }
+}

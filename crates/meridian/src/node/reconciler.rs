@@ -147,7 +147,7 @@ impl kms_control::ControlObserver for Observer {
 /// Returns every multi-Region key of either state.
 pub(crate) fn all_multi_region_keys(published: &kms_service::PublishedState) -> Vec<KeyId> {
     published.read(|regional, control| {
-        let local = regional.keys_after(None).map(|record| record.key_id).filter(KeyId::is_multi_region);
+        let local = regional.multi_region_keys().copied();
         let shared = control.key_sets().map(|set| set.key_id);
         local.chain(shared).collect::<BTreeSet<_>>().into_iter().collect()
     })

@@ -71,7 +71,7 @@ impl RegionalWriter {
         state
             .check_invariants()
             .map_err(|broken| Failure::damaged(format!("the regional state is damaged: {broken}")))?;
-        published.absorb_regional(&state.rows().collect::<Vec<_>>());
+        published.load_regional(&state);
         let (queue, submissions) = mpsc::channel(QUEUE_MAX);
         let changed = watch::Sender::new(0);
         let keyring = Arc::new(OnceLock::new());
@@ -267,6 +267,7 @@ fn load(store: &dyn Store) -> anyhow::Result<(RegionalState, u64)> {
             state.absorb(&row);
         }
     }
+    state.compact();
     let sequence = match store.get(Keyspace::Regional, SEQUENCE_KEY)? {
         Some(bytes) => u64::from_be_bytes(
             bytes

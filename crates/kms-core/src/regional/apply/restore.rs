@@ -30,7 +30,7 @@ impl RegionalState {
         });
         changes.extend(grants.map(|grant| RegionalChange::PutGrant(Arc::clone(grant))));
         let last_use = last_use.iter().filter(|_| self.last_use(&key_id).is_none());
-        changes.extend(last_use.map(|last_use| RegionalChange::PutLastUse(key_id, last_use.clone())));
+        changes.extend(last_use.map(|last_use| RegionalChange::PutLastUse(key_id, last_use.clone().into())));
         if self.is_unreported(&key_id) {
             changes.push(RegionalChange::DeleteUnreported(key_id));
         }

@@ -18,6 +18,7 @@ pub(super) struct RawLimits {
     pub(super) grpc_handshakes_max: Option<u64>,
     pub(super) grpc_idle_timeout_ms: Option<u64>,
     pub(super) material_cache_entries: Option<u64>,
+    pub(super) store_cache_bytes: Option<u64>,
     pub(super) shutdown_grace_ms: Option<u64>,
 }
 
@@ -46,6 +47,8 @@ pub(crate) struct Limits {
     pub(crate) grpc_idle_timeout: Duration,
     /// Unwrapped key materials kept in memory.
     pub(crate) material_cache_entries: usize,
+    /// Size of the store's cache, in bytes as they are on disk.
+    pub(crate) store_cache_bytes: usize,
     /// Longest time that requests in progress are given at shutdown.
     pub(crate) shutdown_grace: Duration,
 }
@@ -80,6 +83,12 @@ impl Checker {
             shutdown_grace: millis("shutdown_grace_ms", raw.shutdown_grace_ms, 5_000, 0..=60_000),
             grpc_connections_max: grpc_connections,
             grpc_handshakes_max: self.count("limits.grpc_handshakes_max", raw.grpc_handshakes_max, 64, 1..=4_096),
+            store_cache_bytes: self.count(
+                "limits.store_cache_bytes",
+                raw.store_cache_bytes,
+                64 << 20,
+                1 << 20..=64 << 30,
+            ),
             material_cache_entries: self.count("limits.material_cache_entries", materials, 100_000, 100..=10_000_000),
         }
     }

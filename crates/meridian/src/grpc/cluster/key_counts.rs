@@ -35,7 +35,7 @@ impl KeyCounts {
             };
             let living = |set: &Arc<KeySet>| set.holders.keys().filter(|holder| serves(set, holder)).count();
             let held = || control.key_sets().filter(|set| set.is_held_by(region));
-            let resources = regional.keys_after(None).filter(|key| key.is_multi_region()).count();
+            let resources = regional.multi_region_keys().count();
             Self {
                 keys: regional.key_count(),
                 held: held().count(),

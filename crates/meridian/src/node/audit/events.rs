@@ -17,7 +17,7 @@ use crate::node::handles::Handles;
 use changes::Changes;
 use kms_audit::{Acknowledgement, Filter, Search, ServiceEvent, Uuid, derived_id};
 use kms_core::control::KeySet;
-use kms_service::KeyEntry;
+use kms_service::{KeyEntry, PublishedState};
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
 use kms_types::{AccountId, KeyArn, KeyId, KeyMaterialId, RotationType, Timestamp};
 use noted::Noted;
@@ -80,13 +80,16 @@ impl Events {
 
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let changes = Changes::new(self.store.as_ref(), self.recorded_to.clone());
-        let (mut waiting, mut changes) = match self.everything().and_then(|keys| Ok((keys, changes?))) {
-            Ok(both) => both,
-            Err(error) => {
-                tracing::error!(%error, "events are not recorded: the rows of recorded events cannot be read");
-                return;
-            }
-        };
+        let (store, service) = (Arc::clone(&self.store), Arc::clone(&self.handles.service));
+        let keys = tokio::task::spawn_blocking(move || keys_to_compare(store.as_ref(), service.published())).await;
+        let (mut waiting, mut changes) =
+            match keys.map_err(anyhow::Error::from).flatten().and_then(|keys| Ok((keys, changes?))) {
+                Ok(both) => both,
+                Err(error) => {
+                    tracing::error!(%error, "events are not recorded: the rows of recorded events cannot be read");
+                    return;
+                }
+            };
         // The first poll may find events that were recorded before a crash.
         let mut ask_log = true;
         let mut news = self.handles.pending.changes();
@@ -130,20 +133,6 @@ impl Events {
                 () = next => {}
             }
         }
-    }
-
-    /// Returns every existing key, every key with a row, and every deleted key without a record.
-    fn everything(&self) -> anyhow::Result<BTreeSet<KeyId>> {
-        let gone = deleted_keys(self.store.as_ref(), None)?;
-        let mut keys: BTreeSet<KeyId> = gone.into_iter().map(|deleted| deleted.key_id).collect();
-        for row in scan_prefix(self.store.as_ref(), Keyspace::Node, KEY_PREFIX) {
-            let (key, _) = row?;
-            let id = key.get(KEY_PREFIX.len()..).and_then(|id| str::from_utf8(id).ok());
-            keys.extend(id.and_then(|id| KeyId::parse(id).ok()));
-        }
-        let published = self.handles.service.published();
-        published.read(|regional, _| keys.extend(regional.keys_after(None).map(|record| record.key_id)));
-        Ok(keys)
     }
 
     /// Makes rows durable. After a failure the next start writes them again and searches the log first.
@@ -348,6 +337,27 @@ impl Events {
         }
         Ok(false)
     }
+}
+
+/// Returns the keys that may have unrecorded events after a start: all but single-Region keys that match their rows.
+fn keys_to_compare(store: &dyn Store, published: &PublishedState) -> anyhow::Result<BTreeSet<KeyId>> {
+    let mut keys: BTreeSet<KeyId> = deleted_keys(store, None)?.into_iter().map(|deleted| deleted.key_id).collect();
+    let existing: Vec<KeyId> = published.read(|regional, _| regional.keys_after(None).map(|key| key.key_id).collect());
+    // Keys and rows have the same order.
+    let mut existing = existing.into_iter().peekable();
+    for row in scan_prefix(store, Keyspace::Node, KEY_PREFIX) {
+        let (key, value) = row?;
+        let id = key.get(KEY_PREFIX.len()..).and_then(|id| str::from_utf8(id).ok());
+        let Some(key_id) = id.and_then(|id| KeyId::parse(id).ok()) else { continue };
+        keys.extend(std::iter::from_fn(|| existing.next_if(|without_row| *without_row < key_id)));
+        existing.next_if_eq(&key_id);
+        if key_id.is_multi_region() || published.key(&key_id).is_none_or(|entry| Noted::of(&entry).to_bytes() != value)
+        {
+            keys.insert(key_id);
+        }
+    }
+    keys.extend(existing);
+    Ok(keys)
 }
 
 /// Returns since when this Region records events: its first start with a version that does.

@@ -59,8 +59,8 @@ impl StoreTrouble {
     ///
     /// # Errors
     /// Fails when the store does.
-    pub(crate) fn open(self: &Arc<Self>, data_dir: &Path) -> Result<Arc<dyn Store>, StoreError> {
-        match SledStore::open(&store_directory(data_dir), StoreOptions::default()) {
+    pub(crate) fn open(self: &Arc<Self>, data_dir: &Path, cache_bytes: usize) -> Result<Arc<dyn Store>, StoreError> {
+        match SledStore::open(&store_directory(data_dir), StoreOptions { cache_bytes: cache_bytes as u64 }) {
             Ok(store) => Ok(Arc::new(WatchedStore::new(store, Arc::clone(self)))),
             Err(error) => {
                 if let Some(text) = trouble(&error) {
