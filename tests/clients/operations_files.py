@@ -35,7 +35,7 @@ scrapes = []
 
 
 def names_in(text):
-    found = set(re.findall(r"meridian_[a-z_]+", text))
+    found = set(re.findall(r"(?:meridian|process)_[a-z_]+", text))
     return {name.removesuffix(suffix) for name in found for suffix in SUFFIXES if name.endswith(suffix)} | {
         name for name in found if not name.endswith(SUFFIXES)
     }
@@ -70,7 +70,7 @@ def every_metric_is_on_the_dashboard():
 
 @claim
 def every_metric_is_explained():
-    equal(sorted(exposed() ^ set(re.findall(r"^\| `(meridian_\w+)` ", PAGE.read_text(), re.MULTILINE))), [])
+    equal(sorted(exposed() ^ set(re.findall(r"^\| `(\w+)` ", PAGE.read_text(), re.MULTILINE))), [])
 
 
 @claim

@@ -4,6 +4,7 @@ mod calls;
 mod exposition;
 mod gauge;
 mod material;
+mod process;
 mod replication;
 mod uses;
 
@@ -140,6 +141,7 @@ pub(crate) fn observe(node: &super::handles::Handles) -> String {
     observe_damaged_days(&node.audit.damaged_days(), &mut series);
     replication::observe(node, &mut series);
     uses::observe(node, &mut series);
+    process::observe(&mut series);
     series.into_text()
 }
 

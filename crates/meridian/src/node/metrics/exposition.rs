@@ -24,6 +24,9 @@ impl Exposition {
 
     /// Writes one sample. Labels contain only key IDs, Regions and constant texts, so nothing needs escaping.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+        if labels.is_empty() {
+            return self.put(format_args!("{name} {value}\n"));
+        }
         let labels: Vec<String> = labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
         self.put(format_args!("{name}{{{}}} {value}\n", labels.join(",")));
     }
