@@ -7,6 +7,7 @@ mod audit_log_lost;
 mod audit_online;
 mod backup;
 mod bad_input;
+mod bench;
 mod clean_stop;
 mod closed_days;
 mod cloudtrail;

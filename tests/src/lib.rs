@@ -1,5 +1,5 @@
 //! The harness for tests with real processes: clusters of the real binary, real clients, fault injection, and
-//! inspection of the data on disk. Used by `e2e`, `chaos` and the load generator; never shipped.
+//! inspection of the data on disk. Used by `e2e`, `chaos` and the measurements; never shipped.
 //!
 //! Only `offline`, which opens the store of a stopped Region, knows anything about the product's internals.
 #![expect(

@@ -205,7 +205,7 @@ impl Lines {
         let mut searched = self.start;
         let (end, kind) = loop {
             let unsearched = self.buffer.get(searched..).unwrap_or_default();
-            if let Some(at) = unsearched.iter().position(|b| *b == b'\n') {
+            if let Some(at) = memchr::memchr(b'\n', unsearched) {
                 break (searched + at, LineKind::Whole);
             }
             if self.buffer.len() - self.start >= RECORD_BYTES_MAX {
@@ -250,7 +250,7 @@ impl Lines {
         let mut taken = self.read_to - offset;
         loop {
             let read = self.fill()?;
-            if let Some(at) = self.buffer.iter().position(|b| *b == b'\n') {
+            if let Some(at) = memchr::memchr(b'\n', &self.buffer) {
                 taken += length(at + 1);
                 self.buffer.drain(..=at);
                 break;

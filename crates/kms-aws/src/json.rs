@@ -1,6 +1,7 @@
 //! AWS JSON 1.1: parses the members of a request with the constraints of the API model, and writes responses.
 
 mod audited;
+mod blobs;
 mod constraint;
 mod key_store_constraint;
 mod members;
@@ -8,6 +9,7 @@ mod object;
 mod value;
 
 pub(crate) use audited::shown_of_answer;
+pub use blobs::blob_codec;
 pub(crate) use constraint::{
     ALIAS_NAME, CUSTOM_KEY_STORE_ID, DESCRIPTION, GRANT_ID, GRANT_NAME, KEY_ID, KEY_MATERIAL_DESCRIPTION, MARKER,
     POLICY, POLICY_NAME, PRINCIPAL_ID, SERVICE_PRINCIPAL, XKS_KEY_ID,

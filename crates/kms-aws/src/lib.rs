@@ -24,6 +24,7 @@ pub use cloudwatch::{
 };
 pub use error::{ErrorRow, Fault, MessageMember, WireError};
 pub use handler::{Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Outcome, Protocol, RequestIds, RequestKind, refusal};
+pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
 pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault};
 pub use sts::StsOperation;

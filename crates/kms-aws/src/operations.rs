@@ -72,7 +72,6 @@ use kms_audit::Elements;
 use kms_service::{Authenticated, Caller, KmsError, Service};
 use kms_types::KmsOperation;
 use std::future::Future;
-use zeroize::Zeroize as _;
 
 /// The JSON encoding of one operation.
 trait WireOperation {
@@ -128,7 +127,9 @@ fn whole<T>(request: Authenticated<Option<T>>) -> Result<Authenticated<T>, KmsEr
 /// Overwrites a request body, unless there is another reference to it.
 fn wipe(body: Bytes) {
     if let Ok(mut body) = body.try_into_mut() {
-        body.as_mut().zeroize();
+        // `zeroize` writes single bytes, which takes longer than the encryption of the body.
+        body.fill(0);
+        zeroize::optimization_barrier(body.as_ref());
     }
 }
 

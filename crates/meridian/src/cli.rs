@@ -2,6 +2,7 @@
 
 mod audit;
 mod backup;
+mod bench;
 mod certificates;
 mod chaos;
 mod client;
@@ -73,6 +74,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     Chaos(chaos::ChaosArgs),
     Drill(drill::DrillArgs),
+    Bench(bench::BenchArgs),
     Init(init::InitArgs),
     Certificates(certificates::CertificatesArgs),
     Node(node::NodeArgs),
@@ -116,6 +118,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Restore(args) => restore::run(args),
         Command::Chaos(args) => chaos::run(args),
         Command::Drill(args) => drill::run(args),
+        Command::Bench(args) => bench::run(&args),
         Command::Init(args) => init::run(args),
         Command::Certificates(args) => certificates::run(args),
         Command::Node(args) => node::run(args),

@@ -43,6 +43,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
 use tonic::transport::Server as TonicServer;
 
 pub(crate) use identity::CallerLookup;
@@ -71,13 +72,7 @@ pub(crate) struct Server {
 impl Server {
     /// Prepares the server.
     pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>) -> Self {
-        let settings = IncomingSettings {
-            cluster_id: config.cluster_id.clone(),
-            handshakes_max: config.limits.grpc_handshakes_max,
-            connections_max: config.limits.grpc_connections_max,
-            handshake_timeout: HANDSHAKE_TIMEOUT,
-            idle_timeout: config.limits.grpc_idle_timeout,
-        };
+        let settings = incoming_settings(config);
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
         let backup_recipients = config.backup_recipients.clone();
         Self { handles, callers, settings, limits: config.limits, backup_recipients }
@@ -86,7 +81,7 @@ impl Server {
     /// Serves until shutdown, then lets calls in progress finish within the grace period.
     pub(crate) async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
         let incoming = tls::incoming(listener, Arc::clone(self.handles.tls.server()), self.settings, shutdown.clone());
-        let health = health_service(&self.handles).await;
+        let health = health_service().await;
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(kms_proto::FILE_DESCRIPTOR_SET)
             .build_v1();
@@ -115,14 +110,7 @@ impl Server {
         let drills = drills::DrillsService::new(Arc::clone(&self.handles));
         let upgrade = upgrade::UpgradeService::new(Arc::clone(&self.handles));
         let data_plane = data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
-        let router = TonicServer::builder()
-            .layer(tower::layer::layer_fn(|inner| deadline::Deadline::new(inner, REQUEST_TIMEOUT)))
-            .max_concurrent_streams(STREAMS_MAX)
-            .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-            .tcp_nodelay(true)
-            .layer(tower::layer::layer_fn(connection_use::CountUse))
-            .add_service(KmsServer::new(data_plane))
+        let routes = Routes::new(KmsServer::new(data_plane))
             .add_service(ClusterServer::with_interceptor(operator, identity::admit_operators))
             .add_service(ResidencyServer::with_interceptor(residency, identity::admit_operators))
             .add_service(AccessServer::with_interceptor(access, identity::admit_operators))
@@ -138,8 +126,7 @@ impl Server {
             .add_service(peers)
             .add_service(health)
             .add_service(reflection);
-        let stopping = shutdown.clone();
-        let serving = router.serve_with_incoming_shutdown(incoming, async move { stopping.cancelled().await });
+        let serving = serve_routes(routes, incoming, shutdown.clone());
         let deadline = async {
             shutdown.cancelled().await;
             tokio::time::sleep(self.limits.shutdown_grace).await;
@@ -155,10 +142,37 @@ impl Server {
     }
 }
 
+/// Serves these services until shutdown, and then until the calls in progress have ended.
+pub(crate) async fn serve_routes(
+    routes: Routes,
+    incoming: tls::Incoming,
+    shutdown: CancellationToken,
+) -> Result<(), tonic::transport::Error> {
+    let router = TonicServer::builder()
+        .layer(tower::layer::layer_fn(|inner| deadline::Deadline::new(inner, REQUEST_TIMEOUT)))
+        .max_concurrent_streams(STREAMS_MAX)
+        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .tcp_nodelay(true)
+        .layer(tower::layer::layer_fn(connection_use::CountUse))
+        .add_routes(routes);
+    router.serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned()).await
+}
+
+/// Returns how a node accepts gRPC connections.
+pub(crate) fn incoming_settings(config: &NodeConfig) -> IncomingSettings {
+    IncomingSettings {
+        cluster_id: config.cluster_id.clone(),
+        handshakes_max: config.limits.grpc_handshakes_max,
+        connections_max: config.limits.grpc_connections_max,
+        handshake_timeout: HANDSHAKE_TIMEOUT,
+        idle_timeout: config.limits.grpc_idle_timeout,
+    }
+}
+
 /// Creates the service `grpc.health.v1`. It reports SERVING as long as the process runs; for readiness use `/readyz`.
-async fn health_service(
-    _handles: &Handles,
-) -> tonic_health::pb::health_server::HealthServer<impl tonic_health::pb::health_server::Health> {
+async fn health_service() -> tonic_health::pb::health_server::HealthServer<impl tonic_health::pb::health_server::Health>
+{
     let (reporter, service) = tonic_health::server::health_reporter();
     reporter.set_serving::<KmsServer<data_plane::DataPlane>>().await;
     service

@@ -15,10 +15,10 @@ mod tests;
 
 use crate::config::ApiTls;
 use identity::IdentityError;
-use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub(crate) use credentials::Credentials;
 pub(crate) use handshake::{ServerTls, TlsDoor};
 pub(crate) use identity::PeerIdentity;
 pub(crate) use in_force::{NodeName, NodeTls};
-pub(crate) use incoming::{IncomingSettings, Peer, incoming};
+pub(crate) use incoming::{Incoming, IncomingSettings, Peer, incoming};
 
 /// Why TLS could not be set up from its files.
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +91,7 @@ pub(crate) enum TlsError {
 ///
 /// # Errors
 /// [`TlsError`] names the file that cannot be used.
-fn api_server_config(files: &ApiTls) -> Result<Arc<ServerConfig>, TlsError> {
+pub(crate) fn api_server_config(files: &ApiTls) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = certificates(&files.cert)?;
     let key = own_key(&files.key, &chain, &files.cert)?;
     let mut config = ServerConfig::builder_with_provider(provider())
@@ -102,6 +102,26 @@ fn api_server_config(files: &ApiTls) -> Result<Arc<ServerConfig>, TlsError> {
         .map_err(TlsError::Unusable)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Ok(Arc::new(config))
+}
+
+/// Creates the configuration of a client of the AWS KMS API that trusts the authorities in a file.
+///
+/// # Errors
+/// [`TlsError`] names the file that cannot be used.
+pub(crate) fn api_client_config(authority: &Path) -> Result<ClientConfig, TlsError> {
+    let builder = ClientConfig::builder_with_provider(provider()).with_protocol_versions(VERSIONS);
+    Ok(builder
+        .map_err(TlsError::Unusable)?
+        .with_root_certificates(roots(&certificates(authority)?)?)
+        .with_no_client_auth())
+}
+
+fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
+    let mut roots = RootCertStore::empty();
+    for certificate in certificates {
+        roots.add(certificate.clone()).map_err(TlsError::Unusable)?;
+    }
+    Ok(roots)
 }
 
 static VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TLS13];

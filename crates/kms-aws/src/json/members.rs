@@ -3,6 +3,7 @@
 
 mod grants;
 
+use super::blob_codec;
 use super::constraint::{
     GRANT_TOKEN, KEY_MATERIAL_ID, REGION, TAG_KEY, TAG_VALUE, TextConstraint, length_at_least, length_at_most,
     no_secret, not_null, sentence, value_at_least, value_at_most,
@@ -10,7 +11,6 @@ use super::constraint::{
 use super::value::{Entries, Json};
 use crate::{Fault, WireError};
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use kms_audit::Elements;
 use kms_service::{KmsError, Recipient, Validation};
 use kms_types::{EncryptionContext, KeyMaterialId, RegionName, Timestamp};
@@ -450,7 +450,7 @@ fn read_blob(
     };
     // The buffer has the full length, because a growing one would leave unwiped copies.
     let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() / 4 * 3 + 3));
-    if STANDARD.decode_vec(text.as_bytes(), &mut bytes).is_err() {
+    if blob_codec().decode_vec(text.as_bytes(), &mut bytes).is_err() {
         let fault = || WireError::Serialization(Cow::Borrowed("The value of a Blob is not valid base64."));
         faults.wrong_type.get_or_insert_with(fault);
         return None;

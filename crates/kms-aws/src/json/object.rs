@@ -1,7 +1,7 @@
 //! Writes JSON objects directly into a buffer.
 
+use super::blob_codec;
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kms_service::Delivered;
 use kms_types::Timestamp;
@@ -100,7 +100,7 @@ impl Object<'_> {
         self.buffer.resize(start + base64_len(value.len()), b'=');
         if let Some(room) = self.buffer.get_mut(start..) {
             // The buffer has exactly the encoded length, so this cannot fail.
-            let _infallible = STANDARD.encode_slice(value, room);
+            let _infallible = blob_codec().encode_slice(value, room);
         }
         self.buffer.push(b'"');
     }
@@ -205,7 +205,7 @@ mod tests {
     fn blobs_of_all_lengths_have_the_computed_size() {
         for length in 0..20 {
             let written = object(16, |o| o.blob("B", &vec![7; length]));
-            let expected = format!(r#"{{"B":"{}"}}"#, STANDARD.encode(vec![7; length]));
+            let expected = format!(r#"{{"B":"{}"}}"#, base64::prelude::BASE64_STANDARD.encode(vec![7; length]));
             assert_eq!(written, expected.as_bytes());
         }
     }

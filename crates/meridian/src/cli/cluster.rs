@@ -24,11 +24,12 @@ pub(crate) struct ClusterArgs {
     cluster: Option<PathBuf>,
     /// Longest time that the command waits for the cluster, such as 500ms, 30s or 2m [default: 10s for an answer, 30s
     /// for a change or for the first Region that answers].
-    #[arg(long, value_name = "TIME", global = true, value_parser = timeout)]
+    #[arg(long, value_name = "TIME", global = true, value_parser = length_of_time)]
     timeout: Option<Duration>,
 }
 
-fn timeout(text: &str) -> Result<Duration, String> {
+/// Parses an option's length of time, which must not be zero.
+pub(super) fn length_of_time(text: &str) -> Result<Duration, String> {
     let time = parse_duration(text).filter(|time| !time.is_zero());
     time.ok_or_else(|| "must be a length of time such as 500ms, 30s or 2m".to_owned())
 }
@@ -111,6 +112,25 @@ impl Cluster {
     }
 }
 
+/// Returns the files of the certificate that `--principal` names, or else those of the development cluster's principal.
+///
+/// # Errors
+/// Fails when there is neither, or the file has another name than `meridian certificates principal` gives it.
+pub(super) fn principal_files(
+    named: Option<&Path>,
+    development: Option<&runtime_file::RuntimeFile>,
+    ca: &Path,
+) -> Result<TlsFiles, Failure> {
+    let usual = development.map(|running| running.data_dir.join("principal-meridian.pem"));
+    let cert = named.map(Path::to_owned).or(usual).ok_or_else(|| {
+        Failure::usage("--principal is needed, a client certificate; see `meridian certificates principal --help`")
+    })?;
+    let name = cert.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".pem"));
+    let name =
+        name.ok_or_else(|| Failure::usage("--principal must name a file NAME.pem, with NAME-key.pem beside it"))?;
+    Ok(TlsFiles { key: cert.with_file_name(format!("{name}-key.pem")), cert, ca: ca.to_owned() })
+}
+
 /// Returns the error for a port without a development cluster.
 pub(crate) fn none_running(port: u16) -> Failure {
     Failure::unavailable(format!("no development cluster is running at port {port}; start one with `meridian dev`"))
@@ -174,6 +194,13 @@ fn parse_endpoints<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> anyho
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_key_of_a_principal_is_beside_its_certificate() {
+        let files = |name| principal_files(Some(Path::new(name)), None, Path::new("ca.pem"));
+        assert_eq!(files("prod/principal-a.pem").unwrap().key, Path::new("prod/principal-a-key.pem"));
+        files("prod/principal-a.crt").unwrap_err();
+    }
 
     #[test]
     fn regions_are_added_to_a_cluster_file_moved_and_removed() {

@@ -119,19 +119,15 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
 
 fn environment(port: u16, region: Option<String>) -> anyhow::Result<()> {
     let cluster = runtime_file::read(port)?.ok_or_else(|| super::cluster::none_running(port))?;
-    let region = match region {
-        Some(region) if cluster.regions.iter().any(|known| known.region == region) => region,
-        Some(region) => return Err(Failure::failed(format!("there is no Region {region} in the cluster")).into()),
-        None => cluster.regions.first().map(|first| first.region.clone()).unwrap_or_default(),
-    };
+    let region = cluster.region_or_first(region.as_deref())?;
     let principals = load_principals(&cluster.principals_file, None)?;
     let principal = principals.first().ok_or_else(|| Failure::configuration("the principals file is empty"))?;
     let exports = [
         ("AWS_ENDPOINT_URL", cluster.front_door.as_str()),
         ("AWS_ACCESS_KEY_ID", principal.access_key.as_str()),
         ("AWS_SECRET_ACCESS_KEY", principal.secret_key.expose()),
-        ("AWS_REGION", region.as_str()),
-        ("AWS_DEFAULT_REGION", region.as_str()),
+        ("AWS_REGION", region),
+        ("AWS_DEFAULT_REGION", region),
     ];
     for (name, value) in exports {
         output::line(format_args!("export {name}={}", shell_quote(value)));

@@ -34,6 +34,18 @@ pub(crate) struct RuntimeFile {
     pub(crate) regions: Vec<RegionEndpoints>,
 }
 
+impl RuntimeFile {
+    /// Returns the wanted Region, or the first one if none is wanted.
+    ///
+    /// # Errors
+    /// Fails when the cluster has no such Region.
+    pub(crate) fn region_or_first(&self, wanted: Option<&str>) -> anyhow::Result<&str> {
+        let mut regions = self.regions.iter().map(|known| known.region.as_str());
+        let found = regions.find(|known| wanted.is_none_or(|wanted| wanted == *known));
+        found.with_context(|| format!("there is no Region {} in the cluster", wanted.unwrap_or_default()))
+    }
+}
+
 /// Addresses of one Region.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct RegionEndpoints {

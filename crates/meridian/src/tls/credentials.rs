@@ -2,7 +2,7 @@
 
 use super::expiry::first_end;
 use super::identity::uri_of;
-use super::{TlsError, VERSIONS, certificates, own_key, provider};
+use super::{TlsError, VERSIONS, certificates, own_key, provider, roots};
 use crate::config::TlsFiles;
 use crate::pki;
 use kms_types::{ClusterId, RegionName};
@@ -30,11 +30,8 @@ impl Credentials {
     /// # Errors
     /// [`TlsError`] names the file.
     pub(crate) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
-        let mut authority = RootCertStore::empty();
         let authority_chain = certificates(&files.ca)?;
-        for certificate in &authority_chain {
-            authority.add(certificate.clone()).map_err(TlsError::Unusable)?;
-        }
+        let authority = roots(&authority_chain)?;
         let chain = certificates(&files.cert)?;
         let key = own_key(&files.key, &chain, &files.cert)?;
         Ok(Self { files: files.clone(), authority: Arc::new(authority), authority_chain, chain, key })

@@ -5,15 +5,14 @@ use super::journal::Journal;
 use super::load::{Load, Target};
 use super::{Settings, fault};
 use crate::cli::client::{Client, StatusAnswer, within};
+use crate::cli::cluster::principal_files;
 use crate::cli::cluster::{Cluster, ClusterArgs};
 use crate::cli::keys::{describe_key, summary};
-use crate::config::TlsFiles;
 use crate::dev::runtime_file::{self, RuntimeFile};
 use crate::exit::Failure;
 use crate::output;
 use kms_proto::cluster::v1::{CreateUserRequest, DescribeKeyResponse, UserName};
 use kms_types::{KeyArn, KeyRef, RegionName};
-use std::path::Path;
 use std::sync::Arc;
 
 /// Path of the users that exist for a drill.
@@ -83,15 +82,7 @@ impl Stage {
     pub(super) async fn connect(cluster: &ClusterArgs, settings: &Settings) -> anyhow::Result<Self> {
         let development = if cluster.names_file() { None } else { runtime_file::read(cluster.port())? };
         let found = cluster.find()?;
-        let certificate = match (&settings.principal, &development) {
-            (Some(certificate), _) => certificate.clone(),
-            (None, Some(running)) => running.data_dir.join("principal-meridian.pem"),
-            (None, None) => {
-                let how = "see `meridian certificates principal --help`";
-                return Err(Failure::usage(format!("--principal is needed, a client certificate; {how}")).into());
-            }
-        };
-        let tls = TlsFiles { key: key_beside(&certificate)?, cert: certificate, ca: found.tls.ca.clone() };
+        let tls = principal_files(settings.principal.as_deref(), development.as_ref(), &found.tls.ca)?;
         let (operator, principal) = (Client::new(found.clone())?, Client::new(Cluster { tls, ..found })?);
         let statuses = operator.statuses(|_| false).await?;
         check_health(&statuses)?;
@@ -188,14 +179,6 @@ impl Stage {
     }
 }
 
-/// Returns the file with the key of a certificate, as `meridian certificates principal` names it.
-fn key_beside(certificate: &Path) -> Result<std::path::PathBuf, Failure> {
-    let name = certificate.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".pem"));
-    let name =
-        name.ok_or_else(|| Failure::usage("--principal must name a file NAME.pem, with NAME-key.pem beside it"))?;
-    Ok(certificate.with_file_name(format!("{name}-key.pem")))
-}
-
 /// Checks that every Region answers and takes part, and that one leads. A drill on an impaired cluster could end it.
 fn check_health(answers: &[StatusAnswer]) -> Result<(), Failure> {
     let refuse = |reason: String| Err(Failure::unavailable(format!("{reason}; a drill needs a healthy cluster")));
@@ -219,12 +202,6 @@ fn check_health(answers: &[StatusAnswer]) -> Result<(), Failure> {
 mod tests {
     use super::*;
     use kms_proto::cluster::v1::{PeerStatus, StatusResponse};
-
-    #[test]
-    fn the_key_of_a_certificate_is_beside_it() {
-        assert_eq!(key_beside(Path::new("a/app.pem")).unwrap(), Path::new("a/app-key.pem"));
-        key_beside(Path::new("a/app.crt")).unwrap_err();
-    }
 
     #[test]
     fn a_drill_needs_a_healthy_cluster() {

@@ -1,0 +1,81 @@
+//! AWS Signature Version 4 for the one form of request that the benchmark sends.
+
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
+use http::HeaderMap;
+use kms_types::RegionName;
+use zeroize::Zeroizing;
+
+const SIGNED_HEADERS: &str = "content-type;host;x-amz-date;x-amz-target";
+/// Length of the date at the start of `X-Amz-Date`.
+const DATE_BYTES: usize = 8;
+
+/// Returns a time in the form of `X-Amz-Date`.
+pub(super) fn amz_date(time: jiff::Timestamp) -> String {
+    time.strftime("%Y%m%dT%H%M%SZ").to_string()
+}
+
+/// Signs for one principal and Region.
+#[derive(Clone)]
+pub(super) struct Signer {
+    access_key: String,
+    region: RegionName,
+    secret: Key,
+    /// The credential scope of the last request, and its signing key.
+    today: Option<(String, Key)>,
+}
+
+impl Signer {
+    pub(super) fn new(access_key: &str, secret_key: &str, region: &RegionName) -> Self {
+        let secret = Key::new(HMAC_SHA256, Zeroizing::new(["AWS4", secret_key].concat()).as_bytes());
+        Self { access_key: access_key.to_owned(), region: region.clone(), secret, today: None }
+    }
+
+    /// Returns the `Authorization` header of `POST /`, or `None` if a header to sign is missing.
+    pub(super) fn authorization(&mut self, headers: &HeaderMap, body: &[u8]) -> Option<String> {
+        let time = headers.get("x-amz-date")?.to_str().ok()?;
+        let date = time.get(..DATE_BYTES)?;
+        self.today.take_if(|(scope, _)| !scope.starts_with(date));
+        let (scope, key) = self.today.get_or_insert_with(|| {
+            let parts = [date, self.region.as_str(), "kms", "aws4_request"];
+            let derive = |key: Key, part: &&str| Key::new(HMAC_SHA256, sign(&key, part.as_bytes()).as_ref());
+            (parts.join("/"), parts.iter().fold(self.secret.clone(), derive))
+        });
+        let (mut text, mut digits) = (String::with_capacity(512), [0; 64]);
+        text.push_str("POST\n/\n\n");
+        for name in SIGNED_HEADERS.split(';') {
+            text.extend([name, ":", headers.get(name)?.to_str().ok()?, "\n"]);
+        }
+        text.extend(["\n", SIGNED_HEADERS, "\n", in_hex(digest(&SHA256, body).as_ref(), &mut digits)?]);
+        let hash = digest(&SHA256, text.as_bytes());
+        text.clear();
+        text.extend(["AWS4-HMAC-SHA256\n", time, "\n", scope, "\n", in_hex(hash.as_ref(), &mut digits)?]);
+        let signature = sign(key, text.as_bytes());
+        text.clear();
+        text.extend(["AWS4-HMAC-SHA256 Credential=", &self.access_key, "/", scope]);
+        text.extend([", SignedHeaders=", SIGNED_HEADERS, ", Signature=", in_hex(signature.as_ref(), &mut digits)?]);
+        Some(text)
+    }
+}
+
+fn in_hex<'a>(bytes: &[u8], digits: &'a mut [u8; 64]) -> Option<&'a str> {
+    hex::encode_to_slice(bytes, digits).ok()?;
+    str::from_utf8(digits).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_signer_changes_its_key_at_midnight() {
+        let new = || Signer::new("id", "secret", &RegionName::parse("eu-west-1").unwrap());
+        let at = |signer: &mut Signer, time: &str| {
+            let headers = SIGNED_HEADERS.split(';').map(|name| (name.parse().unwrap(), time.parse().unwrap()));
+            signer.authorization(&headers.collect(), b"{}").unwrap()
+        };
+        let mut signer = new();
+        assert!(at(&mut signer, "20260101T235959Z").contains("id/20260101/eu-west-1/kms/aws4_request"));
+        assert_eq!(at(&mut signer, "20260102T000000Z"), at(&mut new(), "20260102T000000Z"));
+    }
+}

@@ -1,0 +1,46 @@
+//! Measures clusters with large states, and idle ones. `docs/performance.md` has the commands and the figures.
+#![expect(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
+)]
+
+mod control;
+mod region;
+mod requests;
+
+use meridian_tests::{Cluster, http1};
+use std::process::ExitCode;
+
+#[tokio::main]
+async fn main() -> ExitCode {
+    let count = |usual: usize| std::env::args().nth(2).map_or(usual, |count| count.parse().unwrap());
+    match std::env::args().nth(1).as_deref() {
+        Some("keys") => region::keys(count(1_000_000)).await,
+        Some("versions") => region::versions(count(10_000)).await,
+        Some("grants") => region::grants(count(100_000)).await,
+        Some("principals") => control::principals(count(10_000)).await,
+        Some("absence") => control::absence(count(100_000)).await,
+        Some("changes") => control::changes().await,
+        Some("idle") => control::idle().await,
+        _ => {
+            println!("usage: scale keys|versions|grants|principals|absence [COUNT], or scale changes|idle");
+            return ExitCode::from(2);
+        }
+    }
+    ExitCode::SUCCESS
+}
+
+/// Returns the value of a metric without labels.
+async fn metric(cluster: &Cluster, region: &str, name: &str) -> f64 {
+    let text = String::from_utf8(http1::get(&cluster.operations(region), "/metrics").await.body).unwrap();
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap().parse().unwrap()
+}
+
+async fn cpu_seconds(cluster: &Cluster, region: &str) -> f64 {
+    metric(cluster, region, "process_cpu_seconds_total").await
+}
+
+async fn memory_mib(cluster: &Cluster, region: &str) -> f64 {
+    metric(cluster, region, "process_resident_memory_bytes").await / f64::from(1 << 20)
+}

@@ -1,0 +1,60 @@
+//! Many requests on blocking connections. They are signed in advance, so that the client takes little of the machine.
+
+use meridian_tests::Cluster;
+use meridian_tests::sigv4::{self, Signer};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::time::Duration;
+
+/// Signed requests to one Region.
+pub(crate) struct Requests {
+    address: String,
+    texts: Vec<String>,
+}
+
+impl Requests {
+    pub(crate) fn new(cluster: &Cluster, region: &str, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
+        let (address, signer, time) = (cluster.api(region), Signer::administrator(region), sigv4::time(0));
+        let (key, target) = (signer.signing_key(&time[..8]), format!("TrentService.{operation}"));
+        let json = "application/x-amz-json-1.1";
+        let headers = [("content-type", json), ("host", &address), ("x-amz-date", &time), ("x-amz-target", &target)];
+        let head: String = headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let texts = bodies.map(|body| {
+            let (signed, length) = (signer.authorization_with(&key, &time, &headers, body.as_bytes()), body.len());
+            format!("POST / HTTP/1.1\r\n{head}authorization: {signed}\r\ncontent-length: {length}\r\n\r\n{body}")
+        });
+        Self { texts: texts.collect(), address }
+    }
+
+    /// Sends all requests, which must succeed, and returns the bodies of the answers in order.
+    pub(crate) fn send(&self, connections: usize) -> Vec<String> {
+        std::thread::scope(|scope| {
+            let shares = self.texts.chunks(self.texts.len().div_ceil(connections));
+            let threads: Vec<_> = shares.map(|share| scope.spawn(|| self.send_share(share))).collect();
+            threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
+        })
+    }
+
+    fn send_share(&self, texts: &[String]) -> Vec<String> {
+        let socket = TcpStream::connect(&self.address).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        let mut reader = BufReader::new(&socket);
+        let exchange = |text: &String| {
+            (&socket).write_all(text.as_bytes()).unwrap();
+            let mut head = String::with_capacity(512);
+            while reader.read_line(&mut head).unwrap() > "\r\n".len() {}
+            let length = head.rsplit_once("Content-Length: ").and_then(|(_, rest)| rest.lines().next()).unwrap();
+            let mut body = vec![0; length.parse().unwrap()];
+            reader.read_exact(&mut body).unwrap();
+            let body = String::from_utf8(body).unwrap();
+            assert!(head.starts_with("HTTP/1.1 200"), "{body}");
+            body
+        };
+        texts.iter().map(exchange).collect()
+    }
+}
+
+/// Returns a text member of an answer, at any depth.
+pub(crate) fn member(body: &str, name: &str) -> Option<String> {
+    Some(body.split_once(&format!("\"{name}\":\""))?.1.split_once('"')?.0.to_owned())
+}
