@@ -143,7 +143,7 @@ impl Victim<'_> {
         command.arg(directory.join("node.toml")).envs(clock.environment()).kill_on_drop(true);
         let mut node = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
         healthy(self.cluster).await;
-        clock.set(self.random.pick(&["+8d", "-8d"]));
+        clock.set(self.random.pick::<&str>(&["+8d", "-8d"]));
         faults::last(&mut self.random).await;
         clock.set("+0");
         let operations = self.cluster.operations(self.region);

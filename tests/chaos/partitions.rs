@@ -23,7 +23,7 @@ async fn partitions_cause_no_split_brain_and_lose_no_change() {
     let mut cuts: Vec<CutOff> = Vec::new();
     let started = Instant::now();
     while started.elapsed() < FAULTS {
-        cuts.extend(faults::disturb_links(&cluster, random.pick(&REGIONS), &mut random).await);
+        cuts.extend(faults::disturb_links(&cluster, random.pick::<&str>(&REGIONS), &mut random).await);
         faults::calm(&mut random).await;
     }
     workload.judge(&cuts).await;
