@@ -195,7 +195,7 @@ impl Verifier {
         let entry = self.check_head(principals, parts, &presented, now)?;
         let canonical = canonical::hash(parts, &query, &presented, body).ok_or(SignatureFault::Mismatch)?;
         let secret = &entry.principal.secret;
-        let scope = (&presented.stamp, self.region.as_str(), self.service);
+        let scope = signing_key::Scope { date: &presented.stamp, region: self.region.as_str(), service: self.service };
         let key = if self.service == KMS {
             entry.signing_keys.get_or_derive(secret, scope)
         } else {

@@ -57,7 +57,8 @@ impl KeptKeys {
     /// # Errors
     /// [`CryptoError::Entropy`] when the random source fails.
     pub fn wrap(
-        (sealing, signing): (&SealingKey, &SigningKey),
+        sealing: &SealingKey,
+        signing: &SigningKey,
         root: &RootKey,
         salt: Option<&[u8; SALT_BYTES]>,
         bound: KeptFor<'_>,

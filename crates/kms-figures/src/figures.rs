@@ -38,7 +38,7 @@ pub struct Batch(BTreeMap<u32, BTreeMap<(AccountId, KeyId, Operation), u64>>);
 
 impl Batch {
     /// Counts a successful request with a key.
-    pub fn count(&mut self, time: Timestamp, (account, key, operation): (AccountId, KeyId, Operation)) {
+    pub fn count(&mut self, time: Timestamp, account: AccountId, key: KeyId, operation: Operation) {
         *self.0.entry(minute_of(time)).or_default().entry((account, key, operation)).or_default() += 1;
     }
 }

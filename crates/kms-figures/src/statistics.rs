@@ -57,7 +57,7 @@ impl Window {
     /// Divides the time from `start` to `end` into periods. Rounds the start down to a minute, or to the length of the
     /// blocks that are kept of its age, as CloudWatch does.
     #[must_use]
-    pub fn new((start, end): (Timestamp, Timestamp), period: u32, now: Timestamp) -> Self {
+    pub fn new(start: Timestamp, end: Timestamp, period: u32, now: Timestamp) -> Self {
         let (start, end) = (start.millis() / 1000, end.millis() / 1000);
         let age = (now.millis() / 1000).saturating_sub(start) / MINUTE;
         let kept = KEPT.iter().find(|(_, age_max)| age < u64::from(*age_max));

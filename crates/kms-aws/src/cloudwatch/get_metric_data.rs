@@ -198,7 +198,7 @@ impl Request {
         if queries.len() > QUERIES_MAX {
             return Err(invalid(format!("The parameter MetricDataQueries has more than {QUERIES_MAX} members.")));
         }
-        let range = self.range.bounds().map_err(|fault| match fault {
+        let (start, end) = self.range.bounds().map_err(|fault| match fault {
             CloudWatchFault::InvalidValue(text) => invalid(text),
             other => other,
         })?;
@@ -230,7 +230,7 @@ impl Request {
             let has_unit = |measure: Measure| stat.unit.as_deref().is_none_or(|wanted| wanted == unit(measure));
             let metric = scope.find(namespace, metric_name, &dimensions.0).filter(|metric| has_unit(metric.measure));
             let label = query.label.as_deref().unwrap_or(metric_name);
-            let window = Window::new(range, period, region.now);
+            let window = Window::new(start, end, period, region.now);
             if query.return_data.is_none_or(|Flag(wanted)| wanted) {
                 asked.push(Asked { id: &query.id, label, statistic, metric, window });
             }

@@ -42,11 +42,11 @@ pub(super) async fn run(
     region.service.authorise_figures(caller, FiguresRequest::Statistics)?;
     let namespace = request.namespace.as_deref().ok_or(CloudWatchFault::Missing("Namespace"))?;
     let name = request.metric_name.as_deref().ok_or(CloudWatchFault::Missing("MetricName"))?;
-    let (statistics, range) = (request.statistics()?, request.range.bounds()?);
+    let (statistics, (start, end)) = (request.statistics()?, request.range.bounds()?);
     let period = request.period.ok_or(CloudWatchFault::Missing("Period"))?;
     // Text not verified.
     let invalid = || CloudWatchFault::InvalidValue("The parameter Period must be a multiple of 60.".to_owned());
-    let window = Window::new(range, metrics::period(period).ok_or_else(invalid)?, region.now);
+    let window = Window::new(start, end, metrics::period(period).ok_or_else(invalid)?, region.now);
     if window.periods() > PERIODS_MAX {
         return Err(too_many(window.periods()));
     }

@@ -108,7 +108,7 @@ impl CloudWatchProtocol {
                 let members = members.into_iter().map(|(name, text)| (name, Answer::Text(text.to_owned())));
                 cbor::write(&Answer::Object(members.collect()))
             }
-            Self::Query => xml::error_in(NAMESPACE, (code.query, code.status.is_server_error()), &message, request_id),
+            Self::Query => xml::error_in(NAMESPACE, code.query, code.status.is_server_error(), &message, request_id),
         }
     }
 }

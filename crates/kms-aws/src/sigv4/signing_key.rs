@@ -12,7 +12,12 @@ use zeroize::Zeroize as _;
 pub(super) const TERMINATOR: &str = "aws4_request";
 
 /// Date, Region and service of a key.
-pub(super) type Scope<'a> = (&'a AmzDate, &'a str, &'static str);
+#[derive(Clone, Copy)]
+pub(super) struct Scope<'a> {
+    pub(super) date: &'a AmzDate,
+    pub(super) region: &'a str,
+    pub(super) service: &'static str,
+}
 
 /// The HMAC state initialised with the signing key of one date, Region and service.
 pub(super) struct SigningKey {
@@ -24,7 +29,7 @@ pub(super) struct SigningKey {
 
 impl SigningKey {
     /// Derives the key: a chain of four HMACs (AWS SigV4, "Calculate the signature").
-    pub(super) fn derive(secret: &SecretAccessKey, (date, region, service): Scope<'_>) -> Self {
+    pub(super) fn derive(secret: &SecretAccessKey, Scope { date, region, service }: Scope<'_>) -> Self {
         let mut first = Vec::with_capacity(4 + secret.expose().len());
         first.extend_from_slice(b"AWS4");
         first.extend_from_slice(secret.expose().as_bytes());
@@ -59,7 +64,7 @@ pub(crate) struct SigningKeys([ArcSwapOption<SigningKey>; 8]);
 
 impl SigningKeys {
     pub(super) fn get_or_derive(&self, secret: &SecretAccessKey, scope: Scope<'_>) -> Arc<SigningKey> {
-        let (date, region, service) = scope;
+        let Scope { date, region, service } = scope;
         let slot = &self.0[usize::try_from(date.day() % 8).unwrap_or_default()];
         if let Some(key) = slot.load_full().filter(|key| key.fits(date, region, service)) {
             return key;
@@ -84,15 +89,18 @@ mod tests {
     #[test]
     fn derivation_matches_the_documented_key() {
         let documented = hex::decode("c4afb1cc5771d871763a393e44b703571b55cc28424d1a5e86da6ed3c154a4b9").unwrap();
-        let derived =
-            SigningKey::derive(&SecretAccessKey::new(SECRET.into()), (&date("20150830T123600Z"), "us-east-1", "iam"));
+        let derived = SigningKey::derive(
+            &SecretAccessKey::new(SECRET.into()),
+            Scope { date: &date("20150830T123600Z"), region: "us-east-1", service: "iam" },
+        );
         assert_eq!(derived.sign(b"").as_ref(), sign(&Key::new(HMAC_SHA256, &documented), b"").as_ref());
     }
 
     #[test]
     fn a_key_is_derived_once_per_date_and_region() {
         let (keys, secret) = (SigningKeys::default(), SecretAccessKey::new(SECRET.into()));
-        let get = |day: &str, region: &str| keys.get_or_derive(&secret, (&date(day), region, "kms"));
+        let get =
+            |day: &str, region: &str| keys.get_or_derive(&secret, Scope { date: &date(day), region, service: "kms" });
         let first = get("20150830T000000Z", "us-east-1");
         assert!(Arc::ptr_eq(&first, &get("20150830T235959Z", "us-east-1")));
         assert!(!Arc::ptr_eq(&first, &get("20150830T000000Z", "eu-west-1")));

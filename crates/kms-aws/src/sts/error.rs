@@ -77,7 +77,7 @@ impl StsFault {
     /// Returns the error body.
     pub(crate) fn body(&self, request_id: RequestId) -> Bytes {
         let (code, status) = self.row();
-        xml::error((code, status.is_server_error()), &self.to_string(), request_id)
+        xml::error(code, status.is_server_error(), &self.to_string(), request_id)
     }
 }
 

@@ -73,12 +73,12 @@ pub(crate) fn response_in(
 }
 
 /// Writes an error response with its code. `is_ours` is whether the service is at fault.
-pub(super) fn error(code: (&str, bool), message: &str, request_id: RequestId) -> Bytes {
-    error_in(NAMESPACE, code, message, request_id)
+pub(super) fn error(code: &str, is_ours: bool, message: &str, request_id: RequestId) -> Bytes {
+    error_in(NAMESPACE, code, is_ours, message, request_id)
 }
 
 /// Like [`error`], for a service with another namespace.
-pub(crate) fn error_in(namespace: &str, (code, is_ours): (&str, bool), message: &str, request_id: RequestId) -> Bytes {
+pub(crate) fn error_in(namespace: &str, code: &str, is_ours: bool, message: &str, request_id: RequestId) -> Bytes {
     document(|elements| {
         elements.root(namespace, "ErrorResponse", |answer| {
             answer.within("Error", |error| {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn texts_are_escaped_and_characters_that_xml_forbids_are_omitted() {
-        let body = error(("ValidationError", false), "a<b>&\"c\"\u{0}\u{b}\u{ffff}é", RequestId::from_random([7; 16]));
+        let body = error("ValidationError", false, "a<b>&\"c\"\u{0}\u{b}\u{ffff}é", RequestId::from_random([7; 16]));
         let expected = "<ErrorResponse xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"><Error><Type>Sender</Type>\
                         <Code>ValidationError</Code><Message>a&lt;b&gt;&amp;&quot;c&quot;é</Message></Error>\
                         <RequestId>07070707-0707-4707-8707-070707070707</RequestId></ErrorResponse>";

@@ -14,7 +14,7 @@ fn kept(salt: Option<&[u8; 16]>) -> (SealingKey, SigningKey, Vec<u8>) {
     let signing = SigningKey::generate(&Stream::new("frozen signing key")).unwrap();
     let bound = KeptFor { cluster_id: &cluster("cluster-1"), region: &region };
     let entropy = Stream::new("frozen kept nonces");
-    let kept = KeptKeys::wrap((&sealing, &signing), &root("frozen root key"), salt, bound, &entropy).unwrap();
+    let kept = KeptKeys::wrap(&sealing, &signing, &root("frozen root key"), salt, bound, &entropy).unwrap();
     (sealing, signing, kept)
 }
 

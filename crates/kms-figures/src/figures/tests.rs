@@ -23,7 +23,7 @@ fn at(seconds: u64) -> Timestamp {
 /// Figures of one Encrypt at each of these seconds.
 fn encrypted(seconds: impl IntoIterator<Item = u64>) -> Figures {
     let mut batch = Batch::default();
-    seconds.into_iter().for_each(|second| batch.count(at(second), (account(), key(1), Operation::Encrypt)));
+    seconds.into_iter().for_each(|second| batch.count(at(second), account(), key(1), Operation::Encrypt));
     let mut figures = Figures::default();
     figures.add(batch);
     figures
@@ -31,7 +31,7 @@ fn encrypted(seconds: impl IntoIterator<Item = u64>) -> Figures {
 
 fn sums(figures: &Figures, (start, end): (u64, u64), period: u32) -> Vec<(u64, f64)> {
     let metric = Metric { account: account(), key: key(1), measure: Measure::Successes(Operation::Encrypt) };
-    let points = figures.statistics(&[(metric, Window::new((at(start), at(end)), period, at(NOW)))]);
+    let points = figures.statistics(&[(metric, Window::new(at(start), at(end), period, at(NOW)))]);
     points[0].iter().map(|(time, summary)| (*time, summary.sum)).collect()
 }
 
@@ -83,7 +83,7 @@ fn requests_count_again_after_the_clock_was_years_ahead() {
 
 fn encrypted_batch(second: u64) -> BTreeMap<u32, BTreeMap<(AccountId, KeyId, Operation), u64>> {
     let mut batch = Batch::default();
-    batch.count(at(second), (account(), key(1), Operation::Encrypt));
+    batch.count(at(second), account(), key(1), Operation::Encrypt);
     batch.0
 }
 
@@ -108,7 +108,7 @@ fn the_stated_number_of_series_fits_with_all_details() {
     let mut batch = Batch::default();
     for number in 0..u8::try_from(SERIES_FOR_ALL_TIME).unwrap() {
         // A few hundred requests a minute take a byte more than a few.
-        (0..200).for_each(|_| batch.count(at(NOW), (account(), key(number), Operation::Encrypt)));
+        (0..200).for_each(|_| batch.count(at(NOW), account(), key(number), Operation::Encrypt));
     }
     let mut figures = Figures::default();
     figures.add(batch);
@@ -130,7 +130,7 @@ fn an_expiration_has_a_sample_in_each_minute_in_which_it_was_known() {
     figures.observe(at(NOW - 480), expiring(NOW + 1000));
     figures.observe(at(NOW - 60), expiring(NOW + 9000));
     let metric = Metric { account: account(), key: key(1), measure: Measure::SecondsUntilExpiration };
-    let points = figures.statistics(&[(metric, Window::new((at(NOW - 600), at(NOW)), 300, at(NOW)))]);
+    let points = figures.statistics(&[(metric, Window::new(at(NOW - 600), at(NOW), 300, at(NOW)))]);
     let [first, second] = [NOW - 600, NOW - 300].map(|period| points[0][&period]);
     assert_eq!((first.samples, first.minimum, first.maximum, first.average()), (3.0, 1480.0, 1600.0, 1540.0));
     assert_eq!((second.samples, second.sum), (1.0, 9060.0));
@@ -158,7 +158,7 @@ proptest! {
             figures.tidy(at(NOW));
         }
         let period = hours * 3600;
-        let window = Window::new((at(from - 86_400), at(NOW + 60)), period, at(NOW));
+        let window = Window::new(at(from - 86_400), at(NOW + 60), period, at(NOW));
         let metric = Metric { account: account(), key: key(1), measure: Measure::SecondsUntilExpiration };
         let points = figures.statistics(&[(metric, window)]).remove(0);
         let minutes = || (from / 60..=to / 60).map(|minute| (from + left).saturating_sub(minute * 60));
@@ -178,14 +178,14 @@ proptest! {
         for part in minutes.chunks(50) {
             let mut batch = Batch::default();
             part.iter().for_each(|(minute, number)| {
-                batch.count(at(NOW - minute * 60), (account(), key(*number), Operation::Decrypt));
+                batch.count(at(NOW - minute * 60), account(), key(*number), Operation::Decrypt);
             });
             figures.add(batch);
             if tidied {
                 figures.tidy(at(NOW));
             }
         }
-        let window = Window::new((at(NOW - 101 * 86_400), at(NOW + 60)), 86_400, at(NOW));
+        let window = Window::new(at(NOW - 101 * 86_400), at(NOW + 60), 86_400, at(NOW));
         let metrics = [0, 1, 2].map(|number| {
             (Metric { account: account(), key: key(number), measure: Measure::Successes(Operation::Decrypt) }, window)
         });

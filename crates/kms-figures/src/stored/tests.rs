@@ -15,7 +15,7 @@ fn a_file_of_version_1_is_readable_and_written_again() {
     let (account, used) = parse("111122223333", "89c3b0c3-5ffe-4d2c-8aa5-08af0e69709b").unwrap();
     let (_, expiring) = parse("111122223333", "08be20a1-e7ec-4253-bd34-75a74c1429d1").unwrap();
     let time = |seconds: u64| Timestamp::from_millis(seconds * 1000);
-    let window = Window::new((time(MINUTE), time(MINUTE + 60)), 60, time(MINUTE));
+    let window = Window::new(time(MINUTE), time(MINUTE + 60), 60, time(MINUTE));
     let metrics = [
         (used, Measure::Successes(Operation::Encrypt)),
         (used, Measure::Successes(Operation::Decrypt)),

@@ -133,13 +133,15 @@ fn check_principals(
 ) -> Result<(GrantPrincipal, Option<GrantPrincipal>), KmsError> {
     let grantee = principal_of(
         partition,
-        ("GranteePrincipal", request.grantee_principal.as_ref()),
-        ("GranteeServicePrincipal", request.grantee_service_principal.as_ref()),
+        "Grantee",
+        request.grantee_principal.as_ref(),
+        request.grantee_service_principal.as_ref(),
     )?;
     let retiring = principal_of(
         partition,
-        ("RetiringPrincipal", request.retiring_principal.as_ref()),
-        ("RetiringServicePrincipal", request.retiring_service_principal.as_ref()),
+        "Retiring",
+        request.retiring_principal.as_ref(),
+        request.retiring_service_principal.as_ref(),
     )?;
     let grantee = grantee
         .ok_or_else(|| KmsError::service("You must specify either GranteePrincipal or GranteeServicePrincipal."))?;

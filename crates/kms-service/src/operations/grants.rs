@@ -55,22 +55,24 @@ pub(crate) fn parse_grant_id(grant_id: &str) -> Result<GrantId, KmsError> {
 
 /// Returns the principal of two members of a request, one for an ARN and one for the name of a service. `None` if both
 /// are absent.
+/// `role` is the start of both members' names.
 ///
 /// # Errors
 /// A validation error if both are present (AWS's text is not verified), `InvalidArnException` for an ARN that cannot be
 /// a principal.
 pub(crate) fn principal_of(
     partition: Partition,
-    (name, arn): (&str, Option<&String>),
-    (service_name, service): (&str, Option<&String>),
+    role: &str,
+    arn: Option<&String>,
+    service: Option<&String>,
 ) -> Result<Option<GrantPrincipal>, KmsError> {
     match (arn, service) {
         (None, None) => Ok(None),
         (Some(arn), None) => parse_principal(partition, arn).map(Some),
         (None, Some(service)) => Ok(Some(GrantPrincipal::Service(service.clone()))),
-        (Some(_), Some(_)) => {
-            Err(KmsError::service(format!("You can specify either {name} or {service_name}, but not both.")))
-        }
+        (Some(_), Some(_)) => Err(KmsError::service(format!(
+            "You can specify either {role}Principal or {role}ServicePrincipal, but not both."
+        ))),
     }
 }
 

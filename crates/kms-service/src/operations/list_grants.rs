@@ -41,8 +41,9 @@ impl Service {
         let size = Limits::GRANTS.size(request.limit)?;
         let grantee = principal_of(
             self.partition(),
-            ("GranteePrincipal", request.grantee_principal.as_ref()),
-            ("GranteeServicePrincipal", request.grantee_service_principal.as_ref()),
+            "Grantee",
+            request.grantee_principal.as_ref(),
+            request.grantee_service_principal.as_ref(),
         )?;
         if matches!(grantee, Some(GrantPrincipal::Service(_))) {
             return Err(only_for_services("GranteeServicePrincipal"));

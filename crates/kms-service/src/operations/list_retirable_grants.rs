@@ -41,8 +41,9 @@ impl Service {
         let named = request.retiring_principal.as_deref().unwrap_or("*");
         let principal = principal_of(
             self.partition(),
-            ("RetiringPrincipal", request.retiring_principal.as_ref()),
-            ("RetiringServicePrincipal", request.retiring_service_principal.as_ref()),
+            "Retiring",
+            request.retiring_principal.as_ref(),
+            request.retiring_service_principal.as_ref(),
         )?;
         let resource = request.retiring_principal.as_deref().map_or(Resource::Account, Resource::Principal);
         self.access(&caller, Action::ListRetirableGrants).authorise(resource)?;

@@ -134,7 +134,7 @@ impl CountedRequests {
             let mut keys: Vec<_> = request.resources.iter().filter_map(|arn| key_of(arn)).collect();
             // ReEncrypt can name one key twice.
             keys.dedup();
-            keys.into_iter().for_each(|(account, key)| batch.count(request.time, (account, key, operation)));
+            keys.into_iter().for_each(|(account, key)| batch.count(request.time, account, key, operation));
         })?;
         let is_all = match read {
             ReadTo::Limit(to) => {

@@ -217,7 +217,7 @@ pub(crate) fn keep_keys(
     if kept_salt(present) == Ok(salt) && KeptKeys::open(present, &root, kept_for(config)).is_ok_and(are_these) {
         return Ok(None);
     }
-    Ok(Some(KeptKeys::wrap((&sealing, &signing), &root, salt.as_ref(), kept_for(config), entropy)?))
+    Ok(Some(KeptKeys::wrap(&sealing, &signing, &root, salt.as_ref(), kept_for(config), entropy)?))
 }
 
 fn kept_for(config: &NodeConfig) -> KeptFor<'_> {

@@ -19,7 +19,7 @@ impl ControlState {
                 self.keep_keys(region, sealing_public_key, wrapped, store_lost.then_some(at))
             }
             RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key } => {
-                self.trust_keys(region, at, (sealing_public_key, signing_public_key))
+                self.trust_keys(region, at, sealing_public_key, signing_public_key)
             }
             RecoveryBody::ReportUnopened { key_id, added_at, materials } => {
                 self.report_unopened(region, key_id, *added_at, materials)
@@ -73,7 +73,7 @@ impl ControlState {
         put_line(old, entry)
     }
 
-    fn trust_keys(&self, region: &RegionName, at: Timestamp, (sealing, signing): (&[u8], &[u8])) -> Step {
+    fn trust_keys(&self, region: &RegionName, at: Timestamp, sealing: &[u8], signing: &[u8]) -> Step {
         let old = self.line(region)?;
         let mut entry = old.clone();
         let confirmed = entry.recovery.unconfirmed.take().filter(|keys| keys.are(sealing, signing));

@@ -86,7 +86,7 @@ async fn prepare(
     role: RegionRole,
 ) -> anyhow::Result<Prepared> {
     match site {
-        Site::Machines(file) => args.placement.write(file, client, answer, &args.place, (role, None)),
+        Site::Machines(file) => args.placement.write(file, client, answer, &args.place, role, None),
         Site::Development(_) => {
             let node_id = site.next_node_id(&args.place.0, answer).await?;
             let started = site.start(&args.place.0, node_id, role).await?;

@@ -187,7 +187,8 @@ impl PlacementArgs {
         client: &Client,
         members: &ListMembersResponse,
         place: &Place,
-        (role, former): (RegionRole, Option<&MemberStatus>),
+        role: RegionRole,
+        former: Option<&MemberStatus>,
     ) -> anyhow::Result<Prepared> {
         let (region, host) = place;
         let base = file.parent().unwrap_or(Path::new("."));

@@ -54,7 +54,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         confirm(&question(former), args.yes)?;
         let (node_id, address) = match site {
             Site::Machines(file) => {
-                let prepared = args.placement.write(file, &client, &answer, &args.place, (role, Some(former)))?;
+                let prepared = args.placement.write(file, &client, &answer, &args.place, role, Some(former))?;
                 args.placement.explain(&prepared);
                 if prepared.root_key_is_new {
                     output::note(format_args!(

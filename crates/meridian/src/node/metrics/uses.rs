@@ -18,16 +18,16 @@ pub(super) fn observe(node: &Handles, series: &mut Exposition) {
     series.family(BY_KEY, Kind::Counter, help);
     for (key_id, by_class) in &uses.keys {
         // A key has one or two classes that it can be used for.
-        used(by_class).for_each(|(class, count)| tell(series, region, (key_id.as_str(), class), count));
+        used(by_class).for_each(|(class, count)| sample(series, region, key_id.as_str(), class, count));
     }
-    every(&uses.other).for_each(|(class, count)| tell(series, region, (OTHER, class), count));
+    every(&uses.other).for_each(|(class, count)| sample(series, region, OTHER, class, count));
     series.family(IN_REGION, Kind::Counter, "Successful cryptographic uses of all keys of this Region");
     for (class, count) in every(&uses.total) {
         series.sample(IN_REGION, &[("region", region), ("class", class.as_str())], count);
     }
 }
 
-fn tell(series: &mut Exposition, region: &str, (key_id, class): (&str, UseClass), count: u64) {
+fn sample(series: &mut Exposition, region: &str, key_id: &str, class: UseClass, count: u64) {
     series.sample(BY_KEY, &[("region", region), ("key_id", key_id), ("class", class.as_str())], count);
 }
 
