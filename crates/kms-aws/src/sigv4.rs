@@ -307,12 +307,12 @@ fn check_date(presented: &Presented<'_>, skew: Duration, now: Timestamp) -> Resu
         late,
     };
     let millis = |window: Duration| u64::try_from(window.as_millis()).unwrap_or(u64::MAX);
-    let life = presented.expires.unwrap_or(skew);
-    let oldest = now.millis().saturating_sub(millis(life));
+    let validity = presented.expires.unwrap_or(skew);
+    let oldest = now.millis().saturating_sub(millis(validity));
     let newest = now.millis().saturating_add(millis(skew));
     // The date has no milliseconds, so ours must not decide either.
     if stamp.timestamp().millis() < oldest / 1000 * 1000 {
-        return Err(SignatureFault::Expired(fault(oldest, life, true)));
+        return Err(SignatureFault::Expired(fault(oldest, validity, true)));
     }
     if stamp.timestamp().millis() > newest {
         return Err(SignatureFault::NotYetCurrent(fault(newest, skew, false)));

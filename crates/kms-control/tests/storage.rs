@@ -24,12 +24,12 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-struct Told {
+struct Observed {
     applied: Mutex<Vec<u64>>,
     state: Mutex<ControlState>,
 }
 
-impl ControlObserver for Told {
+impl ControlObserver for Observed {
     fn applied(&self, index: u64, changes: &[ControlChange], _effects: &[ControlEffect]) {
         self.applied.lock().unwrap().push(index);
         let mut state = self.state.lock().unwrap();
@@ -69,10 +69,10 @@ async fn apply(machine: &mut StateMachine, entries: Vec<EntryOf<TypeConfig>>) ->
     machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await
 }
 
-fn open(store: &Arc<MemoryStore>) -> (StateMachine, Arc<Told>) {
-    let told = Arc::new(Told::default());
-    let machine = StateMachine::open(Arc::clone(store) as _, Arc::clone(&told) as _).expect("the state opens");
-    (machine, told)
+fn open(store: &Arc<MemoryStore>) -> (StateMachine, Arc<Observed>) {
+    let observed = Arc::new(Observed::default());
+    let machine = StateMachine::open(Arc::clone(store) as _, Arc::clone(&observed) as _).expect("the state opens");
+    (machine, observed)
 }
 
 fn control_error(error: &std::io::Error) -> &ControlError {
@@ -206,7 +206,7 @@ async fn messages_to_a_peer_are_bounded_by_bytes() {
 #[tokio::test]
 async fn an_unknown_command_halts_and_is_not_skipped() {
     let store = Arc::new(MemoryStore::new());
-    let (mut machine, told) = open(&store);
+    let (mut machine, observed) = open(&store);
     let unknown = openraft::Entry { log_id: log_id(2), payload: EntryPayload::Normal(vec![0xff; 9].into()) };
     let error = apply(&mut machine, vec![blank(0), registers(1), unknown, registers(3)]).await.unwrap_err();
     assert!(matches!(control_error(&error), ControlError::UnknownCommand { index: 2, .. }), "{error}");
@@ -217,10 +217,10 @@ async fn an_unknown_command_halts_and_is_not_skipped() {
     );
     assert!(text.starts_with(&expected) && text.contains("install it here too"), "{text}");
     // Entries before it are applied, entries after it are not, also after a restart.
-    assert_eq!(*told.applied.lock().unwrap(), [0, 1]);
-    let (mut again, told) = open(&store);
+    assert_eq!(*observed.applied.lock().unwrap(), [0, 1]);
+    let (mut again, observed) = open(&store);
     assert_eq!(again.applied_state().await.unwrap().0, Some(log_id(1)));
-    assert_eq!(told.state.lock().unwrap().regions().next().unwrap().sealing_public_key, [1; 32]);
+    assert_eq!(observed.state.lock().unwrap().regions().next().unwrap().sealing_public_key, [1; 32]);
 }
 
 #[tokio::test]
@@ -241,9 +241,9 @@ async fn an_interrupted_snapshot_installation_is_finished_at_the_next_start() {
     noted.put(*b"i", 0_u64.to_be_bytes());
     to.write(Keyspace::Snapshot, noted).unwrap();
     to.remove_range(Keyspace::Control, &[], Some(&[0x11])).unwrap();
-    let (mut after, told) = open(&to);
+    let (mut after, observed) = open(&to);
     assert_eq!(after.applied_state().await.unwrap().0, snapshot.meta.last_log_id);
-    assert_eq!(told.state.lock().unwrap().regions().next().unwrap().sealing_public_key, [49; 32]);
+    assert_eq!(observed.state.lock().unwrap().regions().next().unwrap().sealing_public_key, [49; 32]);
     assert_eq!(to.get(Keyspace::Snapshot, b"i").unwrap(), None);
 }
 
@@ -253,7 +253,7 @@ async fn an_installed_snapshot_equals_the_log_that_it_stands_for() {
     let (mut source, _) = open(&from);
     apply(&mut source, (0..40).map(registers).collect()).await.unwrap();
     let snapshot = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
-    let (mut target, told) = open(&to);
+    let (mut target, observed) = open(&to);
     apply(&mut target, vec![registers(0)]).await.unwrap();
     target.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
     let rest: Vec<_> = (40..60).map(registers).collect();
@@ -262,7 +262,7 @@ async fn an_installed_snapshot_equals_the_log_that_it_stands_for() {
     let rows = |store: &MemoryStore| store.range(Keyspace::Control, &[], None, usize::MAX).unwrap();
     assert_eq!(rows(&from), rows(&to));
     let (_, reopened) = open(&to);
-    assert_eq!(*told.state.lock().unwrap(), *reopened.state.lock().unwrap());
+    assert_eq!(*observed.state.lock().unwrap(), *reopened.state.lock().unwrap());
 }
 
 #[tokio::test]

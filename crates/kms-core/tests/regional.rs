@@ -535,11 +535,12 @@ fn an_installation_is_refused_completely_if_one_version_exists() {
 fn rewrapping_replaces_existing_material_only() {
     let mut region = Region::with_keys(2);
     let held = region.key(1).materials[0].material_id;
-    let anew = |material_id| NewMaterial { material_id, wrapped: b"anew".to_vec() };
+    let rewrapped = |material_id| NewMaterial { material_id, wrapped: b"rewrapped".to_vec() };
     let before = region.state.clone();
-    let batch = vec![(key(1), anew(held)), (key(1), anew(material(77).material_id)), (key(9), anew(held))];
+    let batch =
+        vec![(key(1), rewrapped(held)), (key(1), rewrapped(material(77).material_id)), (key(9), rewrapped(held))];
     let (outcome, changes) = region.apply(RegionalBody::RewrapMaterial(batch));
-    assert_eq!((outcome, changes), (Ok(()), vec![RegionalChange::PutMaterial(key(1), anew(held))]));
+    assert_eq!((outcome, changes), (Ok(()), vec![RegionalChange::PutMaterial(key(1), rewrapped(held))]));
     assert_eq!(region.state, before, "no record changes");
 }
 

@@ -6,7 +6,7 @@ mod directory;
 mod imports;
 mod residency;
 
-pub use residency::Life;
+pub use residency::Lifetime;
 
 pub use directory::{DirectoryModel, Role, User};
 

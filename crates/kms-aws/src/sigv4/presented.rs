@@ -79,12 +79,16 @@ impl<'a> CredentialScope<'a> {
 }
 
 impl<'a> Presented<'a> {
-    /// Finds the signature. If there are both forms, the header takes precedence. `life` is the validity of presigned
+    /// Finds the signature. If there are both forms, the header takes precedence. `validity` is the validity of presigned
     /// requests, if the service determines it.
     ///
     /// # Errors
     /// [`SignatureFault::MissingToken`] or [`SignatureFault::Incomplete`].
-    pub(super) fn find(parts: &'a Parts, query: &'a Query<'a>, life: Option<Duration>) -> Result<Self, SignatureFault> {
+    pub(super) fn find(
+        parts: &'a Parts,
+        query: &'a Query<'a>,
+        validity: Option<Duration>,
+    ) -> Result<Self, SignatureFault> {
         let mut authorization = parts.headers.get_all(AUTHORIZATION).iter();
         match (authorization.next(), authorization.next()) {
             (Some(value), None) => Self::from_header(&parts.headers, query, value.as_bytes()),
@@ -94,7 +98,7 @@ impl<'a> Presented<'a> {
             (None, _)
                 if ["X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature"].iter().any(|n| query.contains(n)) =>
             {
-                Self::from_query(&parts.headers, query, life)
+                Self::from_query(&parts.headers, query, validity)
             }
             (None, _) => Err(SignatureFault::MissingToken),
         }
@@ -139,7 +143,7 @@ impl<'a> Presented<'a> {
     fn from_query(
         headers: &'a HeaderMap,
         query: &'a Query<'a>,
-        life: Option<Duration>,
+        validity: Option<Duration>,
     ) -> Result<Self, SignatureFault> {
         let mut text = String::new();
         let mut take = |name: &str| {
@@ -155,7 +159,7 @@ impl<'a> Presented<'a> {
             take("X-Amz-Signature"),
             take("X-Amz-SignedHeaders"),
             take("X-Amz-Date"),
-            if life.is_some() { Some(Cow::Borrowed("")) } else { take("X-Amz-Expires") },
+            if validity.is_some() { Some(Cow::Borrowed("")) } else { take("X-Amz-Expires") },
         );
         let (Some(algorithm), Some(credential), Some(signature), Some(signed_headers), Some(date), Some(expires)) =
             fields
@@ -166,7 +170,7 @@ impl<'a> Presented<'a> {
             return Err(unsupported(&algorithm));
         }
         let named = || expires.parse().ok().filter(|s| (1..=EXPIRES_SECONDS_MAX).contains(s)).map(Duration::from_secs);
-        let expires = life.or_else(named).ok_or_else(|| {
+        let expires = validity.or_else(named).ok_or_else(|| {
             SignatureFault::Incomplete(format!(
                 "X-Amz-Expires must be a number of seconds from 1 to {EXPIRES_SECONDS_MAX}."
             ))

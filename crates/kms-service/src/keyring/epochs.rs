@@ -38,7 +38,7 @@ impl Keyring {
     ///
     /// # Errors
     /// [`KeyringError::Crypto`] when the material cannot be unwrapped or the random source fails.
-    pub fn wrapped_anew(&self, key_id: &KeyId, material: &NewMaterial) -> Result<Option<NewMaterial>, KeyringError> {
+    pub fn rewrapped(&self, key_id: &KeyId, material: &NewMaterial) -> Result<Option<NewMaterial>, KeyringError> {
         let newest = self.keks.load().last_key_value().map(|(epoch, _)| *epoch);
         if Some(KeyMaterial::wrapped_epoch(&material.wrapped)?) == newest {
             return Ok(None);
@@ -51,11 +51,11 @@ impl Keyring {
     /// enter the store after the search for material under old KEKs.
     ///
     /// # Errors
-    /// As [`Keyring::wrapped_anew`].
+    /// As [`Keyring::rewrapped`].
     pub fn bring_up_to_date(&self, body: &mut RegionalBody) -> Result<(), KeyringError> {
         for (key_id, material) in body.materials_mut() {
-            if let Some(anew) = self.wrapped_anew(&key_id, material)? {
-                *material = anew;
+            if let Some(rewrapped) = self.rewrapped(&key_id, material)? {
+                *material = rewrapped;
             }
         }
         Ok(())

@@ -74,7 +74,7 @@ impl Service {
                 Err(refusal) => return Err(control_refused(entry, self.region(), &refusal)),
             }
             // Destroys the material here. The other Regions do so when they apply the change.
-            self.tell_key_set(&key_id).await;
+            self.report_to_key_set(&key_id).await;
             return Ok(());
         }
         let body = RegionalBody::DeleteImportedMaterial { key_id, material_id: Some(material_id) };
@@ -83,7 +83,7 @@ impl Service {
             Err(RegionalRefusal::MaterialNotFound) => return Err(not_found()),
             Err(refusal) => return Err(regional_refused(&entry.arn, &refusal)),
         }
-        self.tell_key_set(&key_id).await;
+        self.report_to_key_set(&key_id).await;
         Ok(())
     }
 }

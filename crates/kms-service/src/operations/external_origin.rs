@@ -7,7 +7,7 @@ use kms_types::{KeyId, KeyMaterialId, KeySpec, Origin};
 impl Service {
     /// Synchronises this Region with the key set before the response, so that the next request sees the change. A
     /// failure is retried in the background.
-    pub(crate) async fn tell_key_set(&self, key_id: &KeyId) {
+    pub(crate) async fn report_to_key_set(&self, key_id: &KeyId) {
         if let Err(error) = self.synchronise(key_id).await {
             tracing::warn!(%key_id, %error, "a key could not be synchronised with its key set; this will be retried");
         }

@@ -85,7 +85,7 @@ impl Service {
         };
         let imported = self.submit(RegionalBody::ImportMaterial(Box::new(body))).await?;
         imported.map_err(|refusal| import_refused(&entry, &material_id, &refusal))?;
-        self.tell_key_set(&entry.arn.key_id).await;
+        self.report_to_key_set(&entry.arn.key_id).await;
         let key_material_id = shown_id(&entry, material_id);
         Ok(ImportKeyMaterialResponse { key_id: Arc::clone(&entry.arn_text), key_material_id })
     }

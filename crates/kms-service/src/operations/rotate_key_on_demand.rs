@@ -87,7 +87,7 @@ impl Service {
             Err(Refusal::ImportMissing | Refusal::NotStaged) => return Err(nothing_pending(entry)),
             Err(refusal) => return Err(control_refused(entry, self.region(), &refusal)),
         }
-        self.tell_key_set(&key_id).await;
+        self.report_to_key_set(&key_id).await;
         Ok(())
     }
 

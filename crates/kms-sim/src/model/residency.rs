@@ -7,7 +7,7 @@ use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A Region's time with a material version: from, known to be installed, ended and why.
-pub type Life = (RegionName, KeyMaterialId, Timestamp, Option<Timestamp>, Option<(Timestamp, HoldingEnd)>);
+pub type Lifetime = (RegionName, KeyMaterialId, Timestamp, Option<Timestamp>, Option<(Timestamp, HoldingEnd)>);
 
 /// The model's state of residency.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Residency {
     accounts: BTreeMap<KeyId, AccountId>,
     /// Properties of resources that are being created.
     creating: BTreeMap<(KeyId, RegionName), InitialProperties>,
-    lives: BTreeMap<KeyId, Vec<Life>>,
+    lives: BTreeMap<KeyId, Vec<Lifetime>>,
     /// Activated material, with the excluded Regions.
     without: BTreeMap<KeyMaterialId, BTreeSet<RegionName>>,
 }
@@ -26,7 +26,7 @@ pub(super) struct Residency {
 impl Model {
     /// Returns the history of every material version of a key.
     #[must_use]
-    pub fn lives(&self, key_id: &KeyId) -> &[Life] {
+    pub fn lives(&self, key_id: &KeyId) -> &[Lifetime] {
         self.residency.lives.get(key_id).map_or(&[], Vec::as_slice)
     }
 
@@ -89,12 +89,12 @@ impl Model {
                 residency.creating.remove(&(*key_id, me.clone()));
                 let without = residency.without.clone();
                 let received = |id: &KeyMaterialId| without.get(id).is_some_and(|regions| !regions.contains(me));
-                let installed = |life: &&mut Life| !was_ready && life.0 == *me && received(&life.1);
+                let installed = |life: &&mut Lifetime| !was_ready && life.0 == *me && received(&life.1);
                 residency.open(key_id).filter(installed).for_each(|life| life.3 = life.3.or(Some(at)));
             }
             ControlBody::RemoveReplica { key_id, .. } => {
                 residency.creating.remove(&(*key_id, me.clone()));
-                let mine = |life: &&mut Life| life.0 == *me;
+                let mine = |life: &&mut Lifetime| life.0 == *me;
                 residency.open(key_id).filter(mine).for_each(|life| life.4 = Some((at, HoldingEnd::ReplicaRemoved)));
             }
             ControlBody::DeleteKeySet { key_id } => {
@@ -106,11 +106,11 @@ impl Model {
             }
             ControlBody::ActivateMaterial(b) if !external => {
                 residency.without.insert(b.material_id, b.without.clone());
-                let asked = |life: &&mut Life| life.1 == b.material_id && !b.without.contains(&life.0);
+                let asked = |life: &&mut Lifetime| life.1 == b.material_id && !b.without.contains(&life.0);
                 residency.open(&b.key_id).filter(asked).for_each(|life| life.3 = Some(at));
             }
             ControlBody::ReportImport(b) => {
-                let mine = |life: &&mut Life| life.0 == *me && life.1 == b.material_id;
+                let mine = |life: &&mut Lifetime| life.0 == *me && life.1 == b.material_id;
                 let known = residency.open(&b.key_id).any(|life| mine(&&mut *life));
                 if b.present && !known {
                     let lives = residency.lives.entry(b.key_id).or_default();
@@ -121,7 +121,7 @@ impl Model {
                 }
             }
             ControlBody::WithdrawImportedMaterial { key_id, material_id, .. } => {
-                let of_it = |life: &&mut Life| life.1 == *material_id;
+                let of_it = |life: &&mut Lifetime| life.1 == *material_id;
                 residency.open(key_id).filter(of_it).for_each(|life| life.4 = Some((at, HoldingEnd::Withdrawn)));
             }
             ControlBody::RegisterRegion(_)
@@ -144,7 +144,7 @@ impl Model {
 }
 
 impl Residency {
-    fn open(&mut self, key_id: &KeyId) -> impl Iterator<Item = &mut Life> {
+    fn open(&mut self, key_id: &KeyId) -> impl Iterator<Item = &mut Lifetime> {
         self.lives.get_mut(key_id).into_iter().flatten().filter(|life| life.4.is_none())
     }
 }

@@ -6,7 +6,7 @@ use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The life of a key in one Region.
-type Life = (RegionName, KeyId, Timestamp);
+type Lifetime = (RegionName, KeyId, Timestamp);
 
 /// The promises of one run.
 #[derive(Debug, Default)]
@@ -14,9 +14,9 @@ pub(super) struct Promises {
     /// The keys and materials of acknowledged ciphertexts.
     ciphertexts: BTreeSet<(KeyId, KeyMaterialId)>,
     /// When the waiting periods that are running began, in true time.
-    waiting: BTreeMap<Life, Timestamp>,
+    waiting: BTreeMap<Lifetime, Timestamp>,
     /// Keys whose deletion was cancelled and not requested again.
-    kept: BTreeSet<Life>,
+    kept: BTreeSet<Lifetime>,
 }
 
 impl Promises {

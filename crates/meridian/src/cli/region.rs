@@ -26,7 +26,7 @@ use std::time::Duration;
 /// Time between two polls of a rotation in progress.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 /// Polls between two lines of progress.
-const LOOKS_PER_LINE: u32 = 50;
+const POLLS_PER_LINE: u32 = 50;
 
 /// Add, replace and remove Regions, rotate the Region KEK, and confirm a Region's new keys.
 #[derive(Debug, Args)]
@@ -195,14 +195,14 @@ async fn rotate(client: &Client, region: &RegionName, destroy_old: bool, format:
     let mut keys = client.region_keys(region)?;
     let request = RotateKekRequest { destroy_at_once: destroy_old };
     let begun = within(region, client.change_timeout(), keys.rotate_kek(request)).await?;
-    let mut looks = 0_u32;
+    let mut polls = 0_u32;
     let keks = loop {
         let keks = describe(client, region).await?;
         if !(keks.unfinished || destroy_old && keks.epochs.len() > 1) {
             break keks;
         }
-        looks = looks.saturating_add(1);
-        if looks.is_multiple_of(LOOKS_PER_LINE) {
+        polls = polls.saturating_add(1);
+        if polls.is_multiple_of(POLLS_PER_LINE) {
             output::note(format_args!("{} key materials re-wrapped so far …", keks.rewrapped));
         }
         tokio::time::sleep(LOOK_PAUSE).await;

@@ -148,8 +148,8 @@ async fn violations(
                     refused.extend(page.refused.into_iter().map(|violation| (region.clone(), violation)));
                     if page.truncated && page.next_after.is_empty() {
                         // An earlier version knows no pages.
-                        let said = format!("Region {region} has too many keys that violate the rules");
-                        return Err(Failure::failed(said).into());
+                        let message = format!("Region {region} has too many keys that violate the rules");
+                        return Err(Failure::failed(message).into());
                     }
                     request.after_key_id = page.next_after;
                 }
@@ -184,19 +184,20 @@ async fn put(
         let names: Vec<_> = silent.iter().map(RegionName::as_str).collect();
         let names = names.join(", ");
         if !accept_existing {
-            let said = format!("keys in Regions that do not answer cannot be checked: {names}");
-            return Err(Failure::unavailable(said).into());
+            let message = format!("keys in Regions that do not answer cannot be checked: {names}");
+            return Err(Failure::unavailable(message).into());
         }
         output::note(format_args!("meridian: keys with tags in {names} were not checked; run `residency check` later"));
     }
     if found.len() > ACCEPTED_MAX {
-        let said = format!("{} keys violate the rules, and at most {ACCEPTED_MAX} can be accepted", found.len());
-        return Err(Failure::failed(said).into());
+        let message = format!("{} keys violate the rules, and at most {ACCEPTED_MAX} can be accepted", found.len());
+        return Err(Failure::failed(message).into());
     }
     if !found.is_empty() && !accept_existing {
         output::line(table(&found));
-        let said = "existing keys violate the rules, nothing was changed; --accept-existing leaves them where they are";
-        return Err(Failure::failed(said).into());
+        let message =
+            "existing keys violate the rules, nothing was changed; --accept-existing leaves them where they are";
+        return Err(Failure::failed(message).into());
     }
     let accepted = found
         .iter()

@@ -60,7 +60,7 @@ impl Cluster<'_> {
         drop(held);
         self.data.place(member.clone())?;
         let plan = self.configurations.write(&member, self.data, self.links)?;
-        self.tell_others(&region)?;
+        self.update_others(&region)?;
         self.supervisor.add(plan, self.data)?;
         self.await_first_ready(region, ports.ops);
         Ok(member)
@@ -90,12 +90,12 @@ impl Cluster<'_> {
         self.supervisor.remove(&member.region).await?;
         self.data.forget(&member.region)?;
         self.links.remove(&member.region);
-        self.tell_others(&member.region)?;
+        self.update_others(&member.region)?;
         Ok(format!("The files of Region {region} are removed."))
     }
 
     /// Writes the present members where the other nodes and other commands read them.
-    fn tell_others(&self, except: &RegionName) -> anyhow::Result<()> {
+    fn update_others(&self, except: &RegionName) -> anyhow::Result<()> {
         self.configurations.renew_peers(except, self.data, self.links)?;
         self.supervisor.reload_all();
         runtime_file::write(self.base_port, &self.configurations.describe(self.data)?)

@@ -247,8 +247,8 @@ impl KekRotation {
         let (mut start, mut found) = (vec![MATERIAL_PREFIX], 0);
         while !shutdown.is_cancelled() {
             let rotation = Arc::clone(self);
-            let (anew, next) = tokio::task::spawn_blocking(move || rotation.page(&start)).await??;
-            for chunk in anew.chunks(MATERIALS_PER_COMMAND) {
+            let (rewrapped, next) = tokio::task::spawn_blocking(move || rotation.page(&start)).await??;
+            for chunk in rewrapped.chunks(MATERIALS_PER_COMMAND) {
                 self.submit(chunk.to_vec()).await?;
                 let count = u64::try_from(chunk.len()).unwrap_or(u64::MAX);
                 found += count;
@@ -268,15 +268,15 @@ impl KekRotation {
         let rows = self.store.range(Keyspace::Regional, start, Some(&end), ROWS_PER_PAGE)?;
         // The least key behind the last one.
         let next = rows.last().filter(|_| rows.len() == ROWS_PER_PAGE).map(|(key, _)| [key.as_slice(), &[0]].concat());
-        let mut anew = Vec::new();
+        let mut rewrapped = Vec::new();
         for (key, value) in rows {
             if let RegionalChange::PutMaterial(key_id, material) = row_to_change(&key, &value)?
-                && let Some(material) = self.keyring.wrapped_anew(&key_id, &material)?
+                && let Some(material) = self.keyring.rewrapped(&key_id, &material)?
             {
-                anew.push((key_id, material));
+                rewrapped.push((key_id, material));
             }
         }
-        Ok((anew, next))
+        Ok((rewrapped, next))
     }
 
     async fn submit(&self, materials: Vec<(KeyId, NewMaterial)>) -> anyhow::Result<()> {

@@ -37,7 +37,7 @@ pub(crate) struct Waiting {
 
 /// The latest report of a Region.
 #[derive(Clone, Debug)]
-pub(crate) struct Said {
+pub(crate) struct PeerProgress {
     pub(crate) region: RegionName,
     /// It has applied everything up to here; 0 without a report since the start.
     pub(crate) applied: u64,
@@ -46,7 +46,7 @@ pub(crate) struct Said {
     pub(crate) asked_at: Option<Timestamp>,
 }
 
-impl Said {
+impl PeerProgress {
     /// Converts the result of a probe.
     pub(crate) fn of(peer: &PeerProbe) -> Self {
         let asked = |seen: Timestamp| {
@@ -85,22 +85,26 @@ impl Unacknowledged {
 
     /// Returns the changes that these Regions have not applied. `holds` returns whether a Region holds a key. Drops the
     /// changes that all of them have applied.
-    pub(crate) fn waiting(&self, regions: &[Said], holds: impl Fn(&RegionName, &KeyId) -> bool) -> Vec<Waiting> {
+    pub(crate) fn waiting(
+        &self,
+        regions: &[PeerProgress],
+        holds: impl Fn(&RegionName, &KeyId) -> bool,
+    ) -> Vec<Waiting> {
         let mut kept = self.changes.lock();
-        match regions.iter().map(|said| said.applied).min() {
+        match regions.iter().map(|progress| progress.applied).min() {
             Some(index) => *kept = kept.split_off(&index.saturating_add(1)),
             None => kept.clear(),
         }
         let mut found = Vec::new();
-        for said in regions {
+        for progress in regions {
             let mut oldest: BTreeMap<KeyId, Timestamp> = BTreeMap::new();
-            let missing = kept.range(said.applied.saturating_add(1)..).map(|(_, change)| change);
-            for change in missing.filter(|change| said.asked_at.is_none_or(|asked| change.at <= asked)) {
-                if holds(&said.region, &change.key_id) {
+            let missing = kept.range(progress.applied.saturating_add(1)..).map(|(_, change)| change);
+            for change in missing.filter(|change| progress.asked_at.is_none_or(|asked| change.at <= asked)) {
+                if holds(&progress.region, &change.key_id) {
                     oldest.entry(change.key_id).or_insert(change.at);
                 }
             }
-            let waits = |(key_id, since)| Waiting { key_id, region: said.region.clone(), since };
+            let waits = |(key_id, since)| Waiting { key_id, region: progress.region.clone(), since };
             found.extend(oldest.into_iter().map(waits));
         }
         found
@@ -129,8 +133,8 @@ mod tests {
         RegionName::parse(name).unwrap()
     }
 
-    fn said(name: &str, applied: u64) -> Said {
-        Said { region: region(name), applied, asked_at: None }
+    fn progress(name: &str, applied: u64) -> PeerProgress {
+        PeerProgress { region: region(name), applied, asked_at: None }
     }
 
     impl Unacknowledged {
@@ -146,11 +150,11 @@ mod tests {
         for (index, n) in [(5, 1), (6, 2), (7, 1), (9, 1)] {
             log.note(index, key(n));
         }
-        let found = log.waiting(&[said("eu-west-1", 6), said("us-east-1", 9)], |_, _| true);
+        let found = log.waiting(&[progress("eu-west-1", 6), progress("us-east-1", 9)], |_, _| true);
         let expected = Waiting { key_id: key(1), region: region("eu-west-1"), since: Timestamp::from_millis(2) };
         assert_eq!(found, [expected]);
         assert_eq!(log.changes.lock().len(), 2, "what all have is forgotten");
-        let regions = [said("eu-west-1", 0), said("us-east-1", 9)];
+        let regions = [progress("eu-west-1", 0), progress("us-east-1", 9)];
         let found = log.waiting(&regions, |region, _| region.as_str() == "us-east-1");
         assert_eq!(found, [], "a Region that does not hold the key does not wait for it");
     }
@@ -160,17 +164,17 @@ mod tests {
         let log = Unacknowledged::new(Arc::new(Ticking::default()));
         log.note(5, key(1));
         log.note(6, key(2));
-        let answers = Said { asked_at: Some(Timestamp::from_millis(0)), ..said("eu-west-1", 4) };
+        let answers = PeerProgress { asked_at: Some(Timestamp::from_millis(0)), ..progress("eu-west-1", 4) };
         let keys: Vec<KeyId> = log.waiting(&[answers], |_, _| true).iter().map(|waiting| waiting.key_id).collect();
         assert_eq!(keys, [key(1)]);
-        assert_eq!(log.waiting(&[said("eu-west-1", 4)], |_, _| true).len(), 2, "it does not answer any more");
+        assert_eq!(log.waiting(&[progress("eu-west-1", 4)], |_, _| true).len(), 2, "it does not answer any more");
     }
 
     #[test]
     fn a_region_that_was_never_heard_of_waits_for_everything_since_the_start() {
         let log = Unacknowledged::new(Arc::new(Ticking::default()));
         log.note(5, key(1));
-        let found = log.waiting(&[said("eu-west-1", 0)], |_, _| true);
+        let found = log.waiting(&[progress("eu-west-1", 0)], |_, _| true);
         assert_eq!(found.len(), 1);
         assert_eq!(log.waiting(&[], |_, _| true), [], "a single Region waits for no other");
     }

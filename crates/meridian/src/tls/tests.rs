@@ -121,12 +121,12 @@ fn every_certificate_in_force_has_an_end_and_a_wrong_one_does_not_come_into_forc
 #[test]
 fn credentials_of_another_node_are_named_with_their_file() {
     let (cluster, foreign) = (Cluster::new("one"), Cluster::new("one"));
-    let said = |files: &TlsFiles, id: &str| {
+    let message = |files: &TlsFiles, id: &str| {
         let node = NodeName { cluster_id: cluster_id(id), region: region("us-east-1") };
         NodeTls::load(files, None, node).unwrap_err().pop().unwrap().to_string()
     };
     let check = |files: &TlsFiles, id: &str, expected: &str| {
-        let text = said(files, id);
+        let text = message(files, id);
         assert!(text.contains(expected), "{text}");
     };
     let of_region = "eu-west-1.pem is that of spiffe://one/region/eu-west-1, and by node.toml this node is \

@@ -24,9 +24,9 @@ const EVERYTHING: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow
 
 /// A clock that stands still until it is set.
 #[derive(Debug)]
-struct Wound(AtomicU64);
+struct SetClock(AtomicU64);
 
-impl Clock for Wound {
+impl Clock for SetClock {
     fn now(&self) -> Timestamp {
         Timestamp::from_millis(self.0.load(Ordering::Relaxed))
     }
@@ -39,7 +39,7 @@ pub(super) struct Stage {
     principals: Arc<Principals>,
     identities: Arc<Identities>,
     keyring: Arc<Keyring>,
-    clock: Arc<Wound>,
+    clock: Arc<SetClock>,
     control: ControlState,
     commands: u64,
 }
@@ -79,7 +79,7 @@ impl Stage {
 
     fn empty() -> Self {
         let (service, keyring) = region();
-        let clock = Arc::new(Wound(AtomicU64::new(NOW)));
+        let clock = Arc::new(SetClock(AtomicU64::new(NOW)));
         let lease = Lease::new(Duration::from_hours(1), Arc::clone(&clock) as Arc<dyn Clock>);
         let identities = Arc::new(Identities::new(Partition::Aws, Arc::new(lease)));
         identities.lease().confirm(identities.lease().moment());

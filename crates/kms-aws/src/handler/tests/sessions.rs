@@ -21,7 +21,7 @@ async fn is_refused(stage: &Stage, request: Request<Vec<u8>>, (code, message): (
     assert_eq!((answer.status, answer.json()), (400, json!({"__type": code, "message": message})));
 }
 
-async fn is_honoured(stage: &Stage, request: Request<Vec<u8>>) {
+async fn is_accepted(stage: &Stage, request: Request<Vec<u8>>) {
     let answer = send(&stage.api, request).await;
     assert_eq!(answer.status, 200, "{:?}", answer.body);
 }
@@ -48,7 +48,7 @@ async fn a_session_signs_with_its_token_in_header_or_query_and_is_named_in_the_r
     presigned.signed = vec!["host", "x-amz-target"];
     let encoded = session.token.replace('+', "%2B").replace('/', "%2F").replace('=', "%3D");
     presigned.token_parameter = format!("&X-Amz-Security-Token={encoded}");
-    is_honoured(&stage, presigned.clone().presign(Some("600"))).await;
+    is_accepted(&stage, presigned.clone().presign(Some("600"))).await;
     presigned.secret = "another";
     let forged = send(&stage.api, presigned.presign(Some("600"))).await;
     assert_eq!(forged.json()["__type"], "InvalidSignatureException");
@@ -74,7 +74,7 @@ async fn a_token_and_an_access_key_that_do_not_belong_together_are_not_recognise
         Credentials { access_key: "AKIDEXAMPLE".into(), secret: crate::sigv4::tests::SECRET.into(), ..session.clone() };
     is_refused(&stage, list_keys(&long_term).sign(), INVALID).await;
     // Opened before, so that a cached session is not reached with another token either.
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     let half = &session.token[..session.token.len() / 2];
     for token in ["garbage", "", half, &"A".repeat(9_000), &other.token] {
         let garbled = Credentials { token: token.to_owned(), ..session.clone() };
@@ -111,7 +111,7 @@ async fn a_session_is_refused_from_the_second_of_its_end() {
         draft.sign()
     };
     stage.later(3_599, true);
-    is_honoured(&stage, at(STAMPS[1])).await;
+    is_accepted(&stage, at(STAMPS[1])).await;
     stage.later(3_600, true);
     is_refused(&stage, at(STAMPS[1]), EXPIRED).await;
     // The same without a cached session.
@@ -124,11 +124,11 @@ async fn a_session_is_refused_from_the_second_of_its_end() {
 async fn sessions_are_refused_while_their_role_is_disabled() {
     let mut stage = Stage::new();
     let session = stage.session("").await;
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     stage.change(RoleChange::Principal(PrincipalChange::Enabled(false)));
     is_refused(&stage, list_keys(&session).sign(), INVALID).await;
     stage.change(RoleChange::Principal(PrincipalChange::Enabled(true)));
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     stage.delete_role();
     is_refused(&stage, list_keys(&session).sign(), INVALID).await;
     stage.create_role("AROAANOTHER", TRUST);
@@ -139,14 +139,14 @@ async fn sessions_are_refused_while_their_role_is_disabled() {
 async fn a_change_of_the_role_affects_existing_sessions() {
     let mut stage = Stage::new();
     let session = stage.session("").await;
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     stage
         .policy(r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"kms:ListAliases","Resource":"*"}}"#);
     let answer = send(&stage.api, list_keys(&session).sign()).await;
     let text = "User: arn:aws:sts::111122223333:assumed-role/Builder/ci is not authorized to perform: kms:ListKeys on \
                 resource: * because no identity-based policy allows the kms:ListKeys action";
     assert_eq!(answer.json(), json!({"__type": "AccessDeniedException", "Message": text}));
-    is_honoured(&stage, session.kms("ListAliases", b"{}").sign()).await;
+    is_accepted(&stage, session.kms("ListAliases", b"{}").sign()).await;
     stage.change(RoleChange::Principal(PrincipalChange::Boundary(Some(
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"kms:ListKeys","Resource":"*"}}"#.to_owned(),
     ))));
@@ -158,11 +158,11 @@ async fn a_change_of_the_role_affects_existing_sessions() {
 async fn sessions_stay_valid_after_a_new_session_key_unless_it_ends_them() {
     let mut stage = Stage::new();
     let session = stage.session("").await;
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     stage.session_key(2, false);
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     let newer = stage.session("").await;
-    is_honoured(&stage, list_keys(&newer).sign()).await;
+    is_accepted(&stage, list_keys(&newer).sign()).await;
     stage.session_key(3, true);
     is_refused(&stage, list_keys(&session).sign(), INVALID).await;
     is_refused(&stage, list_keys(&newer).sign(), INVALID).await;
@@ -191,7 +191,7 @@ async fn a_session_policy_narrows_the_session() {
     let policy = "%7B%22Version%22%3A%222012-10-17%22%2C%22Statement%22%3A%7B%22Effect%22%3A%22Allow%22%2C%22Action%22\
                   %3A%22kms%3AListKeys%22%2C%22Resource%22%3A%22*%22%7D%7D";
     let session = stage.session(&format!("&Policy={policy}")).await;
-    is_honoured(&stage, list_keys(&session).sign()).await;
+    is_accepted(&stage, list_keys(&session).sign()).await;
     let answer = send(&stage.api, session.kms("ListAliases", b"{}").sign()).await;
     let text = answer.json()["Message"].as_str().unwrap().to_owned();
     assert!(text.ends_with("because no session policy allows the kms:ListAliases action"), "{text}");

@@ -288,10 +288,10 @@ impl Events {
         let activation = set.material(material).and_then(|version| version.activation.as_ref());
         // The primary may have moved since.
         let Some(activation) = activation.filter(|it| it.by.as_ref() == Some(&key.region)) else { return Vec::new() };
-        let said = self.handles.service.acknowledged(&key.key_id, material);
+        let reported = self.handles.service.acknowledged(&key.key_id, material);
         let holders = set.holders.iter().filter(|(_, holder)| holder.added_at <= activation.at);
         let acknowledged = holders.map(|(region, _)| {
-            let at = said.get(region).copied().unwrap_or(activation.at);
+            let at = reported.get(region).copied().unwrap_or(activation.at);
             Acknowledgement { region: region.clone(), at: (!activation.without.contains(region)).then_some(at) }
         });
         acknowledged.collect()

@@ -3,7 +3,7 @@
 //! that it has installed its newest material.
 
 use super::super::handles::Handles;
-use super::super::unacknowledged::Said;
+use super::super::unacknowledged::PeerProgress;
 use super::exposition::{Exposition, Kind};
 use super::gauge::{Value as _, gauge, gauge_of_region};
 use kms_core::control::{ControlState, Holder, HolderStatus, Holding, RegionRole};
@@ -22,11 +22,11 @@ pub(super) fn observe(node: &Handles, series: &mut Exposition) {
     let status = node.control.status();
     let (regions, lags, mut staged) = node.service.published().read(|_, control| {
         let full: Vec<RegionName> = full_regions(control).cloned().collect();
-        let said = status.peers.iter().filter(|peer| full.contains(&peer.region));
-        let said: Vec<Said> = said.map(Said::of).collect();
+        let progress = status.peers.iter().filter(|peer| full.contains(&peer.region));
+        let progress: Vec<PeerProgress> = progress.map(PeerProgress::of).collect();
         let holds = |region: &RegionName, key: &KeyId| control.key_set(key).is_some_and(|set| set.is_held_by(region));
         let mut lags = not_installed(control);
-        for waiting in node.unacknowledged.waiting(&said, holds) {
+        for waiting in node.unacknowledged.waiting(&progress, holds) {
             let since = lags.entry((waiting.key_id, waiting.region)).or_insert(waiting.since);
             *since = (*since).min(waiting.since);
         }
