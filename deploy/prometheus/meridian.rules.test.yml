@@ -35,7 +35,7 @@ tests:
             exp_annotations:
               summary: "the clocks of us and eu-west-1 differ by 90 s"
               description: "Check the time synchronisation of both. If they differ by more than five minutes, one of them refuses correctly signed requests."
-  - name: an upgrade that nobody finishes
+  - name: an upgrade that is not finished
     interval: 4m
     input_series:
       - {series: 'meridian_format_level{job="meridian", instance="us"}', values: "5x2900"}

@@ -97,7 +97,7 @@ fn is_linearisable(events: &[&Event], start: &Properties, end: &Properties) -> R
     let seen: BTreeSet<i32> = read.chain([end.period]).collect();
     let matters = |event: &&&Event| match (event.outcome, &event.change) {
         (Outcome::Refused, _) => false,
-        // A value that nobody has read explains nothing.
+        // A value that no client has read explains nothing.
         (Outcome::Unknown, Change::Period(period)) => seen.contains(period),
         (Outcome::Unknown, Change::Read(_)) => false,
         (Outcome::Unknown, Change::Promote { .. }) | (Outcome::Done, _) => true,

@@ -166,7 +166,7 @@ mod tests {
         judge(&[]).unwrap();
         judge(&[(Write(1), 0, Some(10)), (Read(1), 11, Some(12))]).unwrap();
         assert!(judge(&[(Write(1), 0, Some(10)), (Read(0), 11, Some(12))]).is_err(), "a stale read");
-        assert!(judge(&[(Write(1), 0, Some(10)), (Read(2), 11, Some(12))]).is_err(), "a value that nobody wrote");
+        assert!(judge(&[(Write(1), 0, Some(10)), (Read(2), 11, Some(12))]).is_err(), "a value that no client wrote");
         let lost = [(Write(1), 0, Some(10)), (Write(2), 20, Some(30)), (Read(1), 40, Some(50))];
         assert!(judge(&lost).unwrap_err().contains("Read(1)"), "a lost write");
     }

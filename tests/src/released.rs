@@ -55,7 +55,7 @@ fn built(commit: &str) -> Result<PathBuf, String> {
 
 /// Builds a checkout with the libraries that this test's target directory already has.
 fn build(source: &Path, target: &Path, commit: &str, kept: &Path) {
-    // Cargo tells the crates of two checkouts apart by their versions alone.
+    // Cargo distinguishes the crates of two checkouts by their versions alone.
     let manifest = source.join("Cargo.toml");
     let text = std::fs::read_to_string(&manifest).expect("the manifest can be read");
     let marked = text.replacen("\nversion = \"0.1.0\"\n", &format!("\nversion = \"0.1.0+{commit}\"\n"), 1);

@@ -1,4 +1,4 @@
-//! Explores every way in which a small cluster can go on, breadth first, to a given depth. Checks every state that it
+//! Explores every way in which a small cluster can continue, breadth first, to a given depth. Checks every state that it
 //! meets, and for some of them that the cluster converges once the faults end.
 
 use crate::world::{Event, Left, Start, World};

@@ -48,7 +48,7 @@ pub enum MemberStanding {
     Leaving,
     /// It was given up when the majority was lost. Its Region keeps its keys until it is replaced or removed.
     Lost,
-    /// It no longer belongs to the cluster. Nobody accepts its messages.
+    /// It no longer belongs to the cluster. No member accepts its messages.
     Removed,
 }
 

@@ -5,7 +5,7 @@ use kms_core::regional::Lifecycle;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The life of a key in one Region.
+/// The lifetime of a key in one Region.
 type Lifetime = (RegionName, KeyId, Timestamp);
 
 /// The promises of one run.

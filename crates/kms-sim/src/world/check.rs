@@ -118,6 +118,6 @@ impl World {
         if site.disk.regional.key(key_id).is_some_and(is_deleted) {
             return Ok(());
         }
-        Err(format!("{key_id} leaves {region}, where nobody deleted it"))
+        Err(format!("{key_id} leaves {region}, where no client deleted it"))
     }
 }

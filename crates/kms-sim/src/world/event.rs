@@ -1,4 +1,4 @@
-//! The events of an exploration: every way in which a cluster can go on.
+//! The events of an exploration: every way in which a cluster can continue.
 
 use super::requests::WINDOW_DAYS;
 use super::{Request, World};

@@ -122,7 +122,7 @@ impl NodeDirectories<'_> {
     }
 }
 
-/// The part of a `node.toml` that tells for which node it was written.
+/// The part of a `node.toml` that shows for which node it was written.
 #[derive(Debug, Deserialize)]
 struct Written {
     node_id: u64,

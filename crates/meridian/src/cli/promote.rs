@@ -56,7 +56,7 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
         }
     };
     if args.yes {
-        // A plan that nobody reviews would only delay the promotion.
+        // A plan that is not reviewed would only delay the promotion.
         match runtime.block_on(ask(String::new(), true)) {
             Ok(PromoteResponse { plan: Some(plan), result: Some(result) }) => {
                 if args.output == Format::Table {

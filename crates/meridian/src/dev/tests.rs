@@ -357,7 +357,7 @@ fn a_cluster_whose_regions_have_changed_starts_again_with_them() {
     data.place(data_dir::DevMember { node_id: 5, ..new.clone() }).unwrap();
     assert!(!data.region_file(&new.region, "data").exists());
     assert_eq!(std::fs::read(data.region_file(&new.region, "root.key")).unwrap(), root_key);
-    // A node that was removed while nobody waited for it.
+    // A node that was removed while no command waited for it.
     std::fs::create_dir(data.region_file(&new.region, "data")).unwrap();
     std::fs::write(data.region_file(&new.region, "data/removed"), "5").unwrap();
     data.close().unwrap();

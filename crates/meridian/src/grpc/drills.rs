@@ -11,7 +11,7 @@ use kms_service::{Origin, RequestId};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The requester in a statement. Operators share one certificate; the address tells them apart.
+/// The requester in a statement. Operators share one certificate; the address distinguishes them.
 const REQUESTER: &str = "operator";
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use kms_types::{ClusterId, Timestamp};
 use std::sync::Arc;
 use tonic::{Request, Status};
 
-/// Admits the nodes of Regions and passes the calling Region to the peer service. Takes note of the partition that the
+/// Admits the nodes of Regions and passes the calling Region to the peer service. Records the partition that the
 /// caller names.
 pub(super) fn admit_regions(mut request: Request<()>, partitions: &PeerPartitions) -> Result<Request<()>, Status> {
     match identity_of(&request)? {

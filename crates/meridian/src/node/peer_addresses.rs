@@ -47,7 +47,7 @@ impl PeerAddresses {
         configured.map_or(recorded, |(_, address)| address).to_owned()
     }
 
-    /// Takes note of nodes that are no longer members.
+    /// Records nodes that are no longer members.
     pub(crate) fn applied(&self, changes: &[ControlChange]) {
         for change in changes {
             if let ControlChange::PutMember(entry) = change {
@@ -56,7 +56,7 @@ impl PeerAddresses {
         }
     }
 
-    /// Takes note of a member as the control log has it.
+    /// Records a member as the control log has it.
     pub(crate) fn note(&self, entry: &MemberEntry) {
         if entry.standing == MemberStanding::Removed {
             self.0.lock().removed.insert(entry.node.node_id);

@@ -32,7 +32,7 @@ impl PeerPartitions {
         Self { own, others: Mutex::default(), has_been_ready: AtomicBool::new(false) }
     }
 
-    /// Takes note of the partition in a Region's `user-agent`. Earlier versions name none.
+    /// Records the partition in a Region's `user-agent`. Earlier versions name none.
     pub(crate) fn heard(&self, region: &RegionName, agent: &str) {
         let named = agent.split(' ').find_map(|product| Partition::parse(product.strip_prefix(PRODUCT)?));
         let Some(partition) = named else { return };

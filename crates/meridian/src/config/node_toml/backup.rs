@@ -10,10 +10,10 @@ pub(super) struct RawBackup {
     pub(super) recipients: Option<Vec<String>>,
 }
 
-/// Stands for every recipient. Development clusters have it.
+/// Matches every recipient. Development clusters have it.
 const ANY: &str = "any";
 
-/// The recipients for whom a Region makes backups. Whoever names the recipient can read all of its key material.
+/// The recipients for whom a Region makes backups. A recipient can read all of its key material.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BackupRecipients {
     /// Every recipient.

@@ -78,7 +78,7 @@ impl Plan {
         let text = match (self.gone.len(), single_region) {
             (0, Some(0)) => return Ok(()),
             (0, None) => format!(
-                "{region} does not answer, so it may have single-Region keys that nobody can list. Add --lose-keys if it \
+                "{region} does not answer, so it may have single-Region keys that cannot be listed. Add --lose-keys if it \
                  will not return"
             ),
             (gone, single_region) => {
