@@ -1,5 +1,5 @@
 //! The memory of a Region for its keys: the state of the regional log's writer and the published state, without caches.
-//! Run with `cargo bench -p kms-service --bench memory`. `docs/configuration.md` names the result.
+//! Run with `cargo bench -p kms-service --bench memory`.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,

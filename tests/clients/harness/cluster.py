@@ -32,7 +32,7 @@ class Cluster:
             arguments = [*arguments, "--principals", self._principals_file(principals)]
         command = [binary, "dev", "--port", str(self.base), "--data-dir", f"{self.work.name}/data", *arguments]
         with open(self.log, "w") as log:
-            self.process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=_die_with_parent)
+            self.process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
 
     def __enter__(self):
         end = time.monotonic() + READY_SECONDS
@@ -86,7 +86,7 @@ def _section(principal):
     return "\n".join(lines) + "\n"
 
 
-def _die_with_parent():
+def die_with_parent():
     # PR_SET_PDEATHSIG: the system kills the cluster when this script has ended for any reason.
     ctypes.CDLL(None).prctl(1, signal.SIGKILL)
 

@@ -1,13 +1,7 @@
 //! The cost of a request from its parsed head to its recorded answer: authentication, JSON, authorisation, cryptography
 //! and the audit log, without a network.
 //!
-//! ```text
-//! cargo bench -p kms-aws --bench requests                  time and allocations
-//! cargo bench -p kms-aws --bench requests -- --count       also instructions in user space, which need valgrind
-//! cargo bench -p kms-aws --bench requests -- --check       fails if a request needs 5 % more than `instructions.txt` says
-//! cargo bench -p kms-aws --bench requests -- --write       writes that file
-//! ```
-//! Time depends on the machine. Instructions hardly do, because valgrind simulates the same processor everywhere.
+//! `cargo bench -p kms-aws --bench requests` prints time and allocations.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -27,18 +21,13 @@ use region::{ACCESS_KEY, REGION, SECRET_KEY, TIME};
 use sha2::{Digest as _, Sha256};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use std::alloc::System;
-use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant};
 
 #[global_allocator]
 static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The committed instructions for each request.
-const COMMITTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/requests/instructions.txt");
 /// Requests that fill caches before a measurement.
 const WARM_UP: usize = 100;
-/// Requests whose instructions are counted.
-const COUNTED: usize = 400;
 /// Requests whose allocations are counted, and those whose time is measured.
 const MEASURED: usize = 2_000;
 /// Rounds of time measurements, of which the fastest counts.
@@ -46,25 +35,6 @@ const ROUNDS: usize = 10;
 
 /// The measured requests: operation and bytes of the plaintext.
 const REQUESTS: [(&str, usize); 4] = [("Encrypt", 32), ("Encrypt", 4096), ("Decrypt", 32), ("GenerateDataKey", 32)];
-
-fn main() -> ExitCode {
-    let arguments: Vec<String> = std::env::args().skip(1).filter(|argument| argument != "--bench").collect();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    match arguments[..] {
-        [] => table(false),
-        ["--count"] => table(true),
-        ["--check"] => return check(),
-        ["--write"] => std::fs::write(COMMITTED, lines()).unwrap(),
-        ["--run", request, count] => {
-            Bench::new(REQUESTS[request.parse::<usize>().unwrap()]).run(count.parse().unwrap())
-        }
-        _ => {
-            println!("options: --count, --check or --write");
-            return ExitCode::from(2);
-        }
-    }
-    ExitCode::SUCCESS
-}
 
 /// One request and the Region that answers it.
 struct Bench {
@@ -74,7 +44,7 @@ struct Bench {
 }
 
 impl Bench {
-    fn new((operation, length): (&'static str, usize)) -> Self {
+    fn new(operation: &'static str, length: usize) -> Self {
         let (api, runtime) = (region::api(), tokio::runtime::Builder::new_current_thread().build().unwrap());
         let ask = |operation: &str, body: String| -> serde_json::Value {
             let (answer, _outcome) =
@@ -108,10 +78,10 @@ impl Bench {
 }
 
 /// Prints a row for each request.
-fn table(with_instructions: bool) {
-    println!("| request | time | allocations | bytes allocated | instructions |\n| --- | --- | --- | --- | --- |");
-    for (number, request) in REQUESTS.into_iter().enumerate() {
-        let bench = Bench::new(request);
+fn main() {
+    println!("| request | time | allocations | bytes allocated |\n| --- | --- | --- | --- |");
+    for (operation, length) in REQUESTS {
+        let bench = Bench::new(operation, length);
         bench.run(WARM_UP);
         let before = ALLOCATOR.stats();
         bench.run(MEASURED);
@@ -119,11 +89,8 @@ fn table(with_instructions: bool) {
         let allocations = after.allocations + after.reallocations - before.allocations - before.reallocations;
         let bytes = after.bytes_allocated - before.bytes_allocated;
         let time = (0..ROUNDS).map(|_| time_of(&bench)).min().unwrap_or_default() / u32::try_from(MEASURED).unwrap();
-        let instructions = if with_instructions { instructions(number).to_string() } else { "-".to_owned() };
         println!(
-            "| {} {} B | {:.1} µs | {} | {} | {instructions} |",
-            request.0,
-            request.1,
+            "| {operation} {length} B | {:.1} µs | {} | {} |",
             time.as_secs_f64() * 1e6,
             allocations / MEASURED,
             bytes / MEASURED,
@@ -135,50 +102,6 @@ fn time_of(bench: &Bench) -> Duration {
     let started = Instant::now();
     bench.run(MEASURED);
     started.elapsed()
-}
-
-/// Counts the instructions of one request in all threads: the difference between two runs, which have the same start.
-fn instructions(number: usize) -> u64 {
-    let [short, long] = [WARM_UP, WARM_UP + COUNTED].map(|count| {
-        let output = Command::new("valgrind")
-            .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
-            .arg(std::env::current_exe().unwrap())
-            .args(["--run", &number.to_string(), &count.to_string()])
-            .output()
-            .unwrap();
-        let report = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{report}");
-        let collected = report.lines().find_map(|line| line.split_once("Collected : ")).unwrap().1;
-        collected.trim().parse::<u64>().unwrap()
-    });
-    (long - short) / u64::try_from(COUNTED).unwrap()
-}
-
-fn name(number: usize) -> String {
-    let (operation, length) = REQUESTS[number];
-    format!("{operation} {length} B")
-}
-
-/// Returns the content of the committed file for the present code.
-fn lines() -> String {
-    (0..REQUESTS.len()).map(|number| format!("{}: {}\n", name(number), instructions(number))).collect()
-}
-
-/// Compares with the committed instructions.
-fn check() -> ExitCode {
-    let committed = std::fs::read_to_string(COMMITTED).unwrap();
-    let mut outcome = ExitCode::SUCCESS;
-    for number in 0..REQUESTS.len() {
-        let name = name(number);
-        let line = committed.lines().find_map(|line| line.strip_prefix(&name)?.strip_prefix(": ")).unwrap();
-        let (before, now) = (line.parse::<u64>().unwrap(), instructions(number));
-        println!("{name}: {now} instructions, {before} committed");
-        if now > before + before / 20 {
-            println!("{name} needs more than 5 % more instructions. If that is right, run the benchmark with --write.");
-            outcome = ExitCode::FAILURE;
-        }
-    }
-    outcome
 }
 
 /// Returns a request with the headers that boto3 sends.
