@@ -17,7 +17,9 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, Response};
 use kms_audit::{AuditError, Priority};
-use kms_service::{AuditSink, CallLog, CallRecord, Caller, Clock, Identity, KmsError, Origin, RequestId, Service};
+use kms_service::{
+    AuditSink, CallLog, CallRecord, Caller, Clock, Identity, KmsError, Origin, PortFuture, RequestId, Service,
+};
 use kms_types::KmsOperation;
 use protocol::AwsService;
 use std::fmt;
@@ -108,7 +110,17 @@ impl Api {
 
     /// Returns the response to a request whose body has been read, and its outcome. Every failure is an AWS error. If the
     /// future is dropped, the request is recorded as one that ended before its response.
-    pub async fn handle(
+    pub fn handle(
+        &self,
+        request_id: RequestId,
+        origin: Origin,
+        request: Request<Bytes>,
+    ) -> PortFuture<'_, (Response<Bytes>, Outcome)> {
+        // The crate that polls an `async fn` compiles it. The box keeps all operations in this one.
+        Box::pin(self.answer(request_id, origin, request))
+    }
+
+    async fn answer(
         &self,
         request_id: RequestId,
         origin: Origin,

@@ -33,6 +33,7 @@ use crate::snapshot::SnapshotStore;
 use crate::state_machine::{Shared, StateMachine};
 use crate::types::TypeConfig;
 use agreement::Agreement;
+use futures::future::BoxFuture;
 use kms_core::control::{ControlState, ProposalId};
 use kms_proto::peer::v1::peer_server::PeerServer;
 use kms_service::Clock;
@@ -136,9 +137,15 @@ impl ControlNode {
     /// bootstrap node founds a cluster that does not exist yet, once enough other members have answered. Must be called
     /// within a tokio runtime; does not wait for peers.
     ///
-    /// # Errors [`ControlError`] when the configuration contradicts itself, the store is another node's or fails,
-    /// something in it cannot be read, or the node is no longer a member.
-    pub async fn start(config: ControlConfig, ports: ControlPorts) -> Result<Self, ControlError> {
+    /// # Errors
+    /// [`ControlError`] when the configuration contradicts itself, the store is another node's or fails, something in it
+    /// cannot be read, or the node is no longer a member.
+    pub fn start(config: ControlConfig, ports: ControlPorts) -> BoxFuture<'static, Result<Self, ControlError>> {
+        // The crate that polls an `async fn` compiles it. The box keeps openraft in this one.
+        Box::pin(Self::open(config, ports))
+    }
+
+    async fn open(config: ControlConfig, ports: ControlPorts) -> Result<Self, ControlError> {
         config.check()?;
         claim_store(&config, &*ports.store)?;
         let raft_config = Arc::new(config.raft()?);

@@ -19,7 +19,6 @@ use kms_service::{Origin, TlsConnection};
 use opentelemetry::trace::FutureExt as _;
 use rustls::ProtocolVersion;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 use tokio::net::{TcpListener, TcpStream};
@@ -151,8 +150,7 @@ async fn work(client: &Client, kind: RequestKind, head: Parts, body: Incoming) -
     });
     let answer = match body::read(&api.api, &head, body, room, usage, deadline).await {
         Ok(mut body) => {
-            // Pinned here, so that the wrappers below don't copy this large future.
-            let handled = pin!(api.api.handle(request_id, origin.clone(), Request::from_parts(head, body.take())));
+            let handled = api.api.handle(request_id, origin.clone(), Request::from_parts(head, body.take()));
             let handled = match &span {
                 Some(span) => Either::Left(handled.with_context(span.context().clone())),
                 None => Either::Right(handled),
