@@ -71,4 +71,17 @@ async fn the_last_region_of_three_forms_a_new_group_while_it_encrypts() {
     let records = cluster.cli_async(&search).await.done().json();
     assert_eq!(records.as_array().unwrap().len(), 1, "{records}");
     assert!(records.to_string().contains(US) && records.to_string().contains(AP), "{records}");
+
+    lost_regions_are_replaced_and_removed(&cluster).await;
+}
+
+async fn lost_regions_are_replaced_and_removed(cluster: &Cluster) {
+    assert_eq!(cluster.cli_async(&["chaos", "restart", US]).await.code, 1, "a lost node with its old data is refused");
+    let replaced = cluster.cli_async(&["region", "replace", US, "--yes"]).await.done();
+    assert!(replaced.stderr.contains("0 now, 0 during this change, 0 afterwards"), "two voters: {replaced:?}");
+    drop(cluster.cli_async(&["region", "remove", AP, "--yes", "--lose-keys"]).await.done());
+    let reconciled = eventually("the remaining audit logs reconcile", || async {
+        Some(cluster.cli_async(&["audit", "reconcile", "--output", "json"]).await).filter(|answer| answer.code == 0)
+    });
+    assert_eq!(reconciled.await.json()["removed_without_log"], json!([AP]));
 }

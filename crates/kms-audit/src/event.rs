@@ -112,6 +112,10 @@ struct RawResource<'a> {
 pub(crate) struct RawDetails<'a> {
     #[serde(borrow)]
     key_id: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    pub(crate) region: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    pub(crate) change: Option<Cow<'a, str>>,
     pub(crate) unrecorded_requests: Option<u64>,
     #[serde(default)]
     pub(crate) at_least: bool,

@@ -3,7 +3,7 @@
 //! An attacker who controls a Region can write a new chain and sign it. That does not change the checkpoints that other
 //! Regions have countersigned. Every Region stores them, and they contradict the new chain.
 
-use crate::event::RawEvent;
+use crate::event::{RawDetails, RawEvent};
 use crate::verify::breaks::log_number;
 use crate::{
     DeclaredBreak, Evidence, Flaw, Head, LogFiles, LogName, Report, SignedArchiveNote, SignedCheckpoint, Start,
@@ -11,6 +11,7 @@ use crate::{
 };
 use changes::Changes;
 use kms_types::{RegionName, Timestamp};
+use removals::Removals;
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -19,6 +20,7 @@ mod changes;
 mod checkpoints;
 mod discrepancy;
 mod key_uses;
+mod removals;
 
 pub use discrepancy::Discrepancy;
 pub use key_uses::{KeyUse, KeyUses};
@@ -44,7 +46,7 @@ pub struct RegionLog<'a> {
 /// The data about a cluster that reconciliation compares.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterEvidence<'a> {
-    /// The Regions that must have a log.
+    /// The Regions that must have a log, unless the other logs record their removal.
     pub regions: &'a [RegionName],
     /// The logs.
     pub logs: &'a [RegionLog<'a>],
@@ -88,10 +90,12 @@ pub struct Obligation {
 }
 
 /// The result of reconciliation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reconciliation {
     /// The verification of each log.
     pub reports: Vec<Report>,
+    /// Regions that have left the cluster and whose logs were not supplied.
+    pub removed_without_log: Vec<RegionName>,
     /// Number of changes in the control log that have their records.
     pub changes_recorded: u64,
     /// The discrepancies; at most 10,000.
@@ -120,26 +124,30 @@ impl Reconciliation {
 /// # Errors
 /// When a file cannot be read. Faults of the logs are in the result.
 pub fn reconcile(evidence: &ClusterEvidence<'_>) -> io::Result<Reconciliation> {
-    let mut result =
-        Reconciliation { reports: Vec::new(), changes_recorded: 0, discrepancies: Vec::new(), discrepancies_total: 0 };
+    let mut result = Reconciliation::default();
     let (checkpoints, discrepancies) = checkpoints::accepted(evidence);
     discrepancies.into_iter().for_each(|discrepancy| result.find(discrepancy));
-    for region in evidence.regions {
-        if !evidence.logs.iter().any(|log| log.files.log().region() == region) {
-            result.find(Discrepancy::NoLog { region: region.clone() });
-        }
-    }
+    let mut removals = Removals::default();
     let mut changes = evidence.control.map(Changes::new);
     for log in evidence.logs {
         let own: Vec<SignedCheckpoint> =
             checkpoints.iter().filter(|signed| signed.checkpoint.log == *log.files.log()).cloned().collect();
-        let report = read_log(log, &own, evidence.verifier, changes.as_mut(), &mut result)?;
+        let report = read_log(log, &own, evidence.verifier, changes.as_mut(), &mut removals, &mut result)?;
         let present = |signed: &SignedCheckpoint| log_number(log.breaks, &signed.checkpoint) == log.breaks.len();
         let present: Vec<SignedCheckpoint> = own.into_iter().filter(present).collect();
         find_rewritten(&report, &present, &mut result);
         result.reports.push(report);
     }
-    if let Some(changes) = changes {
+    let has_log = |region: &RegionName| evidence.logs.iter().any(|log| log.files.log().region() == region);
+    for region in evidence.regions.iter().filter(|region| !has_log(region)).cloned() {
+        if removals.has_left(&region) {
+            result.removed_without_log.push(region);
+        } else {
+            result.find(Discrepancy::NoLog { region });
+        }
+    }
+    if let Some(mut changes) = changes {
+        result.removed_without_log.iter().for_each(|region| changes.require_nothing_of(region));
         result.changes_recorded = changes.recorded();
         changes.unrecorded().for_each(|discrepancy| result.find(discrepancy));
     }
@@ -151,6 +159,7 @@ fn read_log(
     checkpoints: &[SignedCheckpoint],
     verifier: &dyn Verifier,
     mut changes: Option<&mut Changes>,
+    removals: &mut Removals,
     result: &mut Reconciliation,
 ) -> io::Result<Report> {
     let name = log.files.log();
@@ -165,7 +174,7 @@ fn read_log(
     };
     let mut verification = crate::verify::Verification::new(name, &evidence);
     verification.read(log.files, |line, head| {
-        if !is_worth_a_look(line) {
+        if !may_be_relevant(line) {
             return;
         }
         let Some(event) = RawEvent::parse(line) else { return };
@@ -174,7 +183,12 @@ fn read_log(
         {
             result.find(discrepancy);
         }
-        if let Some(discrepancy) = owned_up(name, &event, head) {
+        if event.name == "ChangeMembership"
+            && let Some(RawDetails { region: Some(region), change: Some(change), .. }) = &event.details
+        {
+            removals.record(name.region(), region, change);
+        }
+        if let Some(discrepancy) = self_reported(name, &event, head) {
             result.find(discrepancy);
         }
     })?;
@@ -187,13 +201,13 @@ fn read_log(
 
 /// Returns whether a line may have a member that reconciliation needs. A caller's text may look the same, so the line
 /// is parsed then.
-fn is_worth_a_look(line: &[u8]) -> bool {
-    let marks = ["\"controlLogIndex\":", "\"unrecordedRequests\":", "\"wentOnAfterDamageAt\":"];
+fn may_be_relevant(line: &[u8]) -> bool {
+    let marks = ["\"controlLogIndex\":", "\"unrecordedRequests\":", "\"wentOnAfterDamageAt\":", "\"ChangeMembership\""];
     str::from_utf8(line).is_ok_and(|text| marks.iter().any(|mark| text.contains(mark)))
 }
 
 /// Returns the gap or damage that a Region's own record reports.
-fn owned_up(log: &LogName, event: &RawEvent<'_>, head: Head) -> Option<Discrepancy> {
+fn self_reported(log: &LogName, event: &RawEvent<'_>, head: Head) -> Option<Discrepancy> {
     let details = event.details.as_ref()?;
     let region = log.region().clone();
     if let Some(unrecorded) = details.unrecorded_requests {

@@ -140,7 +140,7 @@ pub enum MembershipChange {
 }
 
 impl MembershipChange {
-    const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Joined => "Joined",
             Self::JoinedAsWitness => "JoinedAsWitness",

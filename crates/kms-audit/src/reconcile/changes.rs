@@ -60,6 +60,11 @@ impl Changes {
         self.archived_to.insert(region.clone(), to);
     }
 
+    /// Excludes all changes of a Region.
+    pub(super) fn require_nothing_of(&mut self, region: &RegionName) {
+        self.recorded_to.insert(region.clone(), 0);
+    }
+
     /// Returns the number of changes that have all their records.
     pub(super) fn recorded(&self) -> u64 {
         u64::try_from(self.obligations.values().filter(|recorded| **recorded).count()).unwrap_or(u64::MAX)

@@ -66,6 +66,7 @@ pub(super) fn run(
         Format::Json => output::json(&json!({
             "clean": result.is_clean(),
             "logs": result.reports.iter().map(verify::as_json).collect::<Vec<_>>(),
+            "removed_without_log": result.removed_without_log.iter().map(RegionName::as_str).collect::<Vec<_>>(),
             "changes_recorded": result.changes_recorded,
             "discrepancies_total": result.discrepancies_total,
             "discrepancies": discrepancies,
@@ -76,6 +77,11 @@ pub(super) fn run(
         Format::Table => {
             output::line(verify::table(&result.reports));
             verify::findings(&result.reports);
+            for region in &result.removed_without_log {
+                output::line(format_args!(
+                    "{region} has left the cluster; its log was not supplied and is not checked"
+                ));
+            }
             discrepancies.iter().for_each(output::line);
             if let Some(uses) = &uses {
                 output::line(records::table(uses.iter().map(|used| &used.record)));

@@ -188,6 +188,7 @@ impl Removal<'_> {
         }
         output::line(format_args!("{region} has left the cluster."));
         match has_ended {
+            Some(true) if !self.member.reachable => output::line("Its node has ended, and its keys are deleted."),
             Some(true) => output::line("Its node has destroyed the keys that it held, and has ended."),
             Some(false) => output::line(
                 "Its node did not answer, so the keys on its disk still exist. Destroy the disk and the root key by hand. \

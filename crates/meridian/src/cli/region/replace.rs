@@ -49,7 +49,9 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
     let node_id = if continues {
         former.node_id
     } else {
-        let may_lose = voters(&answer).through(Change::Replace { lives: is_living_voter(former) });
+        // A node that was given up after the loss of a majority has no vote left to lose.
+        let change = if former.voter { Change::Replace { lives: is_living_voter(former) } } else { Change::Join };
+        let may_lose = voters(&answer).through(change);
         output::note(may_lose.sentence());
         confirm(&question(former), args.yes)?;
         let (node_id, address) = match site {
