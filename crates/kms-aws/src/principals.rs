@@ -3,9 +3,9 @@
 use crate::session_cache::SessionCache;
 use crate::sigv4::SigningKeys;
 use arc_swap::ArcSwap;
-use kms_service::{DirectoryKey, Identities, Identity, Lease, SecretAccessKey, SessionFault, Sessions, TokenIssuers};
+use kms_service::{DirectoryKey, Identity, SecretAccessKey, SessionFault, Sessions, TokenIssuers};
 use kms_types::{AccountId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 /// One principal and its long-term credentials.
@@ -33,16 +33,15 @@ pub(crate) struct Entry {
 }
 
 type Entries = HashMap<String, Arc<Entry>>;
-/// Access keys of the directory, each with its entry.
-type DirectoryEntries = BTreeMap<String, (Arc<DirectoryKey>, Arc<Entry>)>;
+/// Access keys of the directory that requests have named, each with its entry.
+type DirectoryEntries = papaya::HashMap<String, (Arc<DirectoryKey>, Arc<Entry>)>;
 
 /// All principals, by access key: those of the principals file, and those of the directory, which are accepted while
-/// its lease is valid. Readers take no lock; an update replaces all principals of one kind at once.
+/// its lease is valid. Readers take no lock.
 #[derive(Debug)]
 pub struct Principals {
     bootstrap: ArcSwap<Entries>,
-    directory: ArcSwap<DirectoryEntries>,
-    lease: Option<Arc<Lease>>,
+    directory: DirectoryEntries,
     sessions: Option<SessionCache>,
     token_issuers: ArcSwap<TokenIssuers>,
 }
@@ -53,11 +52,9 @@ pub(crate) struct Unconfirmed;
 
 impl Principals {
     /// Adds the principals of the directory and the sessions of its roles, which are accepted while the lease holds.
-    /// [`Self::take_in`] updates them.
     #[must_use]
     pub fn with_directory(self, sessions: Arc<Sessions>) -> Self {
-        let lease = Some(Arc::clone(sessions.identities().lease()));
-        Self { lease, sessions: Some(SessionCache::new(sessions)), ..self }
+        Self { sessions: Some(SessionCache::new(sessions)), ..self }
     }
 
     /// Returns the sessions; `None` without a directory.
@@ -71,8 +68,8 @@ impl Principals {
     /// [`DuplicateAccessKey`] when two have the same access key.
     pub fn new(principals: impl IntoIterator<Item = Principal>) -> Result<Self, DuplicateAccessKey> {
         let bootstrap = ArcSwap::from_pointee(entries(principals)?);
-        let (directory, token_issuers) = (ArcSwap::default(), ArcSwap::default());
-        Ok(Self { bootstrap, directory, lease: None, sessions: None, token_issuers })
+        let (directory, token_issuers) = (DirectoryEntries::new(), ArcSwap::default());
+        Ok(Self { bootstrap, directory, sessions: None, token_issuers })
     }
 
     /// Replaces the accepted token issuers. Initially there are none.
@@ -106,23 +103,10 @@ impl Principals {
         self.bootstrap.load().values().map(|entry| entry.principal.identity.account).collect()
     }
 
-    /// Replaces the principals of the directory. Unchanged entries keep their derived signing keys. Those of changed
-    /// and removed entries are dropped.
-    pub fn take_in(&self, identities: &Identities) {
-        let (old, new) = (self.directory.load(), identities.keys());
-        let entries = new.iter().map(|(id, key)| {
-            let same = old.get(id).filter(|(before, _)| Arc::ptr_eq(before, key)).map(|(_, entry)| Arc::clone(entry));
-            let entry = same.unwrap_or_else(|| {
-                let principal = Principal {
-                    access_key: id.clone(),
-                    secret: (*key.secret).clone(),
-                    identity: Arc::clone(&key.identity),
-                };
-                Arc::new(Entry { principal, signing_keys: SigningKeys::default() })
-            });
-            (id.clone(), (Arc::clone(key), entry))
-        });
-        self.directory.store(Arc::new(entries.collect()));
+    /// Drops the secrets and signing keys of credentials that the directory has changed or removed.
+    pub fn forget_outdated(&self) {
+        let present = |id: &str| self.sessions()?.identities().access_key(id);
+        self.directory.pin().retain(|id, (key, _)| present(id).is_some_and(|present| Arc::ptr_eq(key, &present)));
         self.sessions.iter().for_each(SessionCache::forget_outdated);
     }
 
@@ -148,11 +132,20 @@ impl Principals {
         if let Some(entry) = self.bootstrap.load().get(access_key) {
             return Ok(Some(Arc::clone(entry)));
         }
-        match self.directory.load().get(access_key) {
-            None => Ok(None),
-            Some((_, entry)) if self.lease.as_ref().is_some_and(|lease| lease.holds()) => Ok(Some(Arc::clone(entry))),
-            Some(_) => Err(Unconfirmed),
+        let Some(identities) = self.sessions().map(Sessions::identities) else { return Ok(None) };
+        let Some(key) = identities.access_key(access_key) else { return Ok(None) };
+        if !identities.lease().holds() {
+            return Err(Unconfirmed);
         }
+        let entries = self.directory.pin();
+        if let Some((_, entry)) = entries.get(access_key).filter(|(known, _)| Arc::ptr_eq(known, &key)) {
+            return Ok(Some(Arc::clone(entry)));
+        }
+        let (secret, identity) = ((*key.secret).clone(), Arc::clone(&key.identity));
+        let principal = Principal { access_key: access_key.to_owned(), secret, identity };
+        let entry = Arc::new(Entry { principal, signing_keys: SigningKeys::default() });
+        entries.insert(access_key.to_owned(), (key, Arc::clone(&entry)));
+        Ok(Some(entry))
     }
 }
 

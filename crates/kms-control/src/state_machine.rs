@@ -230,11 +230,11 @@ impl StateMachine {
                 self.store.write(Keyspace::Control, batch)?;
             }
         }
-        self.speak(done);
+        self.report_applied(done);
         failure.map_or(Ok(()), Err)
     }
 
-    fn speak(&self, done: Vec<Done>) {
+    fn report_applied(&self, done: Vec<Done>) {
         let last = done.last().map(|done| done.log_id.index);
         for Done { log_id, applied, responder } in done {
             match &applied {

@@ -1,23 +1,24 @@
 //! The directory of principals for requests: compiled policies and opened secrets, read without a lock.
 //!
-//! It is rebuilt from the control state when the directory changes. Unchanged entries are reused, so only new secrets
-//! are opened.
+//! It follows the control state. Unchanged entries are reused, so only new secrets are opened.
 
 mod roles;
+mod users;
 
 pub use roles::KnownRole;
+pub use users::DirectoryKey;
 
 use crate::policy_warnings::log_warnings;
-use crate::{Identity, IdentityKind, Keyring, Lease};
+use crate::{Identity, Keyring, Lease};
 use arc_swap::ArcSwap;
-use kms_core::control::identity::{AccessKeyEntry, IdentityState, NameId, PrincipalEntry};
-use kms_crypto::{SecretAccessKey, SessionTokenKey};
+use kms_core::control::identity::{IdentityChange, IdentityState};
+use kms_crypto::SessionTokenKey;
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
 use kms_types::{Partition, Timestamp};
-use parking_lot::Mutex;
 use roles::KnownRoles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use users::KnownUsers;
 
 /// Name under which an explanation mentions a permission boundary.
 const BOUNDARY_NAME: &str = "PermissionsBoundary";
@@ -25,33 +26,14 @@ const BOUNDARY_NAME: &str = "PermissionsBoundary";
 /// Name of the session in explanations about a role.
 const EXPLAINED_SESSION: &str = "explain-access";
 
-/// An accepted access key with its opened secret.
-#[derive(Debug)]
-pub struct DirectoryKey {
-    /// The access key as the control log has it.
-    pub entry: Arc<AccessKeyEntry>,
-    /// Its user.
-    pub identity: Arc<Identity>,
-    /// The secret.
-    pub secret: Arc<SecretAccessKey>,
-    user: Arc<PrincipalEntry>,
-}
-
-/// A user in the form of the control log and in that of requests.
-type KnownUser = (Arc<PrincipalEntry>, Arc<Identity>);
-
-/// The principals that this Region accepts while the [`Lease`] holds.
+/// The principals that this Region accepts while the [`Lease`] holds. Changes must be made one at a time.
 #[derive(Debug)]
 pub struct Identities {
     partition: Partition,
-    keys: ArcSwap<BTreeMap<String, Arc<DirectoryKey>>>,
-    by_certificate: ArcSwap<BTreeMap<String, Arc<Identity>>>,
-    /// All enabled users, with or without an access key, by ARN.
-    users: ArcSwap<BTreeMap<String, KnownUser>>,
+    users: KnownUsers,
     roles: ArcSwap<KnownRoles>,
     session_keys: ArcSwap<BTreeMap<u64, Arc<SessionTokenKey>>>,
     lease: Arc<Lease>,
-    rebuilding: Mutex<()>,
 }
 
 impl Identities {
@@ -60,13 +42,10 @@ impl Identities {
     pub fn new(partition: Partition, lease: Arc<Lease>) -> Self {
         Self {
             partition,
-            keys: ArcSwap::default(),
-            by_certificate: ArcSwap::default(),
-            users: ArcSwap::default(),
+            users: KnownUsers::default(),
             roles: ArcSwap::default(),
             session_keys: ArcSwap::default(),
             lease,
-            rebuilding: Mutex::new(()),
         }
     }
 
@@ -76,16 +55,16 @@ impl Identities {
         &self.lease
     }
 
-    /// Returns the enabled access keys of enabled users, by ID.
+    /// Returns an enabled access key of an enabled user. Does not check the lease.
     #[must_use]
-    pub fn keys(&self) -> Arc<BTreeMap<String, Arc<DirectoryKey>>> {
-        self.keys.load_full()
+    pub fn access_key(&self, id: &str) -> Option<Arc<DirectoryKey>> {
+        self.users.by_access_key.pin().get(id).cloned()
     }
 
     /// Returns the user of a certificate. Does not check the lease.
     #[must_use]
     pub fn by_certificate(&self, uri: &str) -> Option<Arc<Identity>> {
-        self.by_certificate.load().get(uri).cloned()
+        self.users.by_certificate.pin().get(uri).cloned()
     }
 
     /// Returns the role with this ARN, path included, if it is enabled. Does not check the lease.
@@ -112,11 +91,11 @@ impl Identities {
     /// its role's ARN. The session begins now.
     #[must_use]
     pub fn named(&self, name: &str, now: Timestamp) -> Option<Arc<Identity>> {
-        if let Some(key) = self.keys.load().get(name) {
+        if let Some(key) = self.access_key(name) {
             return Some(Arc::clone(&key.identity));
         }
-        if let Some((_, identity)) = self.users.load().get(name) {
-            return Some(Arc::clone(identity));
+        if let Some(identity) = self.users.by_arn(name) {
+            return Some(identity);
         }
         let roles = self.roles.load();
         let (role, session) = match roles.by_arn(name) {
@@ -129,58 +108,37 @@ impl Identities {
     /// Loads the directory of the control log. Leaves out an access key whose secret cannot be opened, so that it is
     /// refused.
     pub fn rebuild(&self, state: &IdentityState, keyring: &Keyring) {
-        let _one_at_a_time = self.rebuilding.lock();
-        let users = known_users(self.partition, &self.users.load(), state);
-        let old = self.keys.load_full();
-        let mut keys = BTreeMap::new();
-        for entry in state.access_keys().filter(|key| key.enabled) {
-            let Some(user) = state.principal(&entry.user) else { continue };
-            let Some((_, identity)) = users.get(&user.id.arn(self.partition, &user.path)) else { continue };
-            let id = entry.id.as_str();
-            let before = old.get(id).filter(|before| before.entry.boxes == entry.boxes);
-            if let Some(same) = before.filter(|b| Arc::ptr_eq(&b.entry, entry) && Arc::ptr_eq(&b.user, user)) {
-                keys.insert(id.to_owned(), Arc::clone(same));
-                continue;
+        let mut users = self.users.ids();
+        users.extend(state.principals().map(|user| user.id.clone()));
+        users.iter().for_each(|id| self.users.load(id, self.partition, state, keyring));
+        self.load_roles(state, keyring);
+    }
+
+    /// Loads what one change concerns. `state` already has the change.
+    pub fn update(&self, change: &IdentityChange, state: &IdentityState, keyring: &Keyring) {
+        let load = |id| self.users.load(&id, self.partition, state, keyring);
+        match change {
+            IdentityChange::PutPrincipal(user) => load(user.id.clone()),
+            IdentityChange::DeletePrincipal(id) => load(id.clone()),
+            IdentityChange::PutAccessKey(key) => load(key.user.clone()),
+            IdentityChange::DeleteAccessKey(id) => {
+                if let Some(key) = self.access_key(id.as_str()) {
+                    load(key.entry.user.clone());
+                }
             }
-            let secret = match before {
-                Some(before) => Arc::clone(&before.secret),
-                None => match keyring.open_secret_access_key(&entry.id, &entry.boxes) {
-                    Ok(secret) => Arc::new(secret),
-                    Err(error) => {
-                        tracing::debug!(access_key_id = id, %error, "this Region cannot open the secret of an access key yet");
-                        continue;
-                    }
-                },
-            };
-            let identity = Arc::new(Identity { access_key_id: Some(id.into()), ..Identity::clone(identity) });
-            let (entry, user) = (Arc::clone(entry), Arc::clone(user));
-            keys.insert(id.to_owned(), Arc::new(DirectoryKey { entry, identity, secret, user }));
+            IdentityChange::PutRole(_)
+            | IdentityChange::DeleteRole(_)
+            | IdentityChange::PutSessionKey(_)
+            | IdentityChange::DeleteSessionKey(_) => self.load_roles(state, keyring),
+            // Comes with the deletion of its user or role.
+            IdentityChange::PutFormer(_) => {}
         }
+    }
+
+    fn load_roles(&self, state: &IdentityState, keyring: &Keyring) {
         self.session_keys.store(Arc::new(known_session_keys(&self.session_keys.load(), state, keyring)));
         self.roles.store(Arc::new(KnownRoles::of(self.partition, &self.roles.load(), state)));
-        let certified = users.values().filter_map(|(user, id)| Some((user.certificate.clone()?, Arc::clone(id))));
-        self.by_certificate.store(Arc::new(certified.collect()));
-        self.users.store(Arc::new(users));
-        self.keys.store(Arc::new(keys));
     }
-}
-
-/// Returns the enabled users. Reuses unchanged ones with their compiled policies.
-fn known_users(
-    partition: Partition,
-    old: &BTreeMap<String, KnownUser>,
-    state: &IdentityState,
-) -> BTreeMap<String, KnownUser> {
-    let users = state.principals().filter(|user| user.enabled);
-    let known = users.map(|user| {
-        let arn = user.id.arn(partition, &user.path);
-        let identity = match old.get(&arn) {
-            Some((same, identity)) if Arc::ptr_eq(same, user) => Arc::clone(identity),
-            _ => Arc::new(user_identity(user, &arn, state)),
-        };
-        (arn, (Arc::clone(user), identity))
-    });
-    known.collect()
 }
 
 /// Returns the session token keys that this Region can open. The key of an epoch never changes, so opened keys are
@@ -204,22 +162,6 @@ fn known_session_keys(
         }
     });
     opened.collect()
-}
-
-/// Returns a user with compiled policies.
-fn user_identity(user: &PrincipalEntry, arn: &str, state: &IdentityState) -> Identity {
-    Identity {
-        arn: arn.into(),
-        account: user.id.account,
-        kind: IdentityKind::User,
-        named_since: state.named_since(&NameId::User(user.id.clone()), Some(&user.path)),
-        principal_id: user.unique_id.as_str().into(),
-        access_key_id: None,
-        policies: user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text)).collect(),
-        boundary: user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text)),
-        session_policy: None,
-        tags: user.tags.clone(),
-    }
 }
 
 fn compiled(owner: &str, name: &str, text: &str) -> NamedPolicy {

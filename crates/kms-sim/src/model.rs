@@ -62,7 +62,7 @@ impl Model {
         let key_before = subject(&command.body).and_then(|key_id| self.keys.get(key_id));
         let was_ready = key_before.and_then(|key| key.holders.get(&command.region)).is_some_and(|(_, ready)| *ready);
         let external = key_before.is_some_and(|key| key.external);
-        let verdict = self.take_in(command).is_some();
+        let verdict = self.follow(command).is_some();
         if verdict {
             self.note_lives(command, was_ready, external);
         }
@@ -79,7 +79,7 @@ impl Model {
     }
 
     /// Applies a command. Returns `None` if it is refused, and then changes nothing.
-    fn take_in(&mut self, command: &ControlCommand) -> Option<()> {
+    fn follow(&mut self, command: &ControlCommand) -> Option<()> {
         let (me, at) = (&command.region, command.at);
         match &command.body {
             ControlBody::RegisterRegion(b) => {
@@ -93,7 +93,7 @@ impl Model {
                     self.sealing.insert(me.clone(), (b.sealing_public_key.clone(), at));
                 }
             }
-            ControlBody::CreateKeySet(b) => self.take_in_creation(me, at, b)?,
+            ControlBody::CreateKeySet(b) => self.follow_creation(me, at, b)?,
             ControlBody::AddReplica(b) => {
                 self.may_hold(&b.replica)?;
                 let tags = [&b.initial.tags, &b.primary_tags];
@@ -116,7 +116,7 @@ impl Model {
                 self.keys.get(key_id).filter(|key| key.primary == *me && key.holders.len() == 1)?;
                 self.keys.remove(key_id);
             }
-            ControlBody::StageMaterial(b) => self.take_in_stage(me, at, b)?,
+            ControlBody::StageMaterial(b) => self.follow_stage(me, at, b)?,
             ControlBody::ActivateMaterial(b) => {
                 let key = self.led_by(me, &b.key_id, b.expected_epoch)?;
                 let others = b.without.iter().all(|region| region != me && key.holders.contains_key(region));
@@ -138,11 +138,11 @@ impl Model {
                 key.primary = b.to.clone();
                 key.epoch += 1;
             }
-            ControlBody::Identity(body) => self.take_in_identity(me, at, body)?,
+            ControlBody::Identity(body) => self.follow_identity(me, at, body)?,
             ControlBody::OfferImportedMaterial(_)
             | ControlBody::ReportImport(_)
-            | ControlBody::WithdrawImportedMaterial { .. } => self.take_in_import(me, &command.body)?,
-            ControlBody::PutResidencyRules(b) => self.take_in_rules(b)?,
+            | ControlBody::WithdrawImportedMaterial { .. } => self.follow_import(me, &command.body)?,
+            ControlBody::PutResidencyRules(b) => self.follow_rules(b)?,
             // These affect no property of a key, and are never drawn.
             ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
@@ -155,7 +155,7 @@ impl Model {
         }
         Some(())
     }
-    fn take_in_creation(&mut self, me: &RegionName, at: Timestamp, b: &CreateKeySet) -> Option<()> {
+    fn follow_creation(&mut self, me: &RegionName, at: Timestamp, b: &CreateKeySet) -> Option<()> {
         self.may_hold(me)?;
         self.allowed(&b.account, &b.key_id, &[&b.initial.tags], me)?;
         let fits = b.first.is_none() == (b.origin == Origin::External);
@@ -176,7 +176,7 @@ impl Model {
         Some(())
     }
 
-    fn take_in_stage(&mut self, me: &RegionName, at: Timestamp, b: &StageMaterial) -> Option<()> {
+    fn follow_stage(&mut self, me: &RegionName, at: Timestamp, b: &StageMaterial) -> Option<()> {
         let key = self.led_by(me, &b.key_id, b.expected_epoch)?;
         let on_demand = u32::from(b.rotation_type == RotationType::OnDemand);
         (on_demand == 1 || key.next_rotation.is_some_and(|due| due <= at)).then_some(())?;

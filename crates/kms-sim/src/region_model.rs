@@ -127,7 +127,7 @@ impl RegionModel {
         if let Ask::CreateGrant { key, grant, name, parameters } = ask {
             return self.create_grant(*key, *grant, *name, *parameters);
         }
-        let verdict = if self.take_in(now, ask).is_some() { Verdict::Done } else { Verdict::Refused };
+        let verdict = if self.follow(now, ask).is_some() { Verdict::Done } else { Verdict::Refused };
         // A key that waits for its material is neither enabled nor disabled.
         for key in self.keys.values_mut() {
             key.disabled = key.disabled && !key.waits();
@@ -135,7 +135,7 @@ impl RegionModel {
         verdict
     }
 
-    fn take_in(&mut self, now: u64, ask: &Ask) -> Option<()> {
+    fn follow(&mut self, now: u64, ask: &Ask) -> Option<()> {
         match ask {
             Ask::CreateKey { key, kind } => self.create_key(*key, *kind)?,
             Ask::Import { key, material, new, days } => self.import(now, (*key, *material), *new, *days)?,

@@ -2,7 +2,7 @@
 
 use crate::support::principals::document;
 use crate::support::{ACCOUNT, Cluster, Link, admin};
-use kms_core::control::identity::PrincipalEntry;
+use kms_core::control::identity::{IdentityChange, PrincipalEntry};
 use kms_core::control::{ControlBody, FormatLevel};
 use kms_service::operations::create_grant::CreateGrantRequest;
 use kms_service::operations::create_key::CreateKeyRequest;
@@ -246,4 +246,41 @@ async fn unknown_principals_are_refused_only_where_the_configuration_says_so() {
     assert!(matches!(assumed, Some(IdentityError::Policy(_))), "{assumed:?}");
     create_zoe(&strict).await;
     assert_eq!(all(&strict).await, (None, None, None, None));
+}
+
+#[tokio::test]
+async fn credentials_follow_single_changes_and_whole_states() {
+    const URI: &str = "spiffe://test/principal/shared";
+    let cluster = cluster();
+    let (us, identities) = (cluster.at(US), cluster.identities());
+    let state = || us.published().read(|_, control| control.identities().clone());
+    let update = |change| identities.update(&change, &state(), cluster.keyring(US));
+    let create = |id| {
+        us.create_principal(NewPrincipal {
+            id,
+            path: IamPath::default(),
+            certificate: Some(URI.into()),
+            tags: BTreeMap::new(),
+        })
+    };
+    update(IdentityChange::PutPrincipal(create(zoe()).await.unwrap()));
+    let (first, _) = us.create_access_key(zoe(), |_| false).await.unwrap();
+    let (second, _) = us.create_access_key(zoe(), |_| false).await.unwrap();
+    let accepted = || [&first, &second].map(|key| identities.access_key(key.id.as_str()).is_some());
+    update(IdentityChange::PutAccessKey(Arc::clone(&second)));
+    assert_eq!((accepted(), &*identities.by_certificate(URI).unwrap().arn), ([true, true], ZOE));
+
+    us.delete_access_key(first.id.clone()).await.unwrap();
+    update(IdentityChange::DeleteAccessKey(first.id.clone()));
+    assert_eq!(accepted(), [false, true]);
+
+    // As in a snapshot: the certificate moves to a user that is loaded before its former one.
+    us.delete_principal(zoe()).await.unwrap();
+    let ada = create(PrincipalId { name: IamName::parse("ada").unwrap(), ..zoe() }).await.unwrap();
+    identities.rebuild(&state(), cluster.keyring(US));
+    assert_eq!((accepted(), &*identities.by_certificate(URI).unwrap().principal_id), ([false, false], &*ada.unique_id));
+
+    us.delete_principal(ada.id.clone()).await.unwrap();
+    update(IdentityChange::DeletePrincipal(ada.id.clone()));
+    assert!(identities.by_certificate(URI).is_none());
 }

@@ -27,7 +27,7 @@ fn new_role() -> NewRole {
 }
 
 /// Updates the copy of the directory that a Region uses for requests.
-fn take_in(cluster: &Cluster, at: &str, identities: &Identities) {
+fn load(cluster: &Cluster, at: &str, identities: &Identities) {
     let state = cluster.at(at).published().read(|_, control| control.identities().clone());
     identities.rebuild(&state, cluster.keyring(at));
 }
@@ -35,7 +35,7 @@ fn take_in(cluster: &Cluster, at: &str, identities: &Identities) {
 /// Returns the epochs whose keys a Region has opened.
 fn opened(cluster: &Cluster, at: &str) -> Vec<u64> {
     let identities = cluster.identities();
-    take_in(cluster, at, &identities);
+    load(cluster, at, &identities);
     identities.session_keys().keys().copied().collect()
 }
 
@@ -96,16 +96,16 @@ async fn every_region_knows_a_new_role_and_keeps_unchanged_entries() {
     let cluster = Cluster::new(&[US, EU]);
     let role = cluster.at(US).create_role(new_role()).await.unwrap();
     let seen = cluster.identities();
-    take_in(&cluster, EU, &seen);
+    load(&cluster, EU, &seen);
     let known = seen.role(&format!("arn:aws:iam::{ACCOUNT}:role/operator")).unwrap();
     assert_eq!(known.entry, role);
     let keys = seen.session_keys();
     cluster.at(EU).rotate_session_key(false).await.unwrap();
-    take_in(&cluster, EU, &seen);
+    load(&cluster, EU, &seen);
     assert!(Arc::ptr_eq(&seen.role_by_unique_id(&role.unique_id).unwrap(), &known));
     assert!(Arc::ptr_eq(&seen.session_keys()[&1], &keys[&1]), "an opened key is not opened again");
     cluster.at(US).delete_role(operator()).await.unwrap();
-    take_in(&cluster, EU, &seen);
+    load(&cluster, EU, &seen);
     assert!(seen.role_by_unique_id(&role.unique_id).is_none());
     assert_eq!(cluster.at(EU).role(&operator()), Err(IdentityError::NotFound(format!("the {}", operator()))));
 }

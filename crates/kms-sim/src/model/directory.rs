@@ -45,7 +45,7 @@ impl Model {
         &self.directory
     }
 
-    pub(super) fn take_in_identity(&mut self, me: &RegionName, at: Timestamp, body: &IdentityBody) -> Option<()> {
+    pub(super) fn follow_identity(&mut self, me: &RegionName, at: Timestamp, body: &IdentityBody) -> Option<()> {
         self.may_hold(me)?;
         match body {
             IdentityBody::CreatePrincipal(b) => {
@@ -80,7 +80,7 @@ impl Model {
             | IdentityBody::ChangeRole { .. }
             | IdentityBody::DeleteRole { .. }
             | IdentityBody::CreateSessionKey { .. }
-            | IdentityBody::ResealSessionKey { .. } => self.take_in_roles(at, body)?,
+            | IdentityBody::ResealSessionKey { .. } => self.follow_roles(at, body)?,
         }
         Some(())
     }

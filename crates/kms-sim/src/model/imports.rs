@@ -5,7 +5,7 @@ use kms_core::control::{ActivateMaterial, ControlBody};
 use kms_types::RegionName;
 
 impl Model {
-    pub(super) fn take_in_import(&mut self, me: &RegionName, body: &ControlBody) -> Option<()> {
+    pub(super) fn follow_import(&mut self, me: &RegionName, body: &ControlBody) -> Option<()> {
         match body {
             ControlBody::OfferImportedMaterial(b) => {
                 let key = self.led_by(me, &b.key_id, b.expected_epoch).filter(|key| key.external)?;

@@ -50,7 +50,7 @@ impl Model {
         self.residency.accounts.get(key_id).copied()
     }
 
-    pub(super) fn take_in_rules(&mut self, b: &PutResidencyRules) -> Option<()> {
+    pub(super) fn follow_rules(&mut self, b: &PutResidencyRules) -> Option<()> {
         let names: BTreeSet<_> = b.rules.iter().map(|rule| &rule.name).collect();
         let well_formed = names.len() == b.rules.len() && b.rules.iter().all(|rule| !rule.allow.is_empty());
         (well_formed && b.expected_version == self.residency.version).then_some(())?;

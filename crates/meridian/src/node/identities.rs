@@ -9,6 +9,7 @@ use kms_control::ControlNode;
 use kms_core::control::ControlChange;
 use kms_service::{ControlLog as _, Identities, Identity, Keyring, PublishedState, Service, Sessions};
 use kms_types::Partition;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,8 @@ pub(crate) struct KnownPrincipals {
     pub(crate) principals: Arc<kms_aws::Principals>,
     /// The principals file, for gRPC.
     pub(crate) file: ArcSwap<FilePrincipals>,
+    /// Held from reading the state to loading it, so that an older state never replaces a newer one.
+    loading: Mutex<()>,
 }
 
 /// The principals of the principals file as gRPC knows them.
@@ -87,6 +90,7 @@ impl KnownPrincipals {
             identities,
             principals: Arc::new(known.with_directory(sessions)),
             file: ArcSwap::from_pointee(file),
+            loading: Mutex::new(()),
         })
     }
 
@@ -104,7 +108,9 @@ impl KnownPrincipals {
     }
 
     fn warn_of_shared_keys(&self) {
-        for id in self.identities.keys().keys().filter(|id| self.principals.is_bootstrap(id)) {
+        let file = self.file.load();
+        let in_file = file.all.iter().filter_map(|identity| identity.access_key_id.as_deref());
+        for id in in_file.filter(|id| self.identities.access_key(id).is_some()) {
             tracing::warn!(
                 access_key_id = %id,
                 "this access key is also in the principals file, which takes precedence"
@@ -112,19 +118,23 @@ impl KnownPrincipals {
         }
     }
 
-    /// Loads the directory if these changes concern it. Called after they have been published.
+    /// Loads the changes of the directory among these. Called after they have been published.
     pub(crate) fn applied(&self, changes: &[ControlChange]) {
-        if changes.iter().any(|change| matches!(change, ControlChange::Identity(_))) {
-            self.take_in();
+        for change in changes {
+            let ControlChange::Identity(change) = change else { continue };
+            let _one_at_a_time = self.loading.lock();
+            self.published.read(|_, control| self.identities.update(change, control.identities(), &self.keyring));
+            self.principals.forget_outdated();
         }
     }
 
     /// Loads the whole directory.
-    pub(crate) fn take_in(&self) {
+    pub(crate) fn load_all(&self) {
+        let _one_at_a_time = self.loading.lock();
         let state = self.published.read(|_, control| control.identities().clone());
         self.identities.rebuild(&state, &self.keyring);
         self.warn_of_shared_keys();
-        self.principals.take_in(&self.identities);
+        self.principals.forget_outdated();
     }
 }
 

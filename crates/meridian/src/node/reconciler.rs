@@ -135,7 +135,7 @@ impl kms_control::ControlObserver for Observer {
 
     fn replaced(&self, _index: u64, state: &ControlState) {
         self.published.replace_control(state.clone());
-        self.identity.take_in();
+        self.identity.load_all();
         state.members().for_each(|entry| self.addresses.note(entry));
         let keys = all_multi_region_keys(&self.published);
         self.missing.check(keys.iter().copied());

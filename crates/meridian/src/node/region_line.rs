@@ -174,7 +174,7 @@ impl RegionLine {
             "this Region came with an empty store and has its own keys back: its multi-Region keys return; its \
              single-Region keys, aliases, grants and imported key material are gone unless there is a backup"
         );
-        self.handles.identity.take_in();
+        self.handles.identity.load_all();
         self.handles.pending.add(reconciler::all_multi_region_keys(self.handles.service.published()));
         Ok(true)
     }

@@ -107,7 +107,7 @@ impl Stage {
         let command = ControlCommand { proposal_id, region, at: Timestamp::from_millis(NOW), body };
         assert_eq!(self.control.apply(LogPosition::default(), &command).outcome, ControlOutcome::Done);
         self.identities.rebuild(self.control.identities(), &self.keyring);
-        self.principals.take_in(&self.identities);
+        self.principals.forget_outdated();
     }
 
     /// Creates [`ROLE`].

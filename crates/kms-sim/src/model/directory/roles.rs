@@ -22,7 +22,7 @@ pub struct Role {
 
 impl Model {
     /// Applies a command about roles or session token keys.
-    pub(super) fn take_in_roles(&mut self, at: Timestamp, body: &IdentityBody) -> Option<()> {
+    pub(super) fn follow_roles(&mut self, at: Timestamp, body: &IdentityBody) -> Option<()> {
         match body {
             IdentityBody::CreateRole(b) => {
                 let fits = b.tags.len() <= 50 && is_duration(b.max_session_seconds) && !b.trust.is_empty();

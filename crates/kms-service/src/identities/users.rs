@@ -1,0 +1,131 @@
+//! The enabled users of the directory, by access key and by certificate. A change costs the same for any number of them.
+
+use super::{BOUNDARY_NAME, compiled};
+use crate::{Identity, IdentityKind, Keyring};
+use kms_core::control::identity::{AccessKeyEntry, IdentityState, NameId, PrincipalEntry};
+use kms_crypto::SecretAccessKey;
+use kms_types::{Partition, PrincipalId};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// An accepted access key with its opened secret.
+#[derive(Debug)]
+pub struct DirectoryKey {
+    /// The access key as the control log has it.
+    pub entry: Arc<AccessKeyEntry>,
+    /// Its user.
+    pub identity: Arc<Identity>,
+    /// The secret.
+    pub secret: Arc<SecretAccessKey>,
+    user: Arc<PrincipalEntry>,
+}
+
+/// A user with its compiled policies and its usable access keys.
+#[derive(Debug)]
+struct KnownUser {
+    entry: Arc<PrincipalEntry>,
+    identity: Arc<Identity>,
+    keys: Vec<Arc<DirectoryKey>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct KnownUsers {
+    pub(super) by_access_key: papaya::HashMap<String, Arc<DirectoryKey>>,
+    pub(super) by_certificate: papaya::HashMap<String, Arc<Identity>>,
+    /// Requests don't read this.
+    by_id: Mutex<BTreeMap<PrincipalId, KnownUser>>,
+}
+
+impl KnownUsers {
+    pub(super) fn ids(&self) -> BTreeSet<PrincipalId> {
+        self.by_id.lock().keys().cloned().collect()
+    }
+
+    /// Searches all users for an ARN.
+    pub(super) fn by_arn(&self, arn: &str) -> Option<Arc<Identity>> {
+        self.by_id.lock().values().map(|user| &user.identity).find(|identity| *identity.arn == *arn).cloned()
+    }
+
+    /// Makes one user and its access keys match the state. Credentials that stay valid are never absent in between.
+    pub(super) fn load(&self, id: &PrincipalId, partition: Partition, state: &IdentityState, keyring: &Keyring) {
+        let (mut users, keys, certificates) = (self.by_id.lock(), self.by_access_key.pin(), self.by_certificate.pin());
+        let old = users.remove(id);
+        let new = state.principal(id).filter(|entry| entry.enabled);
+        let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), partition, state, keyring));
+        if let Some(old) = old {
+            // After a snapshot, another user may have these credentials already.
+            for key in old.keys.iter().filter(|key| new.as_ref().is_none_or(|new| new.key_like(&key.entry).is_none())) {
+                let _removed = keys.remove_if(key.entry.id.as_str(), |_, present| Arc::ptr_eq(present, key));
+            }
+            if let Some(uri) = &old.entry.certificate
+                && new.as_ref().is_none_or(|new| new.entry.certificate != old.entry.certificate)
+            {
+                let _removed = certificates.remove_if(uri, |_, present| Arc::ptr_eq(present, &old.identity));
+            }
+        }
+        let Some(new) = new else { return };
+        for key in &new.keys {
+            keys.insert(key.entry.id.as_str().to_owned(), Arc::clone(key));
+        }
+        if let Some(uri) = &new.entry.certificate {
+            certificates.insert(uri.clone(), Arc::clone(&new.identity));
+        }
+        users.insert(id.clone(), new);
+    }
+}
+
+impl KnownUser {
+    /// Compiles policies and opens secrets, except those that `old` has.
+    fn new(
+        user: &Arc<PrincipalEntry>,
+        old: Option<&Self>,
+        partition: Partition,
+        state: &IdentityState,
+        keyring: &Keyring,
+    ) -> Self {
+        let identity = match old.filter(|old| Arc::ptr_eq(&old.entry, user)) {
+            Some(same) => Arc::clone(&same.identity),
+            None => Arc::new(user_identity(user, &user.id.arn(partition, &user.path), state)),
+        };
+        let keys = state.access_keys_of(&user.id).filter(|entry| entry.enabled).filter_map(|entry| {
+            let id = entry.id.as_str();
+            let secret = match old.and_then(|old| old.key_like(entry)) {
+                Some(same) if Arc::ptr_eq(&same.entry, entry) && Arc::ptr_eq(&same.user, user) => {
+                    return Some(Arc::clone(same));
+                }
+                Some(before) if before.entry.boxes == entry.boxes => Arc::clone(&before.secret),
+                Some(_) | None => match keyring.open_secret_access_key(&entry.id, &entry.boxes) {
+                    Ok(secret) => Arc::new(secret),
+                    Err(error) => {
+                        tracing::debug!(access_key_id = id, %error, "this Region cannot open the secret of an access key yet");
+                        return None;
+                    }
+                },
+            };
+            let identity = Arc::new(Identity { access_key_id: Some(id.into()), ..Identity::clone(&identity) });
+            Some(Arc::new(DirectoryKey { entry: Arc::clone(entry), identity, secret, user: Arc::clone(user) }))
+        });
+        Self { entry: Arc::clone(user), keys: keys.collect(), identity }
+    }
+
+    fn key_like(&self, entry: &AccessKeyEntry) -> Option<&Arc<DirectoryKey>> {
+        self.keys.iter().find(|key| key.entry.id == entry.id)
+    }
+}
+
+/// Returns a user with compiled policies.
+fn user_identity(user: &PrincipalEntry, arn: &str, state: &IdentityState) -> Identity {
+    Identity {
+        arn: arn.into(),
+        account: user.id.account,
+        kind: IdentityKind::User,
+        named_since: state.named_since(&NameId::User(user.id.clone()), Some(&user.path)),
+        principal_id: user.unique_id.as_str().into(),
+        access_key_id: None,
+        policies: user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text)).collect(),
+        boundary: user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text)),
+        session_policy: None,
+        tags: user.tags.clone(),
+    }
+}
