@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 pub struct DataKeyPair {
     /// DER `SubjectPublicKeyInfo` (RFC 5280).
     pub public_key_der: Vec<u8>,
-    /// DER `PrivateKeyInfo` (PKCS #8, RFC 5208). For an ML-KEM key it contains the seed.
+    /// DER `PrivateKeyInfo` (PKCS #8, RFC 5208). For an ML-KEM or ML-DSA key it contains the seed.
     pub private_key_der: Zeroizing<Vec<u8>>,
 }
 

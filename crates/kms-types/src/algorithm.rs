@@ -230,11 +230,12 @@ pub enum MessageType {
     Raw,
     Digest,
     ExternalMu,
+    PreHash,
 }
 
 impl MessageType {
     /// Every value, in the API model's order.
-    pub const ALL: [Self; 3] = [Self::Raw, Self::Digest, Self::ExternalMu];
+    pub const ALL: [Self; 4] = [Self::Raw, Self::Digest, Self::ExternalMu, Self::PreHash];
 
     /// Returns the wire value.
     #[must_use]
@@ -243,6 +244,7 @@ impl MessageType {
             Self::Raw => "RAW",
             Self::Digest => "DIGEST",
             Self::ExternalMu => "EXTERNAL_MU",
+            Self::PreHash => "PRE_HASH",
         }
     }
 

@@ -87,7 +87,7 @@ def external_mu(public, message):
 def verify(algorithm, public, message, signature):
     """Raises `Mismatch` unless the signature is valid for this raw message.
 
-    For ED25519_PH_SHA_512 the message is the value sent as DIGEST, because it is hashed a second time.
+    With ED25519_PH_SHA_512, a value sent as DIGEST counts as the message, because it is hashed a second time.
     """
     try:
         if algorithm == "ED25519_PH_SHA_512":
@@ -113,7 +113,7 @@ def sign(algorithm, private, message):
             serialization.Encoding.Raw, serialization.PrivateFormat.Raw, serialization.NoEncryption()
         )
         return eddsa.new(ECC.construct(curve="Ed25519", seed=raw), "rfc8032").sign(SHA512.new(message))
-    if algorithm == "ED25519_SHA_512":
+    if algorithm in ("ED25519_SHA_512", "ML_DSA_SHAKE_256"):
         return private.sign(message)
     if algorithm.startswith("ECDSA"):
         return private.sign(message, ec.ECDSA(HASHES[bits_of(algorithm)]()))

@@ -42,7 +42,7 @@ OAEP_MAX = {
     ("RSA_4096", 256): 446,
 }
 
-DATA_KEY_PAIRS = (*RSA, *NIST, "ECC_SECG_P256K1", ED25519, *ML_KEM)
+DATA_KEY_PAIRS = (*RSA, *NIST, "ECC_SECG_P256K1", ED25519, *ML_KEM, *ML_DSA)
 
 
 @dataclass(frozen=True)
@@ -93,5 +93,5 @@ def message_types(algorithm):
     if algorithm == "ED25519_SHA_512":
         return ("RAW",)
     if algorithm == "ED25519_PH_SHA_512":
-        return ("DIGEST",)
+        return ("RAW", "DIGEST", "PRE_HASH")
     return ("RAW", "EXTERNAL_MU") if algorithm == "ML_DSA_SHAKE_256" else ("RAW", "DIGEST")

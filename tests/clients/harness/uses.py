@@ -76,7 +76,7 @@ def as_message(algorithm, message_type, public, message):
     """Returns the message in the form of this message type."""
     if message_type == "EXTERNAL_MU":
         return independent.external_mu(independent.public_key(public), message)
-    return independent.digest(algorithm, message) if message_type == "DIGEST" else message
+    return independent.digest(algorithm, message) if message_type in ("DIGEST", "PRE_HASH") else message
 
 
 def _sign(kind, kms, key_id, algorithm, public):

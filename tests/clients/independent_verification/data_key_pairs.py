@@ -6,7 +6,7 @@ from harness import independent
 from harness.checks import about, claim, equal, holds, passed, refused
 from harness.importing import import_material
 from harness.regions import US, arn, create, material
-from harness.specs import DATA_KEY_PAIRS, NIST
+from harness.specs import DATA_KEY_PAIRS, ML_DSA, NIST
 
 from .world import MESSAGE, us
 
@@ -18,6 +18,7 @@ ALGORITHMS = {
     "ECC_NIST_P384": "ECDSA_SHA_384",
     "ECC_NIST_P521": "ECDSA_SHA_512",
     "ECC_NIST_EDWARDS25519": "ED25519_SHA_512",
+    **dict.fromkeys(ML_DSA, "ML_DSA_SHAKE_256"),
 }
 
 

@@ -59,7 +59,7 @@ def signatures_of_every_kind_verify(kind, key_id, der):
                 "Signature"
             ]
             # Pre-hashed Ed25519 hashes the value sent as a digest a second time.
-            signed = message if algorithm == "ED25519_PH_SHA_512" else MESSAGE
+            signed = message if (algorithm, message_type) == ("ED25519_PH_SHA_512", "DIGEST") else MESSAGE
             independent.verify(algorithm, public, signed, signature)
             mismatches(algorithm, public, signed + b"x", signature)
             passed()

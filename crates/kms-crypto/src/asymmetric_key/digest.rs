@@ -14,6 +14,6 @@ pub(super) fn digest_of(
         MessageType::Raw => Ok(digest(hash, message)),
         MessageType::Digest => Digest::import_less_safe(message, hash)
             .map_err(|_length| CryptoError::Length { what: "a digest for this algorithm", found: message.len() }),
-        MessageType::ExternalMu => Err(CryptoError::UnsupportedAlgorithm(message_type.as_str())),
+        MessageType::ExternalMu | MessageType::PreHash => Err(CryptoError::UnsupportedAlgorithm(message_type.as_str())),
     }
 }

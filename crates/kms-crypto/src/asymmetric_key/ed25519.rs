@@ -6,6 +6,7 @@ use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, ParsedPublicKey};
 use ed25519_dalek::{Signature, SigningKey, VerifyingKey};
 use kms_types::{MessageType, SigningAlgorithm};
+use sha2::digest::{FixedOutput, HashMarker, Output, OutputSizeUser, consts::U64};
 use sha2::{Digest, Sha512};
 use zeroize::Zeroizing;
 
@@ -49,9 +50,9 @@ impl Ed25519Key {
             Mode::Pure => {
                 self.pure.try_sign(message).map(|signature| signature.as_ref().to_vec()).map_err(|_failed| LIBRARY)
             }
-            Mode::PreHashed => self
+            Mode::PreHashed(hash) => self
                 .pre_hashed
-                .sign_prehashed(pre_hash(message), None)
+                .sign_prehashed(hash, None)
                 .map(|signature| signature.to_vec())
                 .map_err(|_failed| LIBRARY),
         }
@@ -84,33 +85,30 @@ impl Verifier {
     ) -> Result<(), CryptoError> {
         match Mode::of(algorithm, message_type, message)? {
             Mode::Pure => self.pure.verify_sig(message, signature).map_err(|_differs| CryptoError::Refused),
-            Mode::PreHashed => {
+            Mode::PreHashed(hash) => {
                 let signature = Signature::from_slice(signature).map_err(|_length| CryptoError::Refused)?;
-                self.pre_hashed
-                    .verify_prehashed_strict(pre_hash(message), None, &signature)
-                    .map_err(|_differs| CryptoError::Refused)
+                self.pre_hashed.verify_prehashed_strict(hash, None, &signature).map_err(|_differs| CryptoError::Refused)
             }
         }
     }
 }
 
-/// The algorithm. The two are not interchangeable, and each has exactly one message type (AWS KMS API Reference, Sign,
-/// `MessageType`).
+/// The algorithm. The two are not interchangeable. Their message types are in AWS KMS API Reference, Sign, `MessageType`.
 enum Mode {
     Pure,
-    PreHashed,
+    PreHashed(PreHash),
 }
 
 impl Mode {
     fn of(algorithm: SigningAlgorithm, message_type: MessageType, message: &[u8]) -> Result<Self, CryptoError> {
+        let digest = <[u8; SHA512_OUTPUT_LEN]>::try_from(message)
+            .map_err(|_length| CryptoError::Length { what: "a digest for this algorithm", found: message.len() });
         match (algorithm, message_type) {
             (SigningAlgorithm::Ed25519Sha512, MessageType::Raw) => Ok(Self::Pure),
-            (SigningAlgorithm::Ed25519PhSha512, MessageType::Digest) if message.len() == SHA512_OUTPUT_LEN => {
-                Ok(Self::PreHashed)
-            }
-            (SigningAlgorithm::Ed25519PhSha512, MessageType::Digest) => {
-                Err(CryptoError::Length { what: "a digest for this algorithm", found: message.len() })
-            }
+            (SigningAlgorithm::Ed25519PhSha512, MessageType::Raw) => Ok(Self::PreHashed(pre_hash(message))),
+            // AWS hashes the caller's digest like any message, so the signed value is a hash of a hash.
+            (SigningAlgorithm::Ed25519PhSha512, MessageType::Digest) => Ok(Self::PreHashed(pre_hash(&digest?))),
+            (SigningAlgorithm::Ed25519PhSha512, MessageType::PreHash) => Ok(Self::PreHashed(PreHash(digest?.into()))),
             (SigningAlgorithm::Ed25519Sha512 | SigningAlgorithm::Ed25519PhSha512, other) => {
                 Err(CryptoError::UnsupportedAlgorithm(other.as_str()))
             }
@@ -119,10 +117,32 @@ impl Mode {
     }
 }
 
-/// Applies the pre-hash of FIPS 186-5 §7.8.1. AWS applies it to the caller's digest as to any message, so the signed
-/// value is a hash of a hash.
-fn pre_hash(message: &[u8]) -> Sha512 {
-    Sha512::new_with_prefix(message)
+/// Applies the pre-hash of FIPS 186-5 §7.8.1.
+fn pre_hash(message: &[u8]) -> PreHash {
+    PreHash(Sha512::digest(message))
+}
+
+/// A finished SHA-512 hash. ed25519-dalek takes a hash function instead of its result, and only finalises it.
+#[derive(Default)]
+struct PreHash(Output<Sha512>);
+
+impl HashMarker for PreHash {}
+
+impl OutputSizeUser for PreHash {
+    type OutputSize = U64;
+}
+
+impl sha2::digest::Update for PreHash {
+    /// Is never called. It changes the value, so that the test vectors would fail if a later library did call it.
+    fn update(&mut self, data: &[u8]) {
+        self.0 = Sha512::new_with_prefix(self.0).chain_update(data).finalize();
+    }
+}
+
+impl FixedOutput for PreHash {
+    fn finalize_into(self, out: &mut Output<Self>) {
+        *out = self.0;
+    }
 }
 
 #[cfg(test)]

@@ -47,6 +47,11 @@ impl MlDsaKey {
         self.signer.public_key().as_der().map(|der| der.as_ref().to_vec()).map_err(|_failed| LIBRARY)
     }
 
+    /// Returns PKCS #8 with the seed.
+    pub(super) fn private_key_der(&self) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
+        self.signer.to_pkcs8v1().map(|der| Zeroizing::new(der.as_ref().to_vec())).map_err(|_failed| LIBRARY)
+    }
+
     /// Signs a message, or an external µ. For a raw message the library computes µ with an empty context.
     pub(super) fn sign(
         &self,
@@ -130,7 +135,7 @@ impl<'a> Input<'a> {
                 .try_into()
                 .map(Self::Mu)
                 .map_err(|_length| CryptoError::Length { what: "a message representative µ", found: message.len() }),
-            MessageType::Digest => Err(CryptoError::UnsupportedAlgorithm(message_type.as_str())),
+            MessageType::Digest | MessageType::PreHash => Err(CryptoError::UnsupportedAlgorithm(message_type.as_str())),
         }
     }
 }

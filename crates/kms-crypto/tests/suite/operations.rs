@@ -23,7 +23,8 @@ fn digest(algorithm: SigningAlgorithm, message: &[u8]) -> Option<Vec<u8>> {
 /// Returns whether an algorithm accepts a message type (AWS KMS API Reference, Sign, `MessageType`).
 fn goes_with(algorithm: SigningAlgorithm, message_type: MessageType) -> bool {
     match message_type {
-        MessageType::Raw => algorithm != SigningAlgorithm::Ed25519PhSha512,
+        MessageType::Raw => true,
+        MessageType::PreHash => algorithm == SigningAlgorithm::Ed25519PhSha512,
         MessageType::Digest => algorithm == SigningAlgorithm::Ed25519PhSha512 || digest(algorithm, MESSAGE).is_some(),
         MessageType::ExternalMu => algorithm == SigningAlgorithm::MlDsaShake256,
     }
@@ -127,6 +128,7 @@ fn digest_or_mu_of_another_length_is_refused() {
         (KeySpec::Rsa2048, SigningAlgorithm::RsassaPssSha384, MessageType::Digest),
         (KeySpec::EccNistP256, SigningAlgorithm::EcdsaSha256, MessageType::Digest),
         (KeySpec::EccNistEdwards25519, SigningAlgorithm::Ed25519PhSha512, MessageType::Digest),
+        (KeySpec::EccNistEdwards25519, SigningAlgorithm::Ed25519PhSha512, MessageType::PreHash),
         (KeySpec::MlDsa65, SigningAlgorithm::MlDsaShake256, MessageType::ExternalMu),
     ] {
         let key = frozen_key(spec);
@@ -263,6 +265,9 @@ fn data_key_pairs_exist_for_the_specs_of_aws() {
         KeySpec::MlKem512,
         KeySpec::MlKem768,
         KeySpec::MlKem1024,
+        KeySpec::MlDsa44,
+        KeySpec::MlDsa65,
+        KeySpec::MlDsa87,
     ]);
     let draws = Stream::new("pairs");
     for spec in KeySpec::ALL.into_iter().filter(|spec| !matches!(spec, KeySpec::Rsa3072 | KeySpec::Rsa4096)) {
@@ -280,6 +285,9 @@ fn data_key_pairs_exist_for_the_specs_of_aws() {
         if !spec.encapsulation_algorithms().is_empty() {
             // RFC 9935 §6: the seed encoding has the same length for all parameter sets.
             assert_eq!(pair.private_key_der.len(), 86);
+        }
+        if spec.signing_algorithms() == [SigningAlgorithm::MlDsaShake256] {
+            assert_eq!(pair.private_key_der.len(), 54, "the seed alone");
         }
     }
 }

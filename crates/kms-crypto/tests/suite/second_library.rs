@@ -47,6 +47,9 @@ fn ed25519_signatures_are_the_same() {
         let signature = sign(SigningAlgorithm::Ed25519PhSha512, MessageType::Digest, &digest);
         let twice = Sha512::new_with_prefix(digest);
         assert_eq!(signature, theirs.sign_prehashed(twice, None).unwrap().to_bytes());
+        let standard = theirs.sign_prehashed(Sha512::new_with_prefix(message), None).unwrap().to_bytes();
+        assert_eq!(sign(SigningAlgorithm::Ed25519PhSha512, MessageType::Raw, message), standard);
+        assert_eq!(sign(SigningAlgorithm::Ed25519PhSha512, MessageType::PreHash, &digest), standard);
     }
 }
 

@@ -12,7 +12,7 @@ use kms_types::{EncryptionContext, KeyMaterialId, KeySpec, KmsOperation};
 use std::sync::Arc;
 
 /// The API's `DataKeyPairSpec`, in the API model's order.
-pub const DATA_KEY_PAIR_SPECS: [KeySpec; 12] = [
+pub const DATA_KEY_PAIR_SPECS: [KeySpec; 15] = [
     KeySpec::Rsa2048,
     KeySpec::Rsa3072,
     KeySpec::Rsa4096,
@@ -25,6 +25,9 @@ pub const DATA_KEY_PAIR_SPECS: [KeySpec; 12] = [
     KeySpec::MlKem512,
     KeySpec::MlKem768,
     KeySpec::MlKem1024,
+    KeySpec::MlDsa44,
+    KeySpec::MlDsa65,
+    KeySpec::MlDsa87,
 ];
 
 /// The request.

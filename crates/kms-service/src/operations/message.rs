@@ -18,7 +18,7 @@ pub(crate) fn check_message(
     use SigningAlgorithm as A;
     Validation::check_length(message.len(), "message", limits::PLAINTEXT_BYTES_MAX)?;
     match (algorithm, message_type) {
-        (A::Ed25519Sha512, M::Digest | M::ExternalMu) | (A::Ed25519PhSha512, M::Raw | M::ExternalMu) => {
+        (A::Ed25519Sha512, M::Digest | M::ExternalMu | M::PreHash) | (A::Ed25519PhSha512, M::ExternalMu) => {
             Err(KmsError::service(format!("Message type {message_type} is incompatible with algorithm {algorithm}.")))
         }
         (A::MlDsaShake256, M::Digest) => Err(incompatible(message_type, spec)),
@@ -28,8 +28,11 @@ pub(crate) fn check_message(
         }
         (_, M::Raw) => Ok(()),
         (_, M::ExternalMu) => Err(incompatible(message_type, spec)),
-        (_, M::Digest) if Some(message.len()) == digest_bytes(algorithm) => Ok(()),
-        (_, M::Digest) => Err(KmsError::service(format!("Digest is invalid length for algorithm {algorithm}."))),
+        (_, M::PreHash) if algorithm != A::Ed25519PhSha512 => Err(incompatible(message_type, spec)),
+        (_, M::Digest | M::PreHash) if Some(message.len()) == digest_bytes(algorithm) => Ok(()),
+        (_, M::Digest | M::PreHash) => {
+            Err(KmsError::service(format!("Digest is invalid length for algorithm {algorithm}.")))
+        }
     }
 }
 

@@ -47,7 +47,7 @@ async fn the_encrypted_private_key_decrypts_to_the_returned_one() {
 async fn specs_without_data_key_pairs_are_refused() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.key(HERE).await;
-    for key_pair_spec in [KeySpec::Sm2, KeySpec::MlDsa44, KeySpec::Hmac256, KeySpec::SymmetricDefault] {
+    for key_pair_spec in [KeySpec::Sm2, KeySpec::Hmac256, KeySpec::SymmetricDefault] {
         let request = GenerateDataKeyPairRequest { key_pair_spec, ..pair(&key_id, false) };
         let error = cluster.at(HERE).generate_data_key_pair(admin(request)).await.unwrap_err();
         let text = format!("KeyPairSpec {key_pair_spec} is not supported in this Region");

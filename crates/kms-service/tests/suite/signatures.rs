@@ -84,7 +84,9 @@ fn messages(algorithm: SigningAlgorithm) -> Vec<(MessageType, Vec<u8>)> {
     let raw = (MessageType::Raw, MESSAGE.to_vec());
     match algorithm {
         A::Ed25519Sha512 => vec![raw],
-        A::Ed25519PhSha512 => vec![(MessageType::Digest, digest(64))],
+        A::Ed25519PhSha512 => {
+            vec![(MessageType::Raw, digest(9)), (MessageType::Digest, digest(64)), (MessageType::PreHash, digest(64))]
+        }
         A::MlDsaShake256 => vec![raw, (MessageType::ExternalMu, digest(64))],
         A::RsassaPssSha256 | A::RsassaPkcs1V15Sha256 | A::EcdsaSha256 | A::Sm2Dsa => {
             vec![raw, (MessageType::Digest, digest(32))]
@@ -152,9 +154,9 @@ async fn the_message_type_must_fit_the_algorithm() {
         ),
         (
             KeySpec::EccNistEdwards25519,
-            A::Ed25519PhSha512,
-            MessageType::Raw,
-            "Message type RAW is incompatible with algorithm ED25519_PH_SHA_512.",
+            A::Ed25519Sha512,
+            MessageType::PreHash,
+            "Message type PRE_HASH is incompatible with algorithm ED25519_SHA_512.",
         ),
         (
             KeySpec::MlDsa44,
