@@ -6,6 +6,7 @@
 #[path = "cluster/harness.rs"]
 mod harness;
 
+use futures::StreamExt as _;
 use harness::{Cluster, PATIENCE, create_key, eventually, region};
 use kms_control::{ControlError, ControlNode, MemberPart};
 use kms_core::control::{
@@ -197,7 +198,8 @@ async fn replicate(cluster: &Cluster, from: usize, to: usize, count: usize) {
             assert_eq!(node.propose(body).await.unwrap().outcome, ControlOutcome::Done);
         }
     });
-    futures::future::join_all(created).await;
+    // The deadline of a proposal includes its wait behind the others.
+    futures::stream::iter(created).for_each_concurrent(16, |creation| creation).await;
 }
 
 async fn a_member_is_removed(leads: bool) {
