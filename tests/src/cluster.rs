@@ -275,7 +275,12 @@ impl Cluster {
 
     /// Injects a fault with `meridian chaos`, which must succeed.
     pub async fn chaos(&self, arguments: &[&str]) {
-        drop(self.cli_async(&[&["chaos"], arguments].concat()).await.done());
+        let answer = self.cli_async(&[&["chaos"], arguments].concat()).await;
+        // A cluster that tasks share is dropped on a thread that does not panic, so `drop` would not show the logs.
+        if answer.code != 0 {
+            self.show_logs();
+        }
+        drop(answer.done());
     }
 
     /// Adds settings to the section `[raft]` of every Region's configuration, or changes them, while all Regions are
