@@ -5,7 +5,7 @@
 #       static_configs:
 #         - targets: ["us-east-1.kms.example:8731", "eu-west-1.kms.example:8731", "ap-southeast-1.kms.example:8731"]
 #
-# `promtool test rules meridian.rules.test.yml` tests when each alert fires.
+# `promtool test rules *.test.yml` tests when each alert fires.
 groups:
   - name: meridian-cluster
     rules:

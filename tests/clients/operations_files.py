@@ -18,6 +18,7 @@ from harness.regions import EU, US, clients, create
 
 DEPLOY = Path(__file__).resolve().parents[2] / "deploy"
 RULES = DEPLOY / "prometheus" / "meridian.rules.yml"
+RULE_TESTS = sorted(RULES.parent.glob("*.test.yml"))
 DASHBOARD = DEPLOY / "grafana" / "meridian.json"
 PAGE = DEPLOY.parent / "docs" / "metrics.md"
 # Offsets of the operations ports from the base port of a development cluster.
@@ -77,14 +78,14 @@ def every_metric_is_explained():
 def alert_rules_are_valid_and_fire_as_tested():
     checked = promtool("check", "rules", RULES)
     equal(checked.returncode, 0, checked.stdout + checked.stderr)
-    tested = promtool("test", "rules", RULES.with_suffix("").with_suffix(".rules.test.yml"))
+    tested = promtool("test", "rules", *RULE_TESTS)
     equal(tested.returncode, 0, tested.stdout + tested.stderr)
 
 
 @claim
 def every_alert_has_a_test():
     alerts = set(re.findall(r"alert: (\w+)", RULES.read_text()))
-    tests = RULES.with_name("meridian.rules.test.yml").read_text()
+    tests = "".join(file.read_text() for file in RULE_TESTS)
     tested = set(re.findall(r"alertname: (\w+)\n +exp_alerts:", tests))
     equal(sorted(alerts - tested), [])
 
