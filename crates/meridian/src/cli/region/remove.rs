@@ -27,8 +27,10 @@ use tokio::time::Instant;
 const ROUNDS_MAX: u32 = 10;
 /// Longest wait for the removed node to destroy its keys and end.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest wait for the Regions that take over primaries to report their replicas.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks.
-const END_PAUSE: Duration = Duration::from_millis(200);
+const CHECK_PAUSE: Duration = Duration::from_millis(200);
 
 /// Remove a Region from the cluster, and destroy the keys that it held.
 ///
@@ -81,7 +83,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
         MayLose::unchanged(voters(&answer))
     };
     let single_region = single_region_keys(&client, member).await;
-    let held = held_keys(&client, &mut members, region).await?;
+    let held = settled_keys(&client, &mut members, &args).await?;
     let plan = Plan::new(member, &held, args.to.as_deref(), single_region);
     if args.plan && format == Format::Json {
         return output::json(&json!({ "plan": plan.json(may_lose) }));
@@ -115,7 +117,7 @@ async fn begin(
         let Err(refused) = within(&through, client.change_timeout(), service.remove_member(request)).await else {
             return Ok(());
         };
-        held = held_keys(client, members, &args.region).await?;
+        held = settled_keys(client, members, args).await?;
         let can_move = |key: &HeldKey| key.primary && !key.successors.is_empty();
         if refused.is_unavailable() || round == ROUNDS_MAX || !held.iter().any(can_move) {
             return Err(refused.into());
@@ -172,9 +174,9 @@ impl Removal<'_> {
         let started = Instant::now();
         let Ok(mut operator) = self.client.operator(self.region) else { return false };
         while started.elapsed() < END_TIMEOUT {
-            match tokio::time::timeout(END_PAUSE * 5, operator.status(StatusRequest {})).await {
+            match tokio::time::timeout(CHECK_PAUSE * 5, operator.status(StatusRequest {})).await {
                 Ok(Err(status)) if status.code() == tonic::Code::Unavailable => return true,
-                Ok(_) | Err(_) => tokio::time::sleep(END_PAUSE).await,
+                Ok(_) | Err(_) => tokio::time::sleep(CHECK_PAUSE).await,
             }
         }
         false
@@ -228,6 +230,19 @@ async fn single_region_keys(client: &Client, member: &MemberStatus) -> Option<Ve
         if !page.truncated {
             return Some(keys);
         }
+    }
+}
+
+/// Returns the Region's keys once each primary has its successor, or as they are at the deadline. A new replica or new
+/// material works in its Region before the other Regions have the report of it.
+async fn settled_keys(client: &Client, members: &mut Members<'_>, args: &RemoveArgs) -> anyhow::Result<Vec<HeldKey>> {
+    let deadline = Instant::now() + SUCCESSOR_TIMEOUT.min(client.change_timeout() / 2);
+    loop {
+        let held = held_keys(client, members, &args.region).await?;
+        if Instant::now() >= deadline || !held.iter().any(|key| plan::lacks_successor(key, args.to.as_deref())) {
+            return Ok(held);
+        }
+        tokio::time::sleep(CHECK_PAUSE).await;
     }
 }
 

@@ -33,6 +33,13 @@ pub(super) fn successor<'a>(key: &'a HeldKey, to: Option<&str>) -> Option<&'a st
     wanted.or_else(|| key.successors.first()).map(String::as_str)
 }
 
+/// Returns whether a primary must move, and the wanted holder, or else every other holder, cannot take it now.
+pub(super) fn lacks_successor(key: &HeldKey, to: Option<&str>) -> bool {
+    let wanted = key.other_regions.iter().find(|region| Some(region.as_str()) == to);
+    let is_missing = wanted.map_or(key.successors.is_empty(), |region| !key.successors.contains(region));
+    key.primary && !key.other_regions.is_empty() && is_missing
+}
+
 impl Plan {
     pub(super) fn new(
         member: &MemberStatus,
@@ -49,7 +56,7 @@ impl Plan {
             region: member.region.clone(),
             node_id: member.node_id,
             moves: moves.collect(),
-            stuck: named(&|key| key.primary && key.successors.is_empty() && !key.other_regions.is_empty()),
+            stuck: named(&|key| lacks_successor(key, None)),
             lose_a_replica: named(&|key| !key.other_regions.is_empty()),
             left_in_one: named(&|key| key.other_regions.len() == 1),
             gone: named(&|key| key.other_regions.is_empty()),
@@ -198,6 +205,17 @@ mod tests {
     fn a_key_whose_other_holders_cannot_take_over_prevents_the_removal() {
         let stuck = plan(&[key("a", true, &["us-east-1"], &[])], Some(&[]));
         assert!(stuck.check(true).unwrap_err().to_string().contains("cannot move now, such as a"));
+    }
+
+    #[test]
+    fn the_command_waits_only_for_a_region_that_holds_the_key() {
+        let partly_reported = key("a", true, &["ap-southeast-1", "us-east-1"], &["ap-southeast-1"]);
+        assert!(lacks_successor(&partly_reported, Some("us-east-1")));
+        for to in [None, Some("ap-southeast-1"), Some("sa-east-1")] {
+            assert!(!lacks_successor(&partly_reported, to), "{to:?}");
+        }
+        assert!(!lacks_successor(&key("alone", true, &[], &[]), None));
+        assert!(!lacks_successor(&key("replica", false, &["us-east-1"], &[]), None));
     }
 
     #[test]
