@@ -1,4 +1,4 @@
-//! Three Regions and their control log: many principals, a long absence, shared changes, and no work at all.
+//! Three Regions and their control log: many principals, a long absence, a lost disk, shared changes, and no work.
 
 use crate::requests::Requests;
 use crate::{cpu_seconds, metric, region};
@@ -6,7 +6,7 @@ use futures::StreamExt as _;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::{CreateUserRequest, UserName};
 use meridian_tests::mutual_tls::{Identity, connect};
-use meridian_tests::{AP, Cluster, ClusterOptions, REGIONS, US, keys};
+use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, keys};
 use std::time::{Duration, Instant};
 
 const APPLIED: &str = "meridian_raft_applied_index";
@@ -59,6 +59,31 @@ pub(crate) async fn absence(entries: usize) {
     }
     let (missed, time) = (last - before, started.elapsed());
     println!("{missed} entries in {time:.1?}; {decrypted} decryptions meanwhile, the slowest in {slowest:.1?}");
+}
+
+/// Measures how long a Region with an empty disk takes to recover keys that were rotated as often as AWS allows.
+pub(crate) async fn lost_disk(count: usize) {
+    const VERSIONS: usize = 26;
+    let cluster = Cluster::start();
+    let [us, eu, ap] = [US, EU, AP].map(|region| cluster.direct(region));
+    let create = async |_| {
+        let key_id = keys::create_primary(&us).await;
+        keys::replicate(&us, &eu, &key_id).await;
+        keys::replicate(&us, &ap, &key_id).await;
+        for _ in 1..VERSIONS {
+            keys::rotate(&us, &key_id).await;
+        }
+        keys::encrypt(&us, &key_id, b"text").await
+    };
+    let ciphertexts: Vec<_> = futures::stream::iter(0..count).map(create).buffer_unordered(16).collect().await;
+    cluster.chaos(&["kill", AP]).await;
+    std::fs::remove_dir_all(cluster.region_dir(AP).join("data")).unwrap();
+    let started = Instant::now();
+    cluster.chaos(&["restart", AP]).await;
+    for ciphertext in &ciphertexts {
+        assert_eq!(keys::decrypt(&ap, ciphertext).await, b"text");
+    }
+    println!("{count} keys of {VERSIONS} versions decrypt again after {:.1?}", started.elapsed());
 }
 
 /// Measures shared changes at the leader, with a round trip of 100 ms between Regions.

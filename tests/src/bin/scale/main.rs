@@ -21,10 +21,11 @@ async fn main() -> ExitCode {
         Some("grants") => region::grants(count(100_000)).await,
         Some("principals") => control::principals(count(10_000)).await,
         Some("absence") => control::absence(count(100_000)).await,
+        Some("lost-disk") => control::lost_disk(count(400)).await,
         Some("changes") => control::changes().await,
         Some("idle") => control::idle().await,
         _ => {
-            println!("usage: scale keys|versions|grants|principals|absence [COUNT], or scale changes|idle");
+            println!("usage: scale keys|versions|grants|principals|absence|lost-disk [COUNT], or scale changes|idle");
             return ExitCode::from(2);
         }
     }
