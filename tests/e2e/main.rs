@@ -8,6 +8,7 @@ mod audit_online;
 mod backup;
 mod bad_input;
 mod bench;
+mod broken_links;
 mod clean_stop;
 mod closed_days;
 mod cloudtrail;

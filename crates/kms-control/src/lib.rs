@@ -22,6 +22,7 @@ mod ports;
 mod server;
 mod snapshot;
 mod state_machine;
+mod tunnel;
 mod types;
 mod wire;
 
@@ -33,7 +34,9 @@ pub use node::{
     PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
 };
 pub use owner::StoreOwner;
-pub use ports::{ControlObserver, LocalReplicas, MissingMaterial, PeerDialer, PeerRegion};
+pub use ports::{
+    ByteStream, Connecting, ControlObserver, LocalReplicas, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
+};
 pub use server::PeerService;
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, StateMachine};

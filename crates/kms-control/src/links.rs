@@ -2,7 +2,8 @@
 
 use crate::config::Member;
 use crate::members::Members;
-use crate::ports::PeerDialer;
+use crate::ports::{OpenTunnel, PeerDialer};
+use crate::tunnel;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_types::{KeyId, RegionName};
@@ -10,6 +11,8 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
@@ -23,6 +26,8 @@ pub(crate) struct Links {
     members: Arc<Members>,
     dialer: Arc<dyn PeerDialer>,
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
+    /// Relayed links that are used in place of broken direct ones.
+    preferred: watch::Sender<BTreeMap<u64, Link>>,
 }
 
 #[derive(Clone, Debug)]
@@ -30,6 +35,22 @@ pub(crate) struct Link {
     pub(crate) member: Member,
     client: PeerClient<Channel>,
     snapshots: PeerClient<Channel>,
+    /// Cancelled when a relayed link is no longer used, so that open streams return to the direct link.
+    pub(crate) replaced: CancellationToken,
+}
+
+/// Keeps a relayed link in use until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Preferred<'a> {
+    links: &'a Links,
+    link: &'a Link,
+}
+
+impl Drop for Preferred<'_> {
+    fn drop(&mut self) {
+        self.links.preferred.send_modify(|links| drop(links.remove(&self.link.member.node_id)));
+        self.link.replaced.cancel();
+    }
 }
 
 /// Why a call gave no answer.
@@ -48,7 +69,12 @@ pub(crate) enum CallError {
 
 impl Links {
     pub(crate) fn new(members: &Arc<Members>, dialer: &Arc<dyn PeerDialer>) -> Self {
-        Self { members: Arc::clone(members), dialer: Arc::clone(dialer), links: Arc::default() }
+        Self {
+            members: Arc::clone(members),
+            dialer: Arc::clone(dialer),
+            links: Arc::default(),
+            preferred: watch::Sender::default(),
+        }
     }
 
     /// Returns the link to a node. Raft still calls a former member until its own membership no longer includes it.
@@ -56,14 +82,42 @@ impl Links {
         self.members.view().find(node_id).map(|member| self.to(member))
     }
 
+    /// Returns the direct link to a node, also while its calls are relayed.
+    pub(crate) fn direct(&self, node_id: u64) -> Option<Link> {
+        self.members.view().find(node_id).map(|member| self.direct_to(member))
+    }
+
+    /// Creates a link to a node through the member `relay`. Snapshots stay on the direct link, because the relay's own
+    /// heartbeats would wait behind them.
+    pub(crate) fn relayed(&self, node_id: u64, relay: u64) -> Option<Link> {
+        let (direct, relay) = (self.direct(node_id)?, self.direct(relay)?);
+        let open: OpenTunnel = Arc::new(move || Box::pin(tunnel::open(relay.client(), node_id)));
+        let client = client(self.dialer.relayed_channel(&direct.member.region, open));
+        Some(Link { client, replaced: CancellationToken::new(), ..direct })
+    }
+
+    /// Uses a relayed link for the calls to its member.
+    pub(crate) fn prefer<'a>(&'a self, link: &'a Link) -> Preferred<'a> {
+        self.preferred.send_modify(|links| drop(links.insert(link.member.node_id, link.clone())));
+        Preferred { links: self, link }
+    }
+
+    /// Returns when the calls to a node begin or cease to be relayed.
+    pub(crate) async fn rerouted(&self, node_id: u64) {
+        let mut preferred = self.preferred.subscribe();
+        let before = preferred.borrow().contains_key(&node_id);
+        // Cannot fail, because `self` has the sender.
+        drop(preferred.wait_for(|links| links.contains_key(&node_id) != before).await);
+    }
+
     /// Returns the link to the other member that serves a Region.
     pub(crate) fn by_region(&self, region: &RegionName) -> Option<Link> {
         self.members.peer_in(region).map(|member| self.to(&member))
     }
 
-    /// Returns the links to all other members.
+    /// Returns the direct links to all other members.
     pub(crate) fn all(&self) -> Vec<Link> {
-        self.members.peers().iter().map(|member| self.to(member)).collect()
+        self.members.peers().iter().map(|member| self.direct_to(member)).collect()
     }
 
     /// Drops the links to nodes that are no longer members.
@@ -73,6 +127,11 @@ impl Links {
     }
 
     fn to(&self, member: &Member) -> Link {
+        let relayed = self.preferred.borrow().get(&member.node_id).cloned();
+        relayed.unwrap_or_else(|| self.direct_to(member))
+    }
+
+    fn direct_to(&self, member: &Member) -> Link {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(link) = links.get(&member.node_id).filter(|link| link.member.address == member.address) {
             return link.clone();
@@ -83,17 +142,17 @@ impl Links {
     }
 }
 
+fn client(channel: Channel) -> PeerClient<Channel> {
+    PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+}
+
 impl Link {
     fn dial(member: &Member, dialer: &dyn PeerDialer) -> Self {
-        let client = |channel| {
-            PeerClient::new(channel)
-                .max_decoding_message_size(MESSAGE_BYTES_MAX)
-                .max_encoding_message_size(MESSAGE_BYTES_MAX)
-        };
         Self {
             member: member.clone(),
             client: client(dialer.channel(&member.region, &member.address)),
             snapshots: client(dialer.snapshot_channel(&member.region, &member.address)),
+            replaced: CancellationToken::new(),
         }
     }
 
@@ -107,6 +166,7 @@ impl Link {
             member: Member { node_id: 2, region, address: address.to_owned(), role },
             client: PeerClient::new(channel.clone()),
             snapshots: PeerClient::new(channel),
+            replaced: CancellationToken::new(),
         }
     }
 

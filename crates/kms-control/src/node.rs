@@ -15,6 +15,7 @@ mod propose;
 mod raft_members;
 mod recover;
 mod refill;
+mod relaying;
 mod sightings;
 mod standing;
 mod status;

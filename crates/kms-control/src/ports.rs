@@ -1,9 +1,13 @@
 //! Interfaces that the binary implements for the control log.
 
+use futures::future::BoxFuture;
 use kms_core::control::{ControlChange, ControlEffect, ControlState};
 use kms_service::ReplicaReport;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::transport::Channel;
 
 /// Gets every applied entry, in order, after its rows are written. Called on the state machine's task: it must return
@@ -29,7 +33,25 @@ pub trait PeerDialer: Send + Sync + std::fmt::Debug + 'static {
     fn snapshot_channel(&self, region: &RegionName, address: &str) -> Channel {
         self.channel(region, address)
     }
+
+    /// Returns a channel to a Region whose connections come from `tunnel`. It must authenticate both ends as a direct
+    /// channel does.
+    fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel;
+
+    /// Connects to a Region without TLS, for another Region's tunnel.
+    fn connect(&self, region: &RegionName, address: &str) -> Connecting;
 }
+
+/// A connection that carries bytes in both directions.
+pub trait ByteStream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for S {}
+
+/// A connection that is being opened.
+pub type Connecting = BoxFuture<'static, io::Result<Box<dyn ByteStream>>>;
+
+/// Opens a connection to one Region through another one.
+pub type OpenTunnel = Arc<dyn Fn() -> Connecting + Send + Sync>;
 
 /// Answers what this Region holds.
 pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {

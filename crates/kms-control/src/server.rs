@@ -2,6 +2,7 @@
 
 mod append;
 mod refill;
+mod relay;
 mod snapshots;
 
 use crate::config::Member;
@@ -9,9 +10,9 @@ use crate::links::MESSAGE_BYTES_MAX;
 use crate::node::{Inner, LocalRefusal};
 use crate::ports::PeerRegion;
 use crate::types::{TypeConfig, Vote};
-use crate::wire;
+use crate::{tunnel, wire};
 use futures::stream::BoxStream;
-use kms_core::control::{ControlBody, ControlCommand, RecoveryBody};
+use kms_core::control::{ControlBody, ControlCommand, MEMBERS_MAX, RecoveryBody};
 use kms_proto::FormatError;
 use kms_proto::control_codec::decode_command;
 use kms_proto::peer::v1 as pb;
@@ -28,12 +29,15 @@ use tonic::{Request, Response, Status, Streaming};
 const RAFT_CALLS_MAX: usize = 256;
 /// Proposals and reads of other Regions at one time. Further ones are refused, and the Region repeats them.
 const CLIENT_CALLS_MAX: usize = 2_048;
+/// Tunnels of other Regions at one time: one in each direction between any two members.
+const TUNNELS_MAX: usize = MEMBERS_MAX * MEMBERS_MAX;
 
 /// Answers the peers of one node.
 pub struct PeerService {
     inner: Arc<Inner>,
     raft_calls: Arc<Semaphore>,
     client_calls: Semaphore,
+    tunnels: Arc<Semaphore>,
 }
 
 impl fmt::Debug for PeerService {
@@ -48,6 +52,7 @@ impl PeerService {
             inner: Arc::clone(inner),
             raft_calls: Arc::new(Semaphore::new(RAFT_CALLS_MAX)),
             client_calls: Semaphore::new(CLIENT_CALLS_MAX),
+            tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
         };
         PeerServer::new(service)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
@@ -96,6 +101,7 @@ impl PeerService {
 impl Peer for PeerService {
     type AppendEntriesStream = BoxStream<'static, Result<pb::AppendEntriesResponse, Status>>;
     type FetchStateStream = BoxStream<'static, Result<pb::InstallSnapshotRequest, Status>>;
+    type RelayStream = tunnel::Returned;
 
     async fn append_entries(
         &self,
@@ -230,7 +236,9 @@ impl Peer for PeerService {
             let former = self.inner.members.is_former(node_id, region);
             return former.then(|| Response::new(self.inner.answer_former(node_id))).ok_or_else(no_member);
         }
-        self.inner.heard.note(node_id);
+        if !request.get_ref().relayed {
+            self.inner.heard.note(node_id);
+        }
         let answer = self.inner.answer_probe(node_id, request.into_inner()).await;
         Ok(Response::new(answer.map_err(|error| Status::unavailable(error.to_string()))?))
     }
@@ -243,6 +251,15 @@ impl Peer for PeerService {
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let parts = refill::parts(&self.inner, request.into_inner(), permit).await?;
         Ok(Response::new(parts))
+    }
+
+    async fn relay(
+        &self,
+        request: Request<Streaming<pb::RelayRequest>>,
+    ) -> Result<Response<Self::RelayStream>, Status> {
+        self.caller(&request)?;
+        let permit = Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_none| too_many())?;
+        Ok(Response::new(relay::connect(&self.inner, request.into_inner(), permit).await?))
     }
 }
 

@@ -23,7 +23,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub(crate) use channel::{
-    AddressLookup, ChannelError, ClientTls, PeerCalls, channel, patient_channel, snapshot_channel,
+    AddressLookup, ChannelError, ClientTls, PeerCalls, channel, connect_for_relay, patient_channel, relayed_channel,
+    snapshot_channel,
 };
 pub(crate) use credentials::Credentials;
 pub(crate) use handshake::{ServerTls, TlsDoor};

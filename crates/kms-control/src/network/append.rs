@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 /// Bytes that a slow link carries in a millisecond. Long messages get more time by it, and so do those queued behind
@@ -103,32 +104,34 @@ where
     });
     let mut client = link.client();
     let answers = within(deadline, client.append_entries(requests)).await?;
-    Ok(known(None).chain(answers_of(Some((answers, unanswered)), deadline)))
+    Ok(known(None).chain(answers_of(Some(Call { answers, unanswered, replaced: link.replaced.clone() }), deadline)))
+}
+
+/// An open stream to a peer.
+struct Call {
+    answers: Streaming<pb::AppendEntriesResponse>,
+    unanswered: Arc<Unanswered>,
+    replaced: CancellationToken,
 }
 
 /// Returns the answers of an open call, or an empty stream.
-fn answers_of(
-    call: Option<(Streaming<pb::AppendEntriesResponse>, Arc<Unanswered>)>,
-    deadline: Duration,
-) -> impl Stream<Item = Answer> + Send {
+fn answers_of(call: Option<Call>, deadline: Duration) -> impl Stream<Item = Answer> + Send {
     let answers = futures::stream::unfold(call, move |call| async move {
-        let (mut answers, unanswered) = call?;
-        let answer = next_answer(&mut answers, &unanswered, deadline).await?;
-        let call = matches!(answer, Ok(Ok(_))).then_some((answers, unanswered));
+        let mut call = call?;
+        let answer = next_answer(&mut call, deadline).await?;
+        let call = matches!(answer, Ok(Ok(_))).then_some(call);
         Some((answer, call))
     });
     answers.fuse()
 }
 
 /// Waits for an answer; `None` when the peer has answered everything and the input has ended.
-async fn next_answer(
-    answers: &mut Streaming<pb::AppendEntriesResponse>,
-    unanswered: &Unanswered,
-    deadline: Duration,
-) -> Option<Answer> {
+async fn next_answer(call: &mut Call, deadline: Duration) -> Option<Answer> {
+    let Call { answers, unanswered, replaced } = call;
     let message = tokio::select! {
         message = answers.message() => message,
         () = unanswered.overdue() => return Some(Err(CallError::Deadline(deadline))),
+        () = replaced.cancelled() => return Some(Err(CallError::Unreachable("the link is no longer relayed".into()))),
     };
     match message {
         Ok(Some(answer)) => {

@@ -1,8 +1,8 @@
 //! Handing leadership to a member that is connected to more members than this one.
 //!
 //! In Raft only the leader sends entries, and pre-vote keeps a member without a link to the leader from replacing one
-//! that the others reach. Such a member could neither propose nor follow, although it reaches a majority. The leader
-//! therefore hands over to a member that reaches it.
+//! that the others reach. Such a member depends on a relay, which adds a round trip and carries no snapshots. The
+//! leader therefore hands over to a member that reaches it.
 //!
 //! On a slow link, probes wait behind large entries for longer than their deadline. A member that keeps confirming
 //! entries therefore counts as connected too.

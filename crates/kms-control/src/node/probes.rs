@@ -1,8 +1,8 @@
 //! Periodic probes of every other member: its identity, its progress and its view of this node.
 
-use super::Inner;
 use super::clocks::PeerClocks;
 use super::status::{ControlRole, PeerProbe};
+use super::{Inner, relaying};
 use crate::ControlError;
 use crate::config::Member;
 use crate::links::Link;
@@ -15,6 +15,7 @@ use kms_store::StoreError;
 use kms_types::KeyId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -70,7 +71,7 @@ pub(super) async fn probe_members(inner: Arc<Inner>) {
         inner.probes.lock().retain(|node_id, _| view.get(*node_id).is_some());
         inner.links.drop_former();
         for node_id in view.numbers().filter(|node_id| *node_id != inner.config.node_id) {
-            let probe = || inner.tasks.track_future(probe_for_ever(Arc::clone(&inner), node_id));
+            let probe = || inner.tasks.track_future(watch_member(Arc::clone(&inner), node_id));
             probing.entry(node_id).or_insert_with(|| tasks.spawn(probe()));
         }
         while tasks.try_join_next().is_some() {}
@@ -81,7 +82,13 @@ pub(super) async fn probe_members(inner: Arc<Inner>) {
     }
 }
 
-async fn probe_for_ever(inner: Arc<Inner>, node_id: u64) {
+async fn watch_member(inner: Arc<Inner>, node_id: u64) {
+    let (failed, failures) = watch::channel(0);
+    tokio::join!(probe_for_ever(&inner, node_id, failed), relaying::while_broken(&inner, node_id, failures));
+}
+
+/// Probes a member over the direct link. Counts the probes since its last answer in `failed`.
+async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>) {
     let deadline = inner.config.call_deadline();
     let mut ticks = tokio::time::interval(inner.config.probe_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -89,7 +96,7 @@ async fn probe_for_ever(inner: Arc<Inner>, node_id: u64) {
     loop {
         ticks.tick().await;
         // Looked up each time, because the address may have changed.
-        let Some(link) = inner.links.get(node_id) else { continue };
+        let Some(link) = inner.links.direct(node_id) else { continue };
         let asked = Instant::now();
         let answer = link.probe(inner.probe_request(link.member.node_id), deadline).await;
         let round_trip = asked.elapsed();
@@ -112,6 +119,10 @@ async fn probe_for_ever(inner: Arc<Inner>, node_id: u64) {
                 peer.connected.clone_from(&answer.connected);
                 peer.clocks = PeerClocks::of(answer, now, round_trip);
             }
+        });
+        failed.send_if_modified(|count| {
+            let now = if answer.is_ok() { 0 } else { count.saturating_add(1) };
+            std::mem::replace(count, now) != now
         });
         if was_reachable != Some(problem.is_none()) {
             was_reachable = Some(problem.is_none());
@@ -149,6 +160,7 @@ impl Inner {
             group_epoch,
             applied_index: applied,
             members,
+            relayed: false,
         }
     }
 

@@ -230,7 +230,11 @@ impl Inner {
             Leader::At(region) => {
                 let link = self.links.by_region(&region).ok_or(Miss::Retry(None))?;
                 let request = pb::ProposeRequest { command: command.into(), node_id: self.config.node_id };
-                let answer = link.propose(request, self.config.propose_deadline()).await?;
+                let answer = tokio::select! {
+                    answer = link.propose(request, self.config.propose_deadline()) => answer?,
+                    // On a link that drops packets, the call would wait for its whole deadline.
+                    () = self.links.rerouted(link.member.node_id) => return Err(Miss::Retry(None)),
+                };
                 match answer.result {
                     Some(pb::propose_response::Result::Committed(done)) => (done.outcome.into(), done.index),
                     Some(pb::propose_response::Result::NotLeader(other)) => return Err(Miss::hint(other)),

@@ -5,8 +5,8 @@
 mod relay;
 
 use kms_control::{
-    ControlConfig, ControlError, ControlNode, ControlObserver, ControlPorts, ControlRole, LocalReplicas, Member,
-    MissingMaterial, PeerDialer, PeerRegion,
+    Connecting, ControlConfig, ControlError, ControlNode, ControlObserver, ControlPorts, ControlRole, LocalReplicas,
+    Member, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
 };
 use kms_core::control::{
     ControlBody, ControlChange, ControlEffect, ControlState, CreateKeySet, InitialProperties, ProposalId, RegionRole,
@@ -364,6 +364,16 @@ impl PeerDialer for Dialer {
         let to = address.strip_prefix("node-").unwrap().parse().unwrap();
         let relay = self.addresses.lock().unwrap()[&(self.from, to)];
         Endpoint::from_shared(format!("http://{relay}")).unwrap().connect_lazy()
+    }
+
+    /// Answers no call. These nodes know a caller by its link, and a tunnel needs certificates. The end-to-end tests
+    /// have them.
+    fn relayed_channel(&self, _region: &RegionName, _tunnel: OpenTunnel) -> Channel {
+        Channel::balance_list(std::iter::empty())
+    }
+
+    fn connect(&self, _region: &RegionName, _address: &str) -> Connecting {
+        Box::pin(async { Err(std::io::ErrorKind::Unsupported.into()) })
     }
 }
 

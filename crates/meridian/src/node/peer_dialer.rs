@@ -4,6 +4,7 @@ use super::peer_addresses::PeerAddresses;
 use super::peer_partitions::user_agent;
 use crate::config::NodeConfig;
 use crate::tls::{self, AddressLookup, ChannelError, ClientTls, PeerCalls};
+use kms_control::{Connecting, OpenTunnel};
 use kms_types::RegionName;
 use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
@@ -26,33 +27,35 @@ impl TlsDialer {
         Self { calls, addresses }
     }
 
-    /// Returns a channel to a Region. `recorded` is its address in the control log.
-    fn dial(
-        &self,
-        region: &RegionName,
-        recorded: &str,
-        open: fn(AddressLookup, &RegionName, &PeerCalls) -> Result<Channel, ChannelError>,
-    ) -> Channel {
+    /// Returns the lookup of a Region's address. `recorded` is its address in the control log.
+    fn lookup(&self, region: &RegionName, recorded: &str) -> AddressLookup {
         let (addresses, of, recorded) = (Arc::clone(&self.addresses), region.clone(), recorded.to_owned());
-        let lookup: AddressLookup = Arc::new(move || addresses.address_of(&of, &recorded));
-        open(lookup, region, &self.calls).unwrap_or_else(|error| {
-            tracing::error!(%region, %error, "this Region cannot be called");
-            nowhere()
-        })
+        Arc::new(move || addresses.address_of(&of, &recorded))
     }
 }
 
 impl kms_control::PeerDialer for TlsDialer {
     fn channel(&self, region: &RegionName, address: &str) -> Channel {
-        self.dial(region, address, tls::channel)
+        or_failing(region, tls::channel(self.lookup(region, address), region, &self.calls))
     }
 
     fn snapshot_channel(&self, region: &RegionName, address: &str) -> Channel {
-        self.dial(region, address, tls::snapshot_channel)
+        or_failing(region, tls::snapshot_channel(self.lookup(region, address), region, &self.calls))
+    }
+
+    fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel {
+        or_failing(region, tls::relayed_channel(tunnel, region, &self.calls))
+    }
+
+    fn connect(&self, region: &RegionName, address: &str) -> Connecting {
+        Box::pin(tls::connect_for_relay(self.addresses.address_of(region, address)))
     }
 }
 
-/// Returns a channel on which every call fails, for a Region whose name cannot be that of a server.
-fn nowhere() -> Channel {
-    Endpoint::from_static("http://unknown.invalid").connect_lazy()
+/// Returns the channel, or one on which every call fails if the Region's name cannot be that of a server.
+fn or_failing(region: &RegionName, channel: Result<Channel, ChannelError>) -> Channel {
+    channel.unwrap_or_else(|error| {
+        tracing::error!(%region, %error, "this Region cannot be called");
+        Endpoint::from_static("http://unknown.invalid").connect_lazy()
+    })
 }

@@ -4,6 +4,7 @@ use super::{PeerIdentity, dial};
 use crate::pki;
 use arc_swap::ArcSwap;
 use hyper_util::rt::TokioIo;
+use kms_control::{ByteStream, OpenTunnel};
 use kms_types::{ClusterId, RegionName};
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustls::ClientConfig;
@@ -60,6 +61,14 @@ enum Cargo {
 /// Returns the `host:port` of a Region. Called for each new connection, because a Region can move.
 pub(crate) type AddressLookup = Arc<dyn Fn() -> String + Send + Sync>;
 
+/// How connections reach a Region.
+#[derive(Clone)]
+enum Route {
+    Direct(AddressLookup),
+    /// Through a third Region.
+    Relayed(OpenTunnel),
+}
+
 /// What a Region's calls to the others have in common.
 #[derive(Debug)]
 pub(crate) struct PeerCalls {
@@ -81,7 +90,7 @@ pub(crate) fn channel(
     expected: &RegionName,
     calls: &PeerCalls,
 ) -> Result<Channel, ChannelError> {
-    peer_channel(Cargo::Messages, address, expected, calls)
+    peer_channel(Cargo::Messages, Route::Direct(address), expected, calls)
 }
 
 /// Creates a channel for snapshots, with longer time limits for slow links.
@@ -93,20 +102,33 @@ pub(crate) fn snapshot_channel(
     expected: &RegionName,
     calls: &PeerCalls,
 ) -> Result<Channel, ChannelError> {
-    peer_channel(Cargo::Snapshots, address, expected, calls)
+    peer_channel(Cargo::Snapshots, Route::Direct(address), expected, calls)
 }
 
-fn peer_channel(
-    cargo: Cargo,
-    address: AddressLookup,
+/// Creates a channel whose connections a third Region relays. Both ends show their own certificates.
+///
+/// # Errors
+/// As [`channel`].
+pub(crate) fn relayed_channel(
+    tunnel: OpenTunnel,
     expected: &RegionName,
     calls: &PeerCalls,
 ) -> Result<Channel, ChannelError> {
+    peer_channel(Cargo::Messages, Route::Relayed(tunnel), expected, calls)
+}
+
+/// Connects to `host:port` without TLS, to relay the connection of another Region.
+pub(crate) async fn connect_for_relay(address: String) -> io::Result<Box<dyn ByteStream>> {
+    let addresses = tokio::net::lookup_host(address).await?;
+    dial::first_to_answer(addresses, |address| socket_for(Cargo::Messages, address)).await
+}
+
+fn peer_channel(cargo: Cargo, route: Route, expected: &RegionName, calls: &PeerCalls) -> Result<Channel, ChannelError> {
     // The connector looks the address up; this name is only the authority in the requests.
     let endpoint = Endpoint::from_shared(format!("http://{}", pki::server_name(expected)))
         .and_then(|endpoint| endpoint.user_agent(calls.user_agent.as_str()))
         .map_err(ChannelError::Address)?;
-    channel_for(cargo, endpoint, address, expected, &calls.cluster_id, &calls.tls)
+    channel_for(cargo, endpoint, route, expected, &calls.cluster_id, &calls.tls)
 }
 
 /// Creates a channel for an operator's command to `address` (`host:port`), with longer time limits for busy machines.
@@ -122,13 +144,20 @@ pub(crate) fn patient_channel(
     // The scheme is plain because TLS is the connector's business.
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(ChannelError::Address)?;
     let address = address.to_owned();
-    channel_for(Cargo::Command, endpoint, Arc::new(move || address.clone()), expected, cluster_id, config)
+    channel_for(
+        Cargo::Command,
+        endpoint,
+        Route::Direct(Arc::new(move || address.clone())),
+        expected,
+        cluster_id,
+        config,
+    )
 }
 
 fn channel_for(
     cargo: Cargo,
     endpoint: Endpoint,
-    address: AddressLookup,
+    route: Route,
     expected: &RegionName,
     cluster_id: &ClusterId,
     config: &Arc<ClientTls>,
@@ -146,7 +175,7 @@ fn channel_for(
         .keep_alive_while_idle(true);
     let connector = Connector {
         cargo,
-        address,
+        route,
         server_name,
         expected: PeerIdentity::Region(expected.clone()),
         cluster_id: cluster_id.clone(),
@@ -173,10 +202,27 @@ pub(super) fn tune(socket: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
+async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<Box<dyn ByteStream>> {
+    let socket = TcpStream::connect(address).await?;
+    match cargo {
+        Cargo::Messages | Cargo::Command => {
+            tune(&socket)?;
+            set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
+        }
+        Cargo::Snapshots => {
+            socket.set_nodelay(true)?;
+            set_socket_send_buffer_size(&socket, BULK_SEND_BUFFER_BYTES)?;
+        }
+    }
+    Ok(Box::new(socket))
+}
+
+type Connection = TokioIo<TlsStream<Box<dyn ByteStream>>>;
+
 #[derive(Clone)]
 struct Connector {
     cargo: Cargo,
-    address: AddressLookup,
+    route: Route,
     server_name: ServerName<'static>,
     expected: PeerIdentity,
     cluster_id: ClusterId,
@@ -184,25 +230,23 @@ struct Connector {
 }
 
 impl Connector {
-    async fn connect(self) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
-        let addresses = tokio::net::lookup_host((self.address)()).await?;
-        dial::first_to_answer(addresses, |address| self.clone().connect_to(address)).await
+    async fn connect(self) -> io::Result<Connection> {
+        match &self.route {
+            Route::Direct(address) => {
+                let addresses = tokio::net::lookup_host(address()).await?;
+                dial::first_to_answer(addresses, |address| self.connect_to(address)).await
+            }
+            Route::Relayed(tunnel) => self.handshake(tunnel().await?).await,
+        }
     }
 
     /// Connects, and waits for the TLS handshake too, because an address may accept connections without ever answering.
-    async fn connect_to(self, address: SocketAddr) -> io::Result<TokioIo<TlsStream<TcpStream>>> {
-        let socket = TcpStream::connect(address).await?;
-        match self.cargo {
-            Cargo::Messages | Cargo::Command => {
-                tune(&socket)?;
-                set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
-            }
-            Cargo::Snapshots => {
-                socket.set_nodelay(true)?;
-                set_socket_send_buffer_size(&socket, BULK_SEND_BUFFER_BYTES)?;
-            }
-        }
-        let stream = TlsConnector::from(self.tls.load_full()).connect(self.server_name, socket).await?;
+    async fn connect_to(&self, address: SocketAddr) -> io::Result<Connection> {
+        self.handshake(socket_for(self.cargo, address).await?).await
+    }
+
+    async fn handshake(&self, socket: Box<dyn ByteStream>) -> io::Result<Connection> {
+        let stream = TlsConnector::from(self.tls.load_full()).connect(self.server_name.clone(), socket).await?;
         let identity = PeerIdentity::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id)
             .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;
         if identity != self.expected {
@@ -213,7 +257,7 @@ impl Connector {
 }
 
 impl tower::Service<Uri> for Connector {
-    type Response = TokioIo<TlsStream<TcpStream>>;
+    type Response = Connection;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
 
