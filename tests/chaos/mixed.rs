@@ -54,7 +54,8 @@ async fn mixed_faults_lose_no_change_and_fail_no_decryption() {
         faults::sealing_key_is_kept(&cluster, region).await;
     }
     let (started, mut sample) = (Instant::now(), Vec::new());
-    for round in 1..=rounds(2) {
+    let minutes = std::env::var("MERIDIAN_MINUTES").map_or(0, |minutes| minutes.parse().unwrap());
+    for round in (1..).take_while(|round| *round <= rounds(2) || started.elapsed() < Duration::from_mins(minutes)) {
         let workload = Workload::start(&cluster, PACE, &mut random).await;
         let (mut faults, mut cuts) = (FAULTS, Vec::new());
         faults.sort_by_cached_key(|_| random.number());
