@@ -62,7 +62,10 @@ fn judge(voters: &BTreeSet<u64>, digests: &BTreeMap<u64, StateDigest>) -> Verdic
 pub(super) async fn compare_for_ever(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
-        compare(&inner).await;
+        // The probes compare the states of an idle cluster.
+        if !inner.probes.is_idle() {
+            compare(&inner).await;
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use openraft::async_runtime::WatchReceiver;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
 
 /// Most entries that the next leader may lack. It receives them before it stands for election.
 const MISSING_ENTRIES_MAX: u64 = 1_000;
@@ -66,11 +66,9 @@ impl Confirmed {
 /// Hands over when another member has had more connections for as long as an election may take.
 pub(super) async fn to_better_connected(inner: Arc<Inner>) {
     let patience = Duration::from_millis(inner.config.election_max_ms);
-    let mut ticks = tokio::time::interval(inner.config.probe_interval());
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut candidate: Option<(u64, Instant)> = None;
     loop {
-        ticks.tick().await;
+        inner.probes.updated.notified().await;
         inner.confirmed.update(inner.raft.metrics().borrow_watched().replication.as_ref());
         let Some(to) = inner.better_connected() else {
             candidate = None;

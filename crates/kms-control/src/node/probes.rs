@@ -15,14 +15,24 @@ use kms_store::StoreError;
 use kms_types::KeyId;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tokio::sync::watch;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::Instant;
+
+/// A cluster counts as idle when its members have agreed on the same last entry for this long.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
+/// Probes of an idle cluster are this many times further apart. A member counts as connected for longer than that.
+const IDLE_FACTOR: u32 = 3;
 
 /// The latest answer of every member that has been asked.
 #[derive(Debug, Default)]
 pub(super) struct ProbeBoard {
     peers: Mutex<BTreeMap<u64, PeerProbe>>,
+    /// When a probe last showed a new entry, or anything but a healthy member with this node's state.
+    unsettled: Mutex<Option<Instant>>,
+    /// Notified after each probe, answered or not.
+    pub(super) updated: Notify,
 }
 
 impl ProbeBoard {
@@ -30,8 +40,18 @@ impl ProbeBoard {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn note_unsettled(&self) {
+        *self.unsettled.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Returns whether the cluster is idle. Every member has this node's control state then.
+    pub(super) fn is_idle(&self) -> bool {
+        self.unsettled.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() >= IDLE_AFTER)
+    }
+
     fn update(&self, member: &Member, change: impl FnOnce(&mut PeerProbe)) {
         change(self.lock().entry(member.node_id).or_insert_with(|| unknown(member)));
+        self.updated.notify_one();
     }
 }
 
@@ -90,21 +110,33 @@ async fn watch_member(inner: Arc<Inner>, node_id: u64) {
 /// Probes a member over the direct link. Counts the probes since its last answer in `failed`.
 async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>) {
     let deadline = inner.config.call_deadline();
-    let mut ticks = tokio::time::interval(inner.config.probe_interval());
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut was_reachable = None;
+    let mut applied = inner.shared.applied_index();
+    let (mut was_reachable, mut last_index, mut due) = (None, None, Instant::now());
     loop {
-        ticks.tick().await;
+        if inner.probes.is_idle() {
+            due += inner.config.probe_interval() * (IDLE_FACTOR - 1);
+            // A new entry ends the wait.
+            drop(tokio::time::timeout_at(due, applied.changed()).await);
+        } else {
+            tokio::time::sleep_until(due).await;
+        }
+        let asked = Instant::now();
+        due = asked + inner.config.probe_interval();
         // Looked up each time, because the address may have changed.
         let Some(link) = inner.links.direct(node_id) else { continue };
-        let asked = Instant::now();
-        let answer = link.probe(inner.probe_request(link.member.node_id), deadline).await;
+        let digest_index = *applied.borrow_and_update();
+        let answer = link.probe(pb::ProbeRequest { digest_index, ..inner.probe_request(node_id) }, deadline).await;
         let round_trip = asked.elapsed();
         let problem = match &answer {
             Ok(answer) if inner.take_answer(&link, answer).await => None,
             Ok(_) => Some("it answers for another cluster or node".to_owned()),
             Err(error) => Some(error.to_string()),
         };
+        let unchanged = digest_index.filter(|_| problem.is_none() && last_index == digest_index);
+        if !unchanged.zip(answer.as_ref().ok()).is_some_and(|(index, answer)| inner.is_settled(answer, index)) {
+            inner.probes.note_unsettled();
+        }
+        last_index = digest_index;
         let now = inner.ports.clock.now();
         inner.probes.update(&link.member, |peer| {
             peer.reachable = problem.is_none();
@@ -146,6 +178,12 @@ impl Inner {
         let peers = self.members.peers();
         let answers = self.probes.lock();
         peers.iter().map(|member| answers.get(&member.node_id).cloned().unwrap_or_else(|| unknown(member))).collect()
+    }
+
+    /// Returns whether a member is healthy, and has this node's state after the same last entry.
+    fn is_settled(&self, answer: &pb::ProbeResponse, index: u64) -> bool {
+        let agrees = self.shared.digest_at(index).is_some_and(|own| answer.digest.as_deref() == Some(&own[..]));
+        agrees && answer.applied_index == index && !answer.joining && answer.leader.is_some()
     }
 
     /// Builds the probe of a member, with the furthest position that this node has seen of it.
