@@ -320,22 +320,26 @@ impl Events {
     async fn record(&self, event: &ServiceEvent<'_>, apart: &[&[u8]], ask_log: bool) -> anyhow::Result<()> {
         let audit = &self.handles.audit;
         let event_id = audit.event_id(event, apart);
-        if ask_log && self.is_recorded(event, event_id)? {
+        if ask_log && self.is_recorded(event, event_id).await? {
             return Ok(());
         }
         Ok(audit.record_event(event_id, *event, None).await?)
     }
 
-    fn is_recorded(&self, event: &ServiceEvent<'_>, event_id: Uuid) -> std::io::Result<bool> {
+    /// Searches the log on another thread, because a long log would delay the requests of this one.
+    async fn is_recorded(&self, event: &ServiceEvent<'_>, event_id: Uuid) -> anyhow::Result<bool> {
         let key = event.key().map(|key| key.key_id);
         let filter = Filter { key, operation: Some(event.name().to_owned()), ..Filter::default() };
-        let wanted = event_id.to_string();
-        for found in Search::new(self.handles.audit.files()?, filter) {
-            if found?.event.event_id == wanted {
-                return Ok(true);
+        let (files, wanted) = (self.handles.audit.files()?, event_id.to_string());
+        let search = move || {
+            for found in Search::new(files, filter) {
+                if found?.event.event_id == wanted {
+                    return Ok(true);
+                }
             }
-        }
-        Ok(false)
+            Ok(false)
+        };
+        tokio::task::spawn_blocking(search).await?
     }
 }
 
