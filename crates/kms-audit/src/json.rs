@@ -142,6 +142,7 @@ impl JsonLine {
         self.text
     }
 
+    #[inline]
     fn name(&mut self, name: &str) {
         self.comma();
         self.text.push('"');
@@ -149,6 +150,7 @@ impl JsonLine {
         self.text.push_str("\":");
     }
 
+    #[inline]
     fn comma(&mut self) {
         if !matches!(self.text.as_bytes().last(), Some(b'{' | b'[')) {
             self.text.push(',');

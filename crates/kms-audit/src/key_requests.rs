@@ -3,9 +3,7 @@
 use crate::log_files::{LineKind, Lines, LogFiles};
 use crate::{Cursor, EventSource};
 use kms_types::Timestamp;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
-use std::borrow::Cow;
+use memchr::memmem::Finder;
 use std::io;
 
 /// A successful request to KMS.
@@ -17,32 +15,6 @@ pub struct KeyRequest<'a> {
     pub operation: &'a str,
     /// ARNs of the keys and aliases of the request.
     pub resources: Vec<&'a str>,
-}
-
-/// The members of a record that matter here. The others are skipped unread.
-#[derive(Debug, Deserialize)]
-struct RawRequest<'a> {
-    #[serde(borrow, rename = "eventSource")]
-    source: Cow<'a, str>,
-    #[serde(borrow, rename = "eventName")]
-    name: Cow<'a, str>,
-    #[serde(rename = "errorCode")]
-    error_code: Option<IgnoredAny>,
-    #[serde(borrow, default)]
-    resources: Vec<RawResource<'a>>,
-    meridian: RawTime,
-}
-
-#[derive(Debug, Deserialize)]
-struct RawResource<'a> {
-    #[serde(borrow, rename = "ARN")]
-    arn: Cow<'a, str>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct RawTime {
-    time_millis: u64,
 }
 
 /// Where reading ended.
@@ -71,7 +43,7 @@ pub fn key_requests(
     if from.is_some_and(|from| files.days().last().is_none_or(|last| *last < from.day)) {
         return Ok(ReadTo::OtherLog);
     }
-    let (mut cursor, mut read) = (from, 0);
+    let (mut cursor, mut read, members) = (from, 0, Members::new());
     for day in files.days().iter().filter(|day| from.is_none_or(|from| **day >= from.day)) {
         let offset = from.filter(|from| from.day == *day).map_or(0, |from| from.offset);
         let Some(content) = files.unless_damaged(*day, files.open(*day))? else { continue };
@@ -91,22 +63,114 @@ pub fn key_requests(
             }
             read += 1;
             cursor = Some(Cursor { day: *day, offset: line.end });
-            if let Some(request) = RawRequest::successful(line.bytes) {
-                see(KeyRequest {
-                    time: Timestamp::from_millis(request.meridian.time_millis),
-                    operation: &request.name,
-                    resources: request.resources.iter().map(|resource| &*resource.arn).collect(),
-                });
+            if let Some(request) = members.successful(line.bytes) {
+                see(request);
             }
         }
     }
     Ok(ReadTo::End(cursor))
 }
 
-impl<'a> RawRequest<'a> {
+/// Finds members of a record by their names. Every record is read here, and a JSON parser takes longer than the
+/// encryption that the record describes.
+///
+/// Records are canonical JSON: the order of members is fixed, and quotes in texts are escaped. Callers choose names only
+/// inside the parameters and the response, so only the parts before and after those are searched. The values that are
+/// read need no escapes.
+struct Members {
+    source: Finder<'static>,
+    name: Finder<'static>,
+    error: Finder<'static>,
+    parameters: Finder<'static>,
+    event_id: Finder<'static>,
+    arn: Finder<'static>,
+    time: Finder<'static>,
+}
+
+impl Members {
+    fn new() -> Self {
+        Self {
+            source: Finder::new(r#","eventSource":""#),
+            name: Finder::new(r#","eventName":""#),
+            error: Finder::new(r#","errorCode":""#),
+            parameters: Finder::new(r#","requestParameters":"#),
+            event_id: Finder::new(r#","eventID":""#),
+            arn: Finder::new(r#","ARN":""#),
+            time: Finder::new(r#","timeMillis":"#),
+        }
+    }
+
     /// Returns the record in a line if it is of a successful request to KMS.
-    fn successful(line: &'a [u8]) -> Option<Self> {
-        let request: Self = serde_json::from_slice(line).ok()?;
-        (request.error_code.is_none() && request.source == EventSource::Kms.as_str()).then_some(request)
+    fn successful<'a>(&self, line: &'a [u8]) -> Option<KeyRequest<'a>> {
+        let (before, rest) = line.split_at_checked(self.parameters.find(line)?)?;
+        if self.error.find(before).is_some() || values(&self.source, before).next()? != EventSource::Kms.as_str() {
+            return None;
+        }
+        let after = rest.get(self.event_id.find_iter(rest).last()?..)?;
+        Some(KeyRequest {
+            time: Timestamp::from_millis(values(&self.time, after).next()?.parse().ok()?),
+            operation: values(&self.name, before).next()?,
+            resources: values(&self.arn, after).collect(),
+        })
+    }
+}
+
+/// Returns the word or number after each occurrence of a name.
+fn values<'a>(name: &Finder<'_>, part: &'a [u8]) -> impl Iterator<Item = &'a str> {
+    name.find_iter(part).filter_map(move |at| {
+        let value = part.get(at + name.needle().len()..)?;
+        str::from_utf8(value.get(..memchr::memchr2(b'"', b',', value)?)?).ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ApiCall, Elements, Identity, Member, Operation, Outcome, RequestOrigin, Resource, Uuid};
+    use kms_types::{AccountId, RegionName};
+    use proptest::prelude::*;
+
+    const TIME: Timestamp = Timestamp::from_millis(1_800_000_000_000);
+    /// The searched names, alone and in what looks like JSON.
+    const CALLERS_TEXT: &str =
+        r#"(",")?(eventSource|eventName|errorCode|requestParameters|eventID|ARN|timeMillis)(":"?)?[,\\]?"#;
+
+    fn line(texts: &[String], outcome: Outcome<'_>) -> String {
+        let pairs = texts.iter().map(|text| (text.as_str(), text.as_str()));
+        let context = Elements::new().pairs(Member::ENCRYPTION_CONTEXT, pairs);
+        let account = AccountId::parse("111122223333").unwrap();
+        let call = ApiCall {
+            event_id: Uuid::nil(),
+            request_id: Uuid::nil(),
+            time: TIME,
+            operation: Operation { source: EventSource::Kms, name: "ReEncrypt".into(), read_only: true },
+            identity: Identity::Unknown { access_key_id: Some(&texts[0]) },
+            origin: RequestOrigin { address: "127.0.0.1", user_agent: &texts[1], tls: None },
+            outcome,
+            parameters: &context,
+            response: &context,
+            additional: &Elements::new(),
+            resources: &["first", "second"].map(|arn| Resource { arn, account }),
+            recipient: None,
+            decision: None,
+            control_log_index: Some(1),
+        };
+        call.record(&RegionName::parse("eu-west-1").unwrap()).body().to_owned()
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn no_text_of_a_caller_changes_what_is_counted(texts in prop::collection::vec(CALLERS_TEXT, 2..12), cut in 0..2_000_usize) {
+            let members = Members::new();
+            let done = line(&texts, Outcome::Success);
+            let expected = KeyRequest { time: TIME, operation: "ReEncrypt", resources: vec!["first", "second"] };
+            prop_assert_eq!(members.successful(done.as_bytes()), Some(expected.clone()));
+            let torn = members.successful(&done.as_bytes()[..cut.min(done.len())]);
+            prop_assert!(torn.is_none_or(|found| found == expected));
+            let refused = line(&texts, Outcome::Failure { code: "AccessDeniedException", message: &texts[0] });
+            prop_assert_eq!(members.successful(refused.as_bytes()), None);
+        }
     }
 }

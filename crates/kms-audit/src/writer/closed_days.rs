@@ -38,8 +38,9 @@ impl Closing {
 
     /// Lets the compression begin.
     pub(super) fn allow_compression(&self) {
-        self.lock().allowed = true;
-        self.changed.notify_all();
+        if !std::mem::replace(&mut self.lock().allowed, true) {
+            self.changed.notify_all();
+        }
     }
 
     /// Returns the day of the file that is being written; `None` before the first record.
