@@ -137,18 +137,19 @@ impl Api {
         }
         let record = self.record(request_id, service, &parts, origin);
         let mut request = InProgress { request_id, protocol, started, outcome, record };
+        // The boxes keep the state of the other services out of requests to KMS.
         let answered = match service {
             AwsService::Kms => {
                 let answered = self.answer_kms(&parts, body, &mut request).await;
                 answered.map_err(|fault| Failure::of_json(&fault))
             }
             AwsService::CloudTrail => {
-                let answered = self.answer_cloud_trail(&parts, &body, &mut request).await;
+                let answered = Box::pin(self.answer_cloud_trail(&parts, &body, &mut request)).await;
                 answered.map_err(|fault| Failure::of_json(&fault))
             }
             AwsService::CloudWatch => {
                 let form = CloudWatchProtocol::of(&parts);
-                let answered = self.answer_cloud_watch(form, &parts, &body, &mut request).await;
+                let answered = Box::pin(self.answer_cloud_watch(form, &parts, &body, &mut request)).await;
                 answered.map_err(|fault| Failure::of_cloud_watch(&fault, form, request_id))
             }
             AwsService::Sts => {
@@ -159,7 +160,7 @@ impl Api {
         if !request.record.is_authenticated() {
             request.record.claimed_access_key = claims::access_key(&parts);
         }
-        conclude(answered, request).await
+        conclude(answered, &mut request).await
     }
 
     /// Returns the response to a request that the listener cannot forward: malformed, too large or too slow. Records
@@ -178,7 +179,7 @@ impl Api {
         record.claimed_access_key = claims::access_key(parts);
         let answered = Err(Failure::of_wire(error, protocol, request_id));
         let outcome = Outcome::of(request_id);
-        conclude(answered, InProgress { request_id, protocol, started, outcome, record }).await
+        conclude(answered, &mut InProgress { request_id, protocol, started, outcome, record }).await
     }
 
     /// Returns the response to a request whose [`Api::handle`] was dropped because the server took too long. Its record
@@ -334,13 +335,14 @@ impl InProgress {
 }
 
 /// Returns the response once the audit record is on stable storage.
-async fn conclude(answered: Answered, request: InProgress) -> (Response<Bytes>, Outcome) {
-    let InProgress { request_id, protocol, started, outcome, mut record } = request;
+async fn conclude(answered: Answered, request: &mut InProgress) -> (Response<Bytes>, Outcome) {
+    let InProgress { request_id, protocol, started, .. } = *request;
+    let outcome = request.outcome.clone();
     let ended = match &answered {
         Ok(_) => kms_audit::Outcome::Success,
         Err(failure) => kms_audit::Outcome::Failure { code: failure.code, message: &failure.recorded },
     };
-    if let Err(error) = record.finish(ended).await {
+    if let Err(error) = request.record.finish(ended).await {
         return unrecorded(error, protocol, request_id, outcome, started);
     }
     let answer = respond(answered, protocol, outcome);

@@ -69,12 +69,12 @@ use crate::Fault;
 use crate::json::Members;
 use bytes::Bytes;
 use kms_audit::Elements;
-use kms_service::{Authenticated, Caller, KmsError, Service};
+use kms_service::{Authenticated, Caller, KmsError, PortFuture, Service};
 use kms_types::KmsOperation;
 use std::future::Future;
 
 /// The JSON encoding of one operation.
-trait WireOperation {
+trait WireOperation: 'static {
     /// The service's request.
     type Request: Send;
     /// The service's response.
@@ -96,18 +96,22 @@ trait WireOperation {
     fn encode(response: &Self::Response) -> Bytes;
 }
 
-async fn answer<O: WireOperation>(
-    service: &Service,
+/// Returns the future of one operation. It is boxed, because every request would otherwise allocate and move the state
+/// of the largest operation.
+fn answer<'a, O: WireOperation>(
+    service: &'a Service,
     caller: Caller,
     body: Bytes,
-    noted: &mut Elements<'static>,
-) -> Result<Bytes, Fault> {
-    let decoded = decode::<O>(&body, noted);
-    if O::SECRET_BODY {
-        wipe(body);
-    }
-    let response = O::call(service, Authenticated { caller, request: decoded? }).await?;
-    Ok(O::encode(&response))
+    noted: &'a mut Elements<'static>,
+) -> PortFuture<'a, Result<Bytes, Fault>> {
+    Box::pin(async move {
+        let decoded = decode::<O>(&body, noted);
+        if O::SECRET_BODY {
+            wipe(body);
+        }
+        let response = O::call(service, Authenticated { caller, request: decoded? }).await?;
+        Ok(O::encode(&response))
+    })
 }
 
 fn decode<O: WireOperation>(body: &[u8], noted: &mut Elements<'static>) -> Result<O::Request, Fault> {
@@ -135,76 +139,71 @@ fn wipe(body: Bytes) {
 
 /// Parses the body, calls the service and returns the response body. Stores the recorded part of the request in
 /// `noted` as soon as the body is parsed.
-pub(crate) async fn run(
+pub(crate) fn run<'a>(
     operation: KmsOperation,
-    service: &Service,
+    service: &'a Service,
     caller: Caller,
     body: Bytes,
-    noted: &mut Elements<'static>,
-) -> Result<Bytes, Fault> {
+    noted: &'a mut Elements<'static>,
+) -> PortFuture<'a, Result<Bytes, Fault>> {
     use KmsOperation as O;
-    match operation {
-        O::CancelKeyDeletion => answer::<cancel_key_deletion::Wire>(service, caller, body, noted).await,
-        O::ConnectCustomKeyStore => answer::<connect_custom_key_store::Wire>(service, caller, body, noted).await,
-        O::CreateAlias => answer::<create_alias::Wire>(service, caller, body, noted).await,
-        O::CreateCustomKeyStore => answer::<create_custom_key_store::Wire>(service, caller, body, noted).await,
-        O::CreateGrant => answer::<create_grant::Wire>(service, caller, body, noted).await,
-        O::CreateKey => answer::<create_key::Wire>(service, caller, body, noted).await,
-        O::Decapsulate => answer::<decapsulate::Wire>(service, caller, body, noted).await,
-        O::Decrypt => answer::<decrypt::Wire>(service, caller, body, noted).await,
-        O::DeleteAlias => answer::<delete_alias::Wire>(service, caller, body, noted).await,
-        O::DeleteCustomKeyStore => answer::<delete_custom_key_store::Wire>(service, caller, body, noted).await,
-        O::DeleteImportedKeyMaterial => {
-            answer::<delete_imported_key_material::Wire>(service, caller, body, noted).await
-        }
-        O::DeriveSharedSecret => answer::<derive_shared_secret::Wire>(service, caller, body, noted).await,
-        O::DescribeCustomKeyStores => answer::<describe_custom_key_stores::Wire>(service, caller, body, noted).await,
-        O::DescribeKey => answer::<describe_key::Wire>(service, caller, body, noted).await,
-        O::DisableKey => answer::<disable_key::Wire>(service, caller, body, noted).await,
-        O::DisableKeyRotation => answer::<disable_key_rotation::Wire>(service, caller, body, noted).await,
-        O::DisconnectCustomKeyStore => answer::<disconnect_custom_key_store::Wire>(service, caller, body, noted).await,
-        O::EnableKey => answer::<enable_key::Wire>(service, caller, body, noted).await,
-        O::EnableKeyRotation => answer::<enable_key_rotation::Wire>(service, caller, body, noted).await,
-        O::Encapsulate => answer::<encapsulate::Wire>(service, caller, body, noted).await,
-        O::Encrypt => answer::<encrypt::Wire>(service, caller, body, noted).await,
-        O::GenerateDataKey => answer::<generate_data_key::Wire>(service, caller, body, noted).await,
-        O::GenerateDataKeyPair => answer::<generate_data_key_pair::Wire>(service, caller, body, noted).await,
-        O::GenerateDataKeyPairWithoutPlaintext => {
-            answer::<generate_data_key_pair_without_plaintext::Wire>(service, caller, body, noted).await
-        }
-        O::GenerateDataKeyWithoutPlaintext => {
-            answer::<generate_data_key_without_plaintext::Wire>(service, caller, body, noted).await
-        }
-        O::GenerateMac => answer::<generate_mac::Wire>(service, caller, body, noted).await,
-        O::GenerateRandom => answer::<generate_random::Wire>(service, caller, body, noted).await,
-        O::GetKeyLastUsage => answer::<get_key_last_usage::Wire>(service, caller, body, noted).await,
-        O::GetKeyPolicy => answer::<get_key_policy::Wire>(service, caller, body, noted).await,
-        O::GetKeyRotationStatus => answer::<get_key_rotation_status::Wire>(service, caller, body, noted).await,
-        O::GetParametersForImport => answer::<get_parameters_for_import::Wire>(service, caller, body, noted).await,
-        O::GetPublicKey => answer::<get_public_key::Wire>(service, caller, body, noted).await,
-        O::ImportKeyMaterial => answer::<import_key_material::Wire>(service, caller, body, noted).await,
-        O::ListAliases => answer::<list_aliases::Wire>(service, caller, body, noted).await,
-        O::ListGrants => answer::<list_grants::Wire>(service, caller, body, noted).await,
-        O::ListKeyPolicies => answer::<list_key_policies::Wire>(service, caller, body, noted).await,
-        O::ListKeyRotations => answer::<list_key_rotations::Wire>(service, caller, body, noted).await,
-        O::ListKeys => answer::<list_keys::Wire>(service, caller, body, noted).await,
-        O::ListResourceTags => answer::<list_resource_tags::Wire>(service, caller, body, noted).await,
-        O::ListRetirableGrants => answer::<list_retirable_grants::Wire>(service, caller, body, noted).await,
-        O::PutKeyPolicy => answer::<put_key_policy::Wire>(service, caller, body, noted).await,
-        O::ReEncrypt => answer::<re_encrypt::Wire>(service, caller, body, noted).await,
-        O::ReplicateKey => answer::<replicate_key::Wire>(service, caller, body, noted).await,
-        O::RetireGrant => answer::<retire_grant::Wire>(service, caller, body, noted).await,
-        O::RevokeGrant => answer::<revoke_grant::Wire>(service, caller, body, noted).await,
-        O::RotateKeyOnDemand => answer::<rotate_key_on_demand::Wire>(service, caller, body, noted).await,
-        O::ScheduleKeyDeletion => answer::<schedule_key_deletion::Wire>(service, caller, body, noted).await,
-        O::Sign => answer::<sign::Wire>(service, caller, body, noted).await,
-        O::TagResource => answer::<tag_resource::Wire>(service, caller, body, noted).await,
-        O::UntagResource => answer::<untag_resource::Wire>(service, caller, body, noted).await,
-        O::UpdateAlias => answer::<update_alias::Wire>(service, caller, body, noted).await,
-        O::UpdateCustomKeyStore => answer::<update_custom_key_store::Wire>(service, caller, body, noted).await,
-        O::UpdateKeyDescription => answer::<update_key_description::Wire>(service, caller, body, noted).await,
-        O::UpdatePrimaryRegion => answer::<update_primary_region::Wire>(service, caller, body, noted).await,
-        O::Verify => answer::<verify::Wire>(service, caller, body, noted).await,
-        O::VerifyMac => answer::<verify_mac::Wire>(service, caller, body, noted).await,
-    }
+    let answer = match operation {
+        O::CancelKeyDeletion => answer::<cancel_key_deletion::Wire>,
+        O::ConnectCustomKeyStore => answer::<connect_custom_key_store::Wire>,
+        O::CreateAlias => answer::<create_alias::Wire>,
+        O::CreateCustomKeyStore => answer::<create_custom_key_store::Wire>,
+        O::CreateGrant => answer::<create_grant::Wire>,
+        O::CreateKey => answer::<create_key::Wire>,
+        O::Decapsulate => answer::<decapsulate::Wire>,
+        O::Decrypt => answer::<decrypt::Wire>,
+        O::DeleteAlias => answer::<delete_alias::Wire>,
+        O::DeleteCustomKeyStore => answer::<delete_custom_key_store::Wire>,
+        O::DeleteImportedKeyMaterial => answer::<delete_imported_key_material::Wire>,
+        O::DeriveSharedSecret => answer::<derive_shared_secret::Wire>,
+        O::DescribeCustomKeyStores => answer::<describe_custom_key_stores::Wire>,
+        O::DescribeKey => answer::<describe_key::Wire>,
+        O::DisableKey => answer::<disable_key::Wire>,
+        O::DisableKeyRotation => answer::<disable_key_rotation::Wire>,
+        O::DisconnectCustomKeyStore => answer::<disconnect_custom_key_store::Wire>,
+        O::EnableKey => answer::<enable_key::Wire>,
+        O::EnableKeyRotation => answer::<enable_key_rotation::Wire>,
+        O::Encapsulate => answer::<encapsulate::Wire>,
+        O::Encrypt => answer::<encrypt::Wire>,
+        O::GenerateDataKey => answer::<generate_data_key::Wire>,
+        O::GenerateDataKeyPair => answer::<generate_data_key_pair::Wire>,
+        O::GenerateDataKeyPairWithoutPlaintext => answer::<generate_data_key_pair_without_plaintext::Wire>,
+        O::GenerateDataKeyWithoutPlaintext => answer::<generate_data_key_without_plaintext::Wire>,
+        O::GenerateMac => answer::<generate_mac::Wire>,
+        O::GenerateRandom => answer::<generate_random::Wire>,
+        O::GetKeyLastUsage => answer::<get_key_last_usage::Wire>,
+        O::GetKeyPolicy => answer::<get_key_policy::Wire>,
+        O::GetKeyRotationStatus => answer::<get_key_rotation_status::Wire>,
+        O::GetParametersForImport => answer::<get_parameters_for_import::Wire>,
+        O::GetPublicKey => answer::<get_public_key::Wire>,
+        O::ImportKeyMaterial => answer::<import_key_material::Wire>,
+        O::ListAliases => answer::<list_aliases::Wire>,
+        O::ListGrants => answer::<list_grants::Wire>,
+        O::ListKeyPolicies => answer::<list_key_policies::Wire>,
+        O::ListKeyRotations => answer::<list_key_rotations::Wire>,
+        O::ListKeys => answer::<list_keys::Wire>,
+        O::ListResourceTags => answer::<list_resource_tags::Wire>,
+        O::ListRetirableGrants => answer::<list_retirable_grants::Wire>,
+        O::PutKeyPolicy => answer::<put_key_policy::Wire>,
+        O::ReEncrypt => answer::<re_encrypt::Wire>,
+        O::ReplicateKey => answer::<replicate_key::Wire>,
+        O::RetireGrant => answer::<retire_grant::Wire>,
+        O::RevokeGrant => answer::<revoke_grant::Wire>,
+        O::RotateKeyOnDemand => answer::<rotate_key_on_demand::Wire>,
+        O::ScheduleKeyDeletion => answer::<schedule_key_deletion::Wire>,
+        O::Sign => answer::<sign::Wire>,
+        O::TagResource => answer::<tag_resource::Wire>,
+        O::UntagResource => answer::<untag_resource::Wire>,
+        O::UpdateAlias => answer::<update_alias::Wire>,
+        O::UpdateCustomKeyStore => answer::<update_custom_key_store::Wire>,
+        O::UpdateKeyDescription => answer::<update_key_description::Wire>,
+        O::UpdatePrimaryRegion => answer::<update_primary_region::Wire>,
+        O::Verify => answer::<verify::Wire>,
+        O::VerifyMac => answer::<verify_mac::Wire>,
+    };
+    answer(service, caller, body, noted)
 }

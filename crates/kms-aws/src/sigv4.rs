@@ -17,6 +17,7 @@ pub(crate) use time::AmzDate;
 
 use crate::Principals;
 use crate::principals::Entry;
+use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 use kms_service::{Identity, SessionFault};
@@ -27,13 +28,14 @@ use signing_key::{SigningKey, TERMINATOR};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
-use subtle::ConstantTimeEq as _;
 
 /// Largest difference between the date of a request to KMS and this Region's time, and the lifetime of a request that
 /// is not presigned.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5 * 60);
 /// The same for STS, where it is also the lifetime of every presigned request, independently of `X-Amz-Expires`.
 const STS_CLOCK_SKEW_MAX: Duration = Duration::from_secs(15 * 60);
+/// Room for the string to sign.
+const TO_SIGN_BYTES: usize = 192;
 const X_AMZ_TARGET: &str = "x-amz-target";
 
 /// Why a signature was not accepted. `Display` is AWS's text.
@@ -203,10 +205,11 @@ impl Verifier {
         };
         let (stamp, date, region) = (presented.stamp.as_str(), presented.stamp.date(), self.region.as_str());
         let head = [ALGORITHM, "\n", stamp, "\n", date, "/", region, "/", self.service, "/", TERMINATOR, "\n"];
-        let mut to_sign = head.concat().into_bytes();
+        let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
+        head.iter().for_each(|part| to_sign.extend_from_slice(part.as_bytes()));
         to_sign.extend_from_slice(&canonical::hex(canonical.as_ref()));
         let expected = canonical::hex(key.sign(&to_sign).as_ref());
-        if expected.ct_eq(presented.signature.as_bytes()).into() {
+        if verify_slices_are_equal(&expected, presented.signature.as_bytes()).is_ok() {
             Ok(Arc::clone(&entry.principal.identity))
         } else {
             Err(SignatureFault::Mismatch)

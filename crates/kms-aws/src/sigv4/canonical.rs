@@ -59,7 +59,7 @@ fn push_values(request: &mut Vec<u8>, parts: &Parts, name: &str) {
 /// Appends a header value without outer spaces, and with each run of inner spaces as one.
 fn push_trimmed(request: &mut Vec<u8>, value: &[u8]) {
     let value = value.trim_ascii();
-    let doubled = value.windows(2).any(|pair| pair == b"  ");
+    let doubled = value.contains(&b' ') && value.windows(2).any(|pair| pair == b"  ");
     if !doubled {
         request.extend_from_slice(value);
         return;

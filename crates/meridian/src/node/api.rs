@@ -160,7 +160,7 @@ async fn work(client: &Client, kind: RequestKind, head: Parts, body: Incoming) -
                 Err(_elapsed) => api.api.given_up(request_id, kind.protocol),
             }
         }
-        Err(error) => api.api.refuse(request_id, &head, origin.clone(), error).await,
+        Err(error) => Box::pin(api.api.refuse(request_id, &head, origin.clone(), error)).await,
     };
     let outcome = &answer.1;
     if outcome.principal.is_some() {
