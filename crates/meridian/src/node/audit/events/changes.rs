@@ -5,7 +5,8 @@
 //! that it names.
 
 use super::Events;
-use kms_audit::{APPLY_CONTROL_CHANGE, Filter, Search, ServiceEvent};
+use futures::future::join_all;
+use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Search, ServiceEvent};
 use kms_core::control::JournalEntry;
 use kms_store::{Keyspace, Store};
 use std::collections::BTreeSet;
@@ -57,19 +58,13 @@ impl Events {
     pub(super) async fn record_changes(&self, changes: &mut Changes) -> anyhow::Result<()> {
         // Read before the state, which then holds everything up to here.
         let applied = self.handles.control.applied_index();
-        let (state, region) = (self.handles.control.state(), self.handles.service.region());
-        let after = changes.recorded_to.index();
-        let own: Vec<&Arc<JournalEntry>> = state.journal_after(after).filter(|entry| entry.region == *region).collect();
-        let known = if changes.ask_log && !own.is_empty() { self.recorded_changes()? } else { BTreeSet::new() };
+        let own = self.own_changes_after(changes.recorded_to.index());
+        let known = if changes.ask_log && !own.is_empty() { self.recorded_changes().await? } else { BTreeSet::new() };
         changes.ask_log = true;
         for some in own.chunks(NOTED_AFTER) {
-            for entry in some {
-                let event = ServiceEvent::ApplyControlChange { change: entry.change.as_str() };
-                let event_id = self.handles.audit.event_id(&event, &[&entry.index.to_be_bytes()]);
-                if !known.contains(&event_id.to_string()) {
-                    self.handles.audit.record_event(event_id, event, Some(entry.index)).await?;
-                }
-            }
+            // The records share a sync. One sync for each would not keep up with concurrent changes.
+            let recorded = join_all(some.iter().map(|entry| self.record_change(entry, &known))).await;
+            recorded.into_iter().collect::<Result<(), _>>()?;
             if let Some(last) = some.last() {
                 self.note(last.index).await?;
                 changes.recorded_to.0.fetch_max(last.index, Ordering::AcqRel);
@@ -80,10 +75,28 @@ impl Events {
         Ok(())
     }
 
-    /// Returns the IDs of the change records in the log.
-    fn recorded_changes(&self) -> std::io::Result<BTreeSet<String>> {
+    /// Copies this Region's changes out of the journal. Holding the state during a sync would make each further change
+    /// copy all of it.
+    fn own_changes_after(&self, index: u64) -> Vec<Arc<JournalEntry>> {
+        let (state, region) = (self.handles.control.state(), self.handles.service.region());
+        state.journal_after(index).filter(|entry| entry.region == *region).cloned().collect()
+    }
+
+    async fn record_change(&self, entry: &JournalEntry, known: &BTreeSet<String>) -> Result<(), AuditError> {
+        let event = ServiceEvent::ApplyControlChange { change: entry.change.as_str() };
+        let event_id = self.handles.audit.event_id(&event, &[&entry.index.to_be_bytes()]);
+        if known.contains(&event_id.to_string()) {
+            return Ok(());
+        }
+        self.handles.audit.record_event(event_id, event, Some(entry.index)).await
+    }
+
+    /// Returns the IDs of the change records in the log. Another thread reads it, because it can be long.
+    async fn recorded_changes(&self) -> anyhow::Result<BTreeSet<String>> {
         let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
-        Search::new(self.handles.audit.files()?, filter).map(|found| Ok(found?.event.event_id)).collect()
+        let files = self.handles.audit.files()?;
+        let search = move || Search::new(files, filter).map(|found| Ok(found?.event.event_id)).collect();
+        tokio::task::spawn_blocking(search).await?
     }
 
     async fn note(&self, index: u64) -> anyhow::Result<()> {
