@@ -198,9 +198,12 @@ impl PublishedState {
         self.unsaved_uses.pin().insert(key_id, ());
     }
 
-    /// Returns the keys with an unsaved use, at most those used in the few seconds between two savings.
+    /// Returns the keys with an unsaved use, at most those used in the few seconds between two savings. They are
+    /// in the order of their rows, so that a saving reads each page of the store once.
     pub(crate) fn unsaved_uses(&self) -> Vec<KeyId> {
-        self.unsaved_uses.pin().keys().copied().collect()
+        let mut keys: Vec<KeyId> = self.unsaved_uses.pin().keys().copied().collect();
+        keys.sort_unstable();
+        keys
     }
 
     /// Removes a key from those with an unsaved use. Must come before the use is read, so that a later use adds it again.

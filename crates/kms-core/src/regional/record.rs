@@ -51,7 +51,8 @@ impl KeyRecord {
     /// Returns a material version of the key, even if its bytes are absent.
     #[must_use]
     pub fn material(&self, id: &KeyMaterialId) -> Option<&LocalMaterial> {
-        self.materials.iter().find(|m| m.material_id == *id)
+        // Most ciphertexts are of the newest versions.
+        self.materials.iter().rfind(|m| m.material_id == *id)
     }
 
     /// Returns whether this Region's store has the material.
