@@ -6,7 +6,7 @@ use crate::alone;
 use crate::faults::{self, WallClock};
 use crate::history::CutOff;
 use crate::workload::{Pace, Workload, check_ciphertexts};
-use meridian_tests::random::{Random, rounds, say};
+use meridian_tests::random::{Random, least_time, rounds, say};
 use meridian_tests::{Cluster, ClusterOptions, REGIONS, binary, eventually, http1};
 use std::fs::File;
 use std::sync::Arc;
@@ -54,8 +54,7 @@ async fn mixed_faults_lose_no_change_and_fail_no_decryption() {
         faults::sealing_key_is_kept(&cluster, region).await;
     }
     let (started, mut sample) = (Instant::now(), Vec::new());
-    let minutes = std::env::var("MERIDIAN_MINUTES").map_or(0, |minutes| minutes.parse().unwrap());
-    for round in (1..).take_while(|round| *round <= rounds(2) || started.elapsed() < Duration::from_mins(minutes)) {
+    for round in (1..).take_while(|round| *round <= rounds(2) || started.elapsed() < least_time()) {
         let workload = Workload::start(&cluster, PACE, &mut random).await;
         let (mut faults, mut cuts) = (FAULTS, Vec::new());
         faults.sort_by_cached_key(|_| random.number());

@@ -62,6 +62,12 @@ pub fn rounds(usual: u32) -> u32 {
     from_environment("MERIDIAN_ROUNDS").unwrap_or(usual)
 }
 
+/// Returns the shortest time of a long run: `MERIDIAN_MINUTES`, or zero.
+#[must_use]
+pub fn least_time() -> Duration {
+    Duration::from_mins(from_environment("MERIDIAN_MINUTES").unwrap_or(0))
+}
+
 fn from_environment<T: FromStr>(name: &str) -> Option<T> {
     let number = std::env::var_os(name)?.to_str().and_then(|text| text.parse().ok());
     Some(number.unwrap_or_else(|| panic!("{name} must be a number")))
