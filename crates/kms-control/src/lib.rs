@@ -40,4 +40,4 @@ pub use ports::{
 pub use server::PeerService;
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, StateMachine};
-pub use types::{CommandBytes, MemberNode, OutcomeBytes, TypeConfig};
+pub use types::{CommandBytes, MemberNode, OutcomeBytes, Reply, TypeConfig};

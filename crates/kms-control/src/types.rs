@@ -2,8 +2,10 @@
 //! Rust's structs.
 
 use openraft::impls::leader_id_adv::LeaderId;
+use openraft::raft::responder::Responder;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use tokio::sync::oneshot;
 
 /// A control command in its stored encoding.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,16 +22,37 @@ pub struct MemberNode {
     pub region: String,
 }
 
-openraft::declare_raft_types!(
-    /// The control log's types.
-    pub TypeConfig:
-        D = CommandBytes,
-        R = OutcomeBytes,
-        NodeId = u64,
-        Node = MemberNode,
-        Term = u64,
-        LeaderId = LeaderId<u64, u64>,
-);
+/// The control log's types.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TypeConfig;
+
+// `declare_raft_types!` cannot set the responder.
+impl openraft::RaftTypeConfig for TypeConfig {
+    type D = CommandBytes;
+    type R = OutcomeBytes;
+    type NodeId = u64;
+    type Node = MemberNode;
+    type Term = u64;
+    type LeaderId = LeaderId<u64, u64>;
+    type Vote = openraft::impls::Vote<Self::LeaderId>;
+    type Payload = openraft::EntryPayload<CommandBytes, u64, MemberNode>;
+    type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
+    type Responder<T: openraft::OptionalSend + 'static> = Reply<T>;
+    type Batch<T: openraft::OptionalSend + 'static> = openraft::impls::InlineBatch<T>;
+    type AsyncRuntime = openraft::impls::TokioRuntime;
+    type ErrorSource = openraft::impls::BoxedErrorSource;
+}
+
+/// Passes the outcome of a proposal to its caller. openraft's own responders log a warning when the caller has stopped
+/// waiting, which is normal after a deadline and at shutdown.
+#[derive(Debug)]
+pub struct Reply<T>(pub(crate) oneshot::Sender<T>);
+
+impl<T: Send + 'static> Responder<TypeConfig, T> for Reply<T> {
+    fn on_complete(self, outcome: T) {
+        drop(self.0.send(outcome));
+    }
+}
 
 pub(crate) type LogId = openraft::alias::LogIdOf<TypeConfig>;
 pub(crate) type Vote = openraft::alias::VoteOf<TypeConfig>;

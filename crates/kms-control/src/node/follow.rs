@@ -1,13 +1,14 @@
 //! What this node does when it leads, and log lines about the leader.
 
 use super::Inner;
-use crate::types::{CommandBytes, TypeConfig};
+use crate::types::{CommandBytes, Reply, TypeConfig};
 use kms_types::RegionName;
 use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Why this node did not act as the leader.
 #[derive(Clone, Debug)]
@@ -22,18 +23,20 @@ pub(crate) enum LocalRefusal {
 impl Inner {
     /// Commits and applies a command if this node leads. Returns the encoded outcome and the index.
     pub(crate) async fn propose_here(&self, command: Vec<u8>) -> Result<(Vec<u8>, u64), LocalRefusal> {
-        match self.raft.client_write(CommandBytes(command)).await {
+        let (reply, outcome) = oneshot::channel();
+        let queued = self.raft.client_write_ff(CommandBytes(command), Some(Reply(reply))).await;
+        queued.map_err(|_fatal| LocalRefusal::Stopped)?;
+        match outcome.await.map_err(|_dropped| LocalRefusal::Stopped)? {
             Ok(response) => {
                 let outcome = response.data.0.ok_or(LocalRefusal::Stopped)?;
                 Ok((outcome, response.log_id.index))
             }
-            Err(RaftError::APIError(
-                ClientWriteError::ForwardToLeader(forward) | ClientWriteError::LogEntryDiscarded(forward),
-            )) => Err(self.not_leader(&forward)),
-            Err(RaftError::APIError(
-                ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_),
-            )) => Err(LocalRefusal::NotLeader(None)),
-            Err(RaftError::Fatal(_)) => Err(LocalRefusal::Stopped),
+            Err(ClientWriteError::ForwardToLeader(forward) | ClientWriteError::LogEntryDiscarded(forward)) => {
+                Err(self.not_leader(&forward))
+            }
+            Err(ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_)) => {
+                Err(LocalRefusal::NotLeader(None))
+            }
         }
     }
 
