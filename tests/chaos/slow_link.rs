@@ -68,6 +68,7 @@ async fn a_region_catches_up_over_a_slow_link_that_breaks_while_its_leader_stays
         (status.snapshot_index + u64::from(SNAPSHOT_LOG_ENTRIES) > status.applied_index).then_some(status)
     };
     let before = eventually("the leader has its newest snapshot", newest).await;
+    cluster.purged(leader).await;
     for other in REGIONS.into_iter().filter(|region| *region != away) {
         cluster.chaos(&["bandwidth", KIB_PER_SECOND, "--between", other, away]).await;
     }

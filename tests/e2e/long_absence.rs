@@ -25,6 +25,7 @@ async fn a_region_that_was_down_for_long_catches_up_with_a_snapshot() {
         enable.send().await.unwrap();
     }
     let current = keys::material(&us, &key_id).await;
+    tokio::join!(cluster.purged(US), cluster.purged(EU));
     let seen_before = cluster.log(AP).len();
     cluster.chaos(&["restart", AP]).await;
 

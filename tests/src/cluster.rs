@@ -283,6 +283,15 @@ impl Cluster {
         drop(answer.done());
     }
 
+    /// Waits until a Region has removed the first entries of its control log, so that only a snapshot has them. After a
+    /// snapshot, a leader keeps its entries for as long as an attempt to send them lasts.
+    pub async fn purged(&self, region: &str) {
+        crate::eventually("the control log is purged", || async {
+            self.log(region).contains("purge log").then_some(())
+        })
+        .await;
+    }
+
     /// Adds settings to the section `[raft]` of every Region's configuration, or changes them, while all Regions are
     /// down. Returns when all are ready again.
     pub async fn set_raft(&self, settings: &[(&str, u32)]) {

@@ -290,7 +290,7 @@ async fn a_node_that_was_away_catches_up_from_a_snapshot() {
     for key in 1..=150 {
         cluster.register(0, key).await;
     }
-    eventually("a snapshot", || (cluster.node(0).status().snapshot > 100).then_some(())).await;
+    cluster.purged(&[0, 1], 100).await;
     cluster.start_node(2).await;
     let state = cluster.same_state(&[0, 1, 2]).await;
     assert_eq!(registered(&state, 0), 150);
@@ -323,6 +323,7 @@ async fn a_snapshot_over_a_slow_link_that_breaks_is_continued_and_delays_nothing
     // At least 50 keys, hence 2.5 MB: 5 s over this link.
     let leader = cluster.leader_among(&[0, 1]).await;
     eventually("a snapshot", || (cluster.node(leader).status().snapshot > 60).then_some(())).await;
+    cluster.purged(&[leader], 50).await;
     cluster.limit(2, 500_000);
     cluster.start_node(2).await;
     let committed = cluster.node(leader).applied_index();

@@ -165,7 +165,7 @@ async fn a_new_member_catches_up_from_a_snapshot() {
         cluster.register(0, number).await;
     }
     let leader = cluster.leader_among(&[0, 1, 2]).await;
-    eventually("a snapshot", || (cluster.node(leader).status().snapshot > 100).then_some(())).await;
+    cluster.purged(&[leader], 100).await;
     let new = cluster.prepare(region(3), RegionRole::Full).await;
     join(&mut cluster, 0, new).await;
     voters_are(&cluster, &[0, 1, 2, new]).await;

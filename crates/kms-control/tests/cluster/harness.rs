@@ -14,7 +14,7 @@ use kms_core::control::{
 };
 use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_service::{Clock, ControlLog, ReplicaAccess, ReplicaReport};
-use kms_store::MemoryStore;
+use kms_store::{Keyspace, MemoryStore, Store as _};
 use kms_types::{
     AccountId, AliasName, ClusterId, KeyId, KeyMaterialId, KeySpec, KeyState, KeyUsage, NameEpoch, Origin, RegionName,
     Timestamp,
@@ -287,6 +287,16 @@ impl Cluster {
     pub async fn register(&self, index: usize, key: u8) {
         let outcome = self.node(index).propose(register(key)).await.map(|committed| committed.outcome);
         assert_eq!(outcome, Ok(kms_core::control::ControlOutcome::Done), "proposed in {}", region(index));
+    }
+
+    /// Waits until these nodes have removed an entry from their logs, so that only a snapshot has it. After a snapshot, a
+    /// leader keeps its entries for as long as an attempt to send them lasts.
+    pub async fn purged(&self, indices: &[usize], entry: u64) {
+        let is_purged = |index: &usize| {
+            let stored = self.stores[*index].get(Keyspace::RaftLog, &entry.to_be_bytes()).unwrap();
+            self.node(*index).status().snapshot > entry && stored.is_none()
+        };
+        eventually("a purged log", || indices.iter().all(is_purged).then_some(())).await;
     }
 
     /// Waits until these nodes have applied the same state, and returns it.
