@@ -170,6 +170,8 @@ impl ControlNode {
             .map_err(|fatal| stop_reason(&shared, &fatal))?;
         raft.runtime_config().elect(standing == Standing::Member);
         raft.run();
+        // Raft's metrics name no members until its task has started. A recovery would take that for their removal.
+        raft.is_initialized().await.map_err(|fatal| stop_reason(&shared, &fatal))?;
         let inner = Arc::new(Inner {
             transfers: transfer::Transfers::default(),
             probes: probes::ProbeBoard::default(),

@@ -147,6 +147,16 @@ async fn a_node_that_crashes_in_between_continues() {
     }
 }
 
+/// On one thread, Raft's task runs before the survey only if the start waits for it.
+#[tokio::test]
+async fn a_node_knows_the_voters_as_soon_as_it_has_started() {
+    let mut cluster = start(3).await;
+    cluster.register(2, 1).await;
+    cluster.kill(2).await;
+    let node = cluster.try_start(2).await.unwrap();
+    assert_eq!(node.survey().unwrap().members.len(), 3);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_recovery_ends_when_the_members_are_back() {
     let mut cluster = start(3).await;
