@@ -33,8 +33,8 @@ enum Step {
     Record,
     /// Takes a former member out of Raft's membership.
     TakeOut(u64),
-    /// Hands leadership over, because this node is a former member.
-    HandOver,
+    /// Hands leadership to one of these voters, because this node is a former member.
+    HandOver(Vec<u64>),
     /// Ends replicas in the Region of a member that is being removed.
     Release { node_id: u64, keys: BTreeSet<KeyId> },
     /// Removes a member whose Region holds no keys.
@@ -72,8 +72,9 @@ fn next_step(own: u64, state: &ControlState, raft: &Membership, others: &impl Ot
     let voters: BTreeSet<u64> = raft.voter_ids().collect();
     // Without another voter, this node leads until a new member has its vote.
     let successor = |voter: &u64| *voter != own && !is_former(voter) && others.answers(*voter);
-    if former.remove(&own) && voters.iter().any(successor) {
-        return Some(Step::HandOver);
+    let must_leave = former.remove(&own);
+    if must_leave && voters.iter().any(successor) {
+        return Some(Step::HandOver(voters.iter().copied().filter(successor).collect()));
     }
     // Otherwise the cluster would stop. A former member votes until another one has returned, or a new one votes.
     let can_commit = |voters: &BTreeSet<u64>| {
@@ -102,7 +103,7 @@ fn next_step(own: u64, state: &ControlState, raft: &Membership, others: &impl Ot
     if let Some(node) = new.iter().find(can_join) {
         return Some(Step::Vote(node.node_id));
     }
-    (!former.is_empty() || !new.is_empty()).then_some(Step::Wait)
+    (must_leave || !former.is_empty() || !new.is_empty()).then_some(Step::Wait)
 }
 
 /// Returns the next step of a removal. The Region is not the primary Region of any key.
@@ -218,8 +219,8 @@ impl Inner {
                 }
                 done
             }
-            Step::HandOver => {
-                self.hand_over().await;
+            Step::HandOver(successors) => {
+                self.hand_over(successors).await;
                 false
             }
             Step::Release { node_id, keys } => {
@@ -278,15 +279,13 @@ impl Inner {
         }
     }
 
-    /// Hands leadership to the voter with the most entries, and waits for its election.
-    async fn hand_over(&self) {
-        let connected = self.connected();
+    /// Hands leadership to the successor with the most entries, and waits for its election.
+    async fn hand_over(&self, successors: Vec<u64>) {
         let next = {
             let metrics = self.raft.metrics();
             let now = metrics.borrow_watched();
             let confirmed = |voter: &u64| now.replication.as_ref().and_then(|all| *all.get(voter)?);
-            let voters = now.membership_config.voter_ids();
-            voters.filter(|voter| connected.contains(voter)).max_by_key(confirmed)
+            successors.into_iter().max_by_key(confirmed)
         };
         let Some(next) = next else { return };
         tracing::info!(to = ?self.region_of(next), "this leader was removed from the cluster and hands over");
@@ -402,8 +401,17 @@ mod tests {
     #[test]
     fn a_removed_leader_hands_over_as_soon_as_another_member_votes() {
         let removed = state(&[(1, Removed), (2, Present)]);
-        assert_eq!(next_step(1, &removed, &raft(&[&[1, 2]], &[]), &Ready(&[])), Some(Step::HandOver));
+        assert_eq!(next_step(1, &removed, &raft(&[&[1, 2]], &[]), &Ready(&[])), Some(Step::HandOver(vec![2])));
         assert_eq!(next_step(1, &removed, &raft(&[&[1]], &[2]), &Ready(&[2])), Some(Step::Vote(2)));
+    }
+
+    /// A removed member can win an election. The others have not answered its heartbeats at first, and never probe it.
+    #[test]
+    fn a_removed_leader_waits_for_a_member_that_answers_its_heartbeats() {
+        let unanswered = state(&[(1, Removed), (9, Present)]);
+        assert_eq!(next_step(1, &unanswered, &raft(&[&[1, 9]], &[]), &Ready(&[])), Some(Step::Wait));
+        let answered = state(&[(1, Removed), (2, Removed), (3, Present), (9, Present)]);
+        assert_eq!(next_step(1, &answered, &raft(&[&[1, 2, 3, 9]], &[]), &Ready(&[])), Some(Step::HandOver(vec![3])));
     }
 
     #[test]
