@@ -36,7 +36,9 @@ async fn every_node_proposes_and_all_apply_the_same() {
     assert_eq!((state.regions().count(), state.key_sets().count()), (3, 3));
     for index in [0, 1, 2] {
         let observer = &cluster.observers[index];
-        eventually("the observer has heard all", || (observer.seen().state == *state).then_some(())).await;
+        // A new cluster may still raise its format level, which changes the state again.
+        let has_all = || (observer.seen().state == *cluster.node(index).state()).then_some(());
+        eventually("the observer has heard all", has_all).await;
     }
 }
 
