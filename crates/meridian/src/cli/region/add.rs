@@ -37,7 +37,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: AddArgs, format: Format) ->
     site.check_host(&args.place, false)?;
     let client = Client::new(cluster.find()?)?;
     let mut members = Members::new(&client, Some(region));
-    let answer = members.ask().await?;
+    let answer = members.ask_for_plan().await?;
     let may_lose = voters(&answer).through(Change::Join);
     let node_id = match serving(&answer, region) {
         Some(member) => {

@@ -5,6 +5,13 @@ use crate::cli::fault_tolerance::Voters;
 use crate::exit::Failure;
 use kms_proto::cluster::v1::{ListMembersRequest, ListMembersResponse, MemberStatus};
 use kms_types::RegionName;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Longest wait for a voter to be reported as living. It covers several probes between Regions.
+const PROBES_TIMEOUT: Duration = Duration::from_secs(2);
+/// Pause between two checks of the voters.
+const PROBES_PAUSE: Duration = Duration::from_millis(100);
 
 /// Asks for the members again and again, through a Region that answers.
 #[derive(Debug)]
@@ -49,6 +56,23 @@ impl<'a> Members<'a> {
             self.through = None;
         }
         Ok(answer?)
+    }
+
+    /// Returns the members for the plan of a change. A Region knows the others from its last probes, so a voter that
+    /// has just started counts as down until the next one.
+    ///
+    /// # Errors
+    /// Fails when no Region answers.
+    pub(super) async fn ask_for_plan(&mut self) -> anyhow::Result<ListMembersResponse> {
+        let deadline = Instant::now() + PROBES_TIMEOUT.min(self.client.answer_timeout() / 2);
+        loop {
+            let answer = self.ask().await?;
+            let Voters { all, living } = voters(&answer);
+            if living == all || Instant::now() >= deadline {
+                return Ok(answer);
+            }
+            tokio::time::sleep(PROBES_PAUSE).await;
+        }
     }
 }
 

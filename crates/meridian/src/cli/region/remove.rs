@@ -64,7 +64,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
     let (site, region) = (Site::of(cluster), &args.region);
     let client = Client::new(cluster.find()?)?;
     let mut members = Members::new(&client, Some(region));
-    let answer = members.ask().await?;
+    let answer = members.ask_for_plan().await?;
     // The newest node of the Region.
     let member = answer.members.iter().rfind(|member| member.region == region.as_str());
     let member = member.ok_or_else(|| Failure::failed(format!("{region} is not a member of the cluster")))?;

@@ -37,7 +37,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
     site.check_host(&args.place, false)?;
     let client = Client::new(cluster.find()?)?;
     let mut members = Members::new(&client, Some(region));
-    let answer = members.ask().await?;
+    let answer = members.ask_for_plan().await?;
     let former = serving(&answer, region);
     let former = former.ok_or_else(|| Failure::failed(format!("{region} is not a member of the cluster")))?;
     let role = if former.role == "witness" { RegionRole::Witness } else { RegionRole::Full };
