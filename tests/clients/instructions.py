@@ -31,7 +31,8 @@ def start_under_callgrind(cluster, dumps):
     config = Path(cluster.work.name) / "data" / US / "node.toml"
     for key, value in RAFT.items():
         config.write_text(re.sub(rf"^{key} = .*", f"{key} = {value}", config.read_text(), flags=re.MULTILINE))
-    valgrind = ["valgrind", "--quiet", "--tool=callgrind", f"--callgrind-out-file={dumps}/counts"]
+    # Valgrind runs one thread at a time. Without fair scheduling, a thread that spins keeps the others from running.
+    valgrind = ["valgrind", "--quiet", "--fair-sched=yes", "--tool=callgrind", f"--callgrind-out-file={dumps}/counts"]
     # One worker on every machine. Idle workers search for work, which depends on timing.
     command = ["env", "TOKIO_WORKER_THREADS=1", *valgrind, cluster.binary, "node", "--config", config]
     with open(cluster.log, "a") as log:
