@@ -1,5 +1,8 @@
 //! Generates the RPC and storage code from `proto/`. Written in Rust only, so that building needs no `protoc`.
 
+#[path = "build/services.rs"]
+mod services;
+
 use std::error::Error;
 use std::path::PathBuf;
 
@@ -30,6 +33,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(files, [&root])?;
     let out = PathBuf::from(std::env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     std::fs::write(out.join("meridian_descriptor.bin"), protox::prost::Message::encode_to_vec(&descriptors))?;
-    tonic_prost_build::configure().btree_map(".").bytes(".meridian.peer").compile_fds(descriptors)?;
+    prost_build::Config::new()
+        .btree_map(["."])
+        .bytes([".meridian.peer"])
+        .service_generator(Box::new(services::Services))
+        .compile_fds(descriptors)?;
     Ok(())
 }

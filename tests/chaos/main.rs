@@ -31,7 +31,7 @@ async fn alone() -> MutexGuard<'static, ()> {
 }
 
 /// Connects to a Region as an operator, for promotions.
-async fn operator(cluster: &Cluster, region: &str) -> Option<KmsClient<Channel>> {
+async fn operator(cluster: &Cluster, region: &str) -> Option<KmsClient> {
     Some(KmsClient::new(channel(cluster, region).await?))
 }
 
@@ -43,7 +43,7 @@ async fn channel(cluster: &Cluster, region: &str) -> Option<Channel> {
 }
 
 /// Plans a promotion and executes the plan.
-async fn promote(client: &mut KmsClient<Channel>, key_id: &str, to: &str) -> Result<PromoteResult, Status> {
+async fn promote(client: &mut KmsClient, key_id: &str, to: &str) -> Result<PromoteResult, Status> {
     let mut request = PromoteRequest { key_id: key_id.to_owned(), to_region: to.to_owned(), ..Default::default() };
     let planned = client.promote(request.clone()).await?.into_inner();
     request.plan_hash = planned.plan.unwrap_or_default().plan_hash;

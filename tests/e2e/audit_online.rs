@@ -8,14 +8,13 @@ use serde_json::Value;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 use tonic::Code;
-use tonic::transport::Channel;
 
 fn records(cluster: &Cluster, arguments: &[&str]) -> Vec<Value> {
     let answer = cluster.cli(&[&["audit"], arguments, &["--output", "json"]].concat()).done().json();
     answer.as_array().unwrap().clone()
 }
 
-async fn client(cluster: &Cluster, identity: &str) -> AuditClient<Channel> {
+async fn client(cluster: &Cluster, identity: &str) -> AuditClient {
     let authority = cluster.data_dir().join("ca/ca.pem");
     let identity = Identity::named(&cluster.data_dir(), identity);
     let channel = mutual_tls::connect(&cluster.grpc(US), US, &authority, Some(&identity)).await;

@@ -11,7 +11,6 @@ use meridian_tests::mutual_tls::{Identity, connect};
 use meridian_tests::{AP, Cluster, EU, Shared, US, blob, http1, keys};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 fn cluster() -> Shared {
@@ -27,7 +26,7 @@ fn principal(cluster: &Cluster) -> Identity {
     Identity::named(&cluster.data_dir(), "principal-meridian")
 }
 
-async fn client(cluster: &Cluster, region: &str) -> KmsClient<Channel> {
+async fn client(cluster: &Cluster, region: &str) -> KmsClient {
     let channel = connect(&cluster.grpc(region), region, &authority(cluster), Some(&principal(cluster))).await;
     KmsClient::new(channel.unwrap())
 }
@@ -224,4 +223,25 @@ async fn the_operator_api_accepts_only_certificates_of_operators() {
     assert_eq!(ask(Identity::named(&data, "operator")).await, Ok(()));
     assert_eq!(ask(principal(&cluster)).await, Err(Code::PermissionDenied));
     assert_eq!(ask(Identity::named(&data.join(AP), "node")).await, Err(Code::PermissionDenied));
+}
+
+#[tokio::test]
+async fn unknown_malformed_and_oversized_calls_get_the_codes_of_grpc() {
+    let cluster = cluster();
+    let channel = connect(&cluster.grpc(US), US, &authority(&cluster), Some(&principal(&cluster))).await.unwrap();
+    // A message follows a flag for compression and its length.
+    let cases: [(&str, &[u8], Code); 6] = [
+        ("/meridian.kms.v1.Kms/Unknown", b"\0\0\0\0\0", Code::Unimplemented),
+        ("/meridian.kms.v1.Unknown/Encrypt", b"\0\0\0\0\0", Code::Unimplemented),
+        ("/meridian.kms.v1.Kms/../meridian.cluster.v1.Cluster/Status", b"\0\0\0\0\0", Code::Unimplemented),
+        ("/", b"", Code::Unimplemented),
+        ("/meridian.kms.v1.Kms/Encrypt", b"\0\0\0\0\x01\xff", Code::Internal),
+        ("/meridian.kms.v1.Kms/Encrypt", b"\0\0\x40\0\x01", Code::OutOfRange),
+    ];
+    for (path, message, code) in cases {
+        let body = tonic::body::Body::new(http_body_util::Full::new(bytes::Bytes::from_static(message)));
+        let request = http::Request::post(path).header("content-type", "application/grpc").body(body).unwrap();
+        let response = tower::ServiceExt::oneshot(channel.clone(), request).await.unwrap();
+        assert_eq!(Status::from_header_map(response.headers()).unwrap().code(), code, "{path} {message:?}");
+    }
 }

@@ -43,8 +43,11 @@ impl Collector {
         let exports = Exports::default();
         let service = TraceServiceServer::new(exports.clone());
         let serving = tokio::spawn(async move {
-            let router = tonic::transport::Server::builder().add_service(service);
-            drop(router.serve_with_incoming(TcpListenerStream::new(listener)).await);
+            drop(
+                tonic::transport::Server::builder()
+                    .serve_with_incoming(service, TcpListenerStream::new(listener))
+                    .await,
+            );
         });
         Self { endpoint, exports, serving }
     }

@@ -37,7 +37,6 @@ pub use owner::StoreOwner;
 pub use ports::{
     ByteStream, Connecting, ControlObserver, LocalReplicas, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
 };
-pub use server::PeerService;
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, StateMachine};
 pub use types::{CommandBytes, MemberNode, OutcomeBytes, Reply, TypeConfig};

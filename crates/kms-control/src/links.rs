@@ -33,8 +33,8 @@ pub(crate) struct Links {
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) member: Member,
-    client: PeerClient<Channel>,
-    snapshots: PeerClient<Channel>,
+    client: PeerClient,
+    snapshots: PeerClient,
     /// Cancelled when a relayed link is no longer used, so that open streams return to the direct link.
     pub(crate) replaced: CancellationToken,
 }
@@ -142,8 +142,8 @@ impl Links {
     }
 }
 
-fn client(channel: Channel) -> PeerClient<Channel> {
-    PeerClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+fn client(channel: Channel) -> PeerClient {
+    PeerClient::new(channel).message_bytes_max(MESSAGE_BYTES_MAX)
 }
 
 impl Link {
@@ -171,12 +171,12 @@ impl Link {
     }
 
     /// Returns a client for short messages.
-    pub(crate) fn client(&self) -> PeerClient<Channel> {
+    pub(crate) fn client(&self) -> PeerClient {
         self.client.clone()
     }
 
     /// Returns a client for snapshots, which has a connection of its own.
-    pub(crate) fn snapshot_client(&self) -> PeerClient<Channel> {
+    pub(crate) fn snapshot_client(&self) -> PeerClient {
         self.snapshots.clone()
     }
 

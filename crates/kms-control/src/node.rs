@@ -36,7 +36,7 @@ use crate::types::TypeConfig;
 use agreement::Agreement;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlState, ProposalId};
-use kms_proto::peer::v1::peer_server::PeerServer;
+use kms_proto::rpc;
 use kms_service::Clock;
 use kms_store::Store;
 use openraft::async_runtime::WatchReceiver;
@@ -217,7 +217,7 @@ impl ControlNode {
 
     /// Returns the service that peers call. Requests must carry a [`crate::PeerRegion`] in their extensions.
     #[must_use]
-    pub fn peer_server(&self) -> PeerServer<PeerService> {
+    pub fn peer_server(&self) -> rpc::Service {
         PeerService::server(&self.inner)
     }
 

@@ -10,16 +10,15 @@ use crate::links::MESSAGE_BYTES_MAX;
 use crate::node::{Inner, LocalRefusal};
 use crate::ports::PeerRegion;
 use crate::types::{TypeConfig, Vote};
-use crate::{tunnel, wire};
-use futures::stream::BoxStream;
+use crate::wire;
 use kms_core::control::{ControlBody, ControlCommand, MEMBERS_MAX, RecoveryBody};
 use kms_proto::FormatError;
 use kms_proto::control_codec::decode_command;
 use kms_proto::peer::v1 as pb;
-use kms_proto::peer::v1::peer_server::{Peer, PeerServer};
+use kms_proto::peer::v1::peer_server::{self, Peer};
+use kms_proto::rpc::{self, Messages};
 use kms_types::{KeyId, RegionName};
 use openraft::errors::{Fatal, RaftError};
-use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -33,30 +32,22 @@ const CLIENT_CALLS_MAX: usize = 2_048;
 const TUNNELS_MAX: usize = MEMBERS_MAX * MEMBERS_MAX;
 
 /// Answers the peers of one node.
-pub struct PeerService {
+pub(crate) struct PeerService {
     inner: Arc<Inner>,
     raft_calls: Arc<Semaphore>,
     client_calls: Semaphore,
     tunnels: Arc<Semaphore>,
 }
 
-impl fmt::Debug for PeerService {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PeerService").field("region", &self.inner.config.region).finish_non_exhaustive()
-    }
-}
-
 impl PeerService {
-    pub(crate) fn server(inner: &Arc<Inner>) -> PeerServer<Self> {
+    pub(crate) fn server(inner: &Arc<Inner>) -> rpc::Service {
         let service = Self {
             inner: Arc::clone(inner),
             raft_calls: Arc::new(Semaphore::new(RAFT_CALLS_MAX)),
             client_calls: Semaphore::new(CLIENT_CALLS_MAX),
             tunnels: Arc::new(Semaphore::new(TUNNELS_MAX)),
         };
-        PeerServer::new(service)
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+        peer_server::serve(Arc::new(service)).message_bytes_max(MESSAGE_BYTES_MAX)
     }
 
     /// Returns the calling member.
@@ -99,14 +90,10 @@ impl PeerService {
 
 #[tonic::async_trait]
 impl Peer for PeerService {
-    type AppendEntriesStream = BoxStream<'static, Result<pb::AppendEntriesResponse, Status>>;
-    type FetchStateStream = BoxStream<'static, Result<pb::InstallSnapshotRequest, Status>>;
-    type RelayStream = tunnel::Returned;
-
     async fn append_entries(
         &self,
         request: Request<Streaming<pb::AppendEntriesRequest>>,
-    ) -> Result<Response<Self::AppendEntriesStream>, Status> {
+    ) -> Result<Response<Messages<pb::AppendEntriesResponse>>, Status> {
         let region = self.raft_caller(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let answers = append::answers(Arc::clone(&self.inner), region, request.into_inner(), permit);
@@ -246,7 +233,7 @@ impl Peer for PeerService {
     async fn fetch_state(
         &self,
         request: Request<pb::FetchStateRequest>,
-    ) -> Result<Response<Self::FetchStateStream>, Status> {
+    ) -> Result<Response<Messages<pb::InstallSnapshotRequest>>, Status> {
         self.caller(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let parts = refill::parts(&self.inner, request.into_inner(), permit).await?;
@@ -256,7 +243,7 @@ impl Peer for PeerService {
     async fn relay(
         &self,
         request: Request<Streaming<pb::RelayRequest>>,
-    ) -> Result<Response<Self::RelayStream>, Status> {
+    ) -> Result<Response<Messages<pb::RelayResponse>>, Status> {
         self.caller(&request)?;
         let permit = Arc::clone(&self.tunnels).try_acquire_owned().map_err(|_none| too_many())?;
         Ok(Response::new(relay::connect(&self.inner, request.into_inner(), permit).await?))

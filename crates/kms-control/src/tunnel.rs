@@ -13,7 +13,6 @@ use std::io;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio_util::io::{ReaderStream, StreamReader};
-use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 
 /// Most bytes in one message: one TLS record.
@@ -25,7 +24,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 pub(crate) type Returned = BoxStream<'static, Result<pb::RelayResponse, Status>>;
 
 /// Opens a tunnel through `relay` to a member. The caller sets the deadline.
-pub(crate) async fn open(mut relay: PeerClient<Channel>, to_node_id: u64) -> io::Result<Box<dyn ByteStream>> {
+pub(crate) async fn open(mut relay: PeerClient, to_node_id: u64) -> io::Result<Box<dyn ByteStream>> {
     let (writer, written) = tokio::io::duplex(CHUNK_BYTES);
     let chunks = ReaderStream::with_capacity(written, CHUNK_BYTES).filter_map(|read| std::future::ready(read.ok()));
     let requests = futures::stream::iter([Bytes::new()]).chain(chunks);

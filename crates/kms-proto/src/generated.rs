@@ -1,12 +1,5 @@
 //! The modules that `build.rs` generates from `proto/`.
-#![expect(
-    missing_docs,
-    clippy::all,
-    clippy::allow_attributes,
-    clippy::allow_attributes_without_reason,
-    clippy::too_many_lines,
-    reason = "generated code; the documentation is in the .proto files"
-)]
+#![expect(missing_docs, clippy::all, reason = "generated code; the documentation is in the .proto files")]
 
 /// The data plane and Promote.
 pub mod kms {

@@ -8,6 +8,7 @@ pub mod control_codec;
 mod format;
 mod generated;
 pub mod regional_codec;
+pub mod rpc;
 
 pub use generated::{cluster, kms, peer, state};
 

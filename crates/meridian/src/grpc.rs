@@ -19,6 +19,7 @@ mod recording;
 mod recovery;
 mod region_keys;
 mod residency;
+mod routes;
 mod sealing_keys;
 mod status;
 mod upgrade;
@@ -26,27 +27,20 @@ mod upgrade;
 use crate::config::{BackupRecipients, Limits, NodeConfig};
 use crate::node::handles::Handles;
 use crate::tls::{self, IncomingSettings, Peer, PeerIdentity};
-use kms_proto::cluster::v1::access_server::AccessServer;
-use kms_proto::cluster::v1::audit_server::AuditServer;
-use kms_proto::cluster::v1::backup_server::BackupServer;
-use kms_proto::cluster::v1::cluster_server::ClusterServer;
-use kms_proto::cluster::v1::drills_server::DrillsServer;
-use kms_proto::cluster::v1::identity_server::IdentityServer;
-use kms_proto::cluster::v1::members_server::MembersServer;
-use kms_proto::cluster::v1::recovery_server::RecoveryServer;
-use kms_proto::cluster::v1::region_keys_server::RegionKeysServer;
-use kms_proto::cluster::v1::residency_server::ResidencyServer;
-use kms_proto::cluster::v1::roles_server::RolesServer;
-use kms_proto::cluster::v1::upgrade_server::UpgradeServer;
-use kms_proto::kms::v1::kms_server::KmsServer;
+use kms_proto::cluster::v1 as pb;
+use kms_proto::kms::v1::kms_server;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server as TonicServer;
+use tonic_health::ServingStatus;
+use tonic_health::pb::health_server;
+use tonic_reflection::pb::v1::server_reflection_server;
 
 pub(crate) use identity::CallerLookup;
+pub(crate) use routes::Routes;
 
 /// Longest TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -80,6 +74,7 @@ impl Server {
 
     /// Serves until shutdown, then lets calls in progress finish within the grace period.
     pub(crate) async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
+        let operator_services = self.operator_services(&shutdown);
         let incoming = tls::incoming(listener, Arc::clone(self.handles.tls.server()), self.settings, shutdown.clone());
         let health = health_service().await;
         let reflection = tonic_reflection::server::Builder::configure()
@@ -93,39 +88,17 @@ impl Server {
             }
         };
         let partitions = Arc::clone(&self.handles.partitions);
-        let peers =
-            tonic::service::interceptor::InterceptedService::new(self.handles.control.peer_server(), move |request| {
-                identity::admit_regions(request, &partitions)
-            });
-        let operator = cluster::ClusterService::new(Arc::clone(&self.handles));
-        let residency = residency::ResidencyService::new(Arc::clone(&self.handles));
-        let access = access::AccessService::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
-        let identity = principals::IdentityService::new(Arc::clone(&self.handles));
-        let roles = principals::RolesService::new(Arc::clone(&self.handles));
-        let audit = audit::AuditService::new(Arc::clone(&self.handles), shutdown.clone());
-        let members = members::MembersService::new(Arc::clone(&self.handles));
-        let backup = backup::BackupService::new(Arc::clone(&self.handles), self.backup_recipients, shutdown.clone());
-        let recovery = recovery::RecoveryService::new(Arc::clone(&self.handles));
-        let region_keys = region_keys::RegionKeysService::new(Arc::clone(&self.handles));
-        let drills = drills::DrillsService::new(Arc::clone(&self.handles));
-        let upgrade = upgrade::UpgradeService::new(Arc::clone(&self.handles));
+        let peers = self.handles.control.peer_server();
+        let admit_regions = move |request| identity::admit_regions(request, &partitions);
         let data_plane = data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
-        let routes = Routes::new(KmsServer::new(data_plane))
-            .add_service(ClusterServer::with_interceptor(operator, identity::admit_operators))
-            .add_service(ResidencyServer::with_interceptor(residency, identity::admit_operators))
-            .add_service(AccessServer::with_interceptor(access, identity::admit_operators))
-            .add_service(IdentityServer::with_interceptor(identity, identity::admit_operators))
-            .add_service(RolesServer::with_interceptor(roles, identity::admit_operators))
-            .add_service(AuditServer::with_interceptor(audit, identity::admit_operators))
-            .add_service(MembersServer::with_interceptor(members, identity::admit_operators))
-            .add_service(BackupServer::with_interceptor(backup, identity::admit_operators))
-            .add_service(RecoveryServer::with_interceptor(recovery, identity::admit_operators))
-            .add_service(RegionKeysServer::with_interceptor(region_keys, identity::admit_operators))
-            .add_service(DrillsServer::with_interceptor(drills, identity::admit_operators))
-            .add_service(UpgradeServer::with_interceptor(upgrade, identity::admit_operators))
-            .add_service(peers)
-            .add_service(health)
-            .add_service(reflection);
+        let mut routes = Routes::default()
+            .with(kms_server::SERVICE_NAME, kms_server::serve(Arc::new(data_plane)))
+            .with(peers.name(), InterceptedService::new(peers, admit_regions))
+            .with(health_server::SERVICE_NAME, health)
+            .with(server_reflection_server::SERVICE_NAME, reflection);
+        for service in operator_services {
+            routes = routes.with(service.name(), InterceptedService::new(service, identity::admit_operators));
+        }
         let serving = serve_routes(routes, incoming, shutdown.clone());
         let deadline = async {
             shutdown.cancelled().await;
@@ -140,6 +113,25 @@ impl Server {
             () = deadline => tracing::warn!("gRPC calls in progress were cut off at shutdown"),
         }
     }
+
+    fn operator_services(&self, shutdown: &CancellationToken) -> Vec<kms_proto::rpc::Service> {
+        let node = || Arc::clone(&self.handles);
+        let backup = backup::BackupService::new(node(), self.backup_recipients.clone(), shutdown.clone());
+        vec![
+            pb::access_server::serve(Arc::new(access::AccessService::new(node(), Arc::clone(&self.callers)))),
+            pb::audit_server::serve(Arc::new(audit::AuditService::new(node(), shutdown.clone()))),
+            pb::backup_server::serve(Arc::new(backup)),
+            pb::cluster_server::serve(Arc::new(cluster::ClusterService::new(node()))),
+            pb::drills_server::serve(Arc::new(drills::DrillsService::new(node()))),
+            pb::identity_server::serve(Arc::new(principals::IdentityService::new(node()))),
+            pb::members_server::serve(Arc::new(members::MembersService::new(node()))),
+            pb::recovery_server::serve(Arc::new(recovery::RecoveryService::new(node()))),
+            pb::region_keys_server::serve(Arc::new(region_keys::RegionKeysService::new(node()))),
+            pb::residency_server::serve(Arc::new(residency::ResidencyService::new(node()))),
+            pb::roles_server::serve(Arc::new(principals::RolesService::new(node()))),
+            pb::upgrade_server::serve(Arc::new(upgrade::UpgradeService::new(node()))),
+        ]
+    }
 }
 
 /// Serves these services until shutdown, and then until the calls in progress have ended.
@@ -148,15 +140,14 @@ pub(crate) async fn serve_routes(
     incoming: tls::Incoming,
     shutdown: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
-    let router = TonicServer::builder()
-        .layer(tower::layer::layer_fn(|inner| deadline::Deadline::new(inner, REQUEST_TIMEOUT)))
+    let service = deadline::Deadline::new(connection_use::CountUse(routes), REQUEST_TIMEOUT);
+    TonicServer::builder()
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .tcp_nodelay(true)
-        .layer(tower::layer::layer_fn(connection_use::CountUse))
-        .add_routes(routes);
-    router.serve_with_incoming_shutdown(incoming, shutdown.cancelled_owned()).await
+        .serve_with_incoming_shutdown(service, incoming, shutdown.cancelled_owned())
+        .await
 }
 
 /// Returns how a node accepts gRPC connections.
@@ -171,10 +162,9 @@ pub(crate) fn incoming_settings(config: &NodeConfig) -> IncomingSettings {
 }
 
 /// Creates the service `grpc.health.v1`. It reports SERVING as long as the process runs; for readiness use `/readyz`.
-async fn health_service() -> tonic_health::pb::health_server::HealthServer<impl tonic_health::pb::health_server::Health>
-{
+async fn health_service() -> health_server::HealthServer<impl health_server::Health> {
     let (reporter, service) = tonic_health::server::health_reporter();
-    reporter.set_serving::<KmsServer<data_plane::DataPlane>>().await;
+    reporter.set_service_status(kms_server::SERVICE_NAME, ServingStatus::Serving).await;
     service
 }
 

@@ -83,7 +83,7 @@ impl Running {
             request.extensions_mut().insert(caller.clone());
             Ok::<_, Status>(request)
         });
-        let serving = Server::builder().add_service(service).serve_with_incoming(TcpListenerStream::new(listener));
+        let serving = Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener));
         self.servers.spawn(async move {
             serving.await.unwrap();
         });
@@ -266,7 +266,7 @@ impl Cluster {
     }
 
     /// Returns a client that calls node `to` as node `from`.
-    pub fn client_as(&self, from: usize, to: usize) -> PeerClient<Channel> {
+    pub fn client_as(&self, from: usize, to: usize) -> PeerClient {
         let address = self.nodes[to].as_ref().unwrap().inbound[&from];
         PeerClient::new(Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy())
     }

@@ -4,6 +4,7 @@ use super::cluster::Cluster;
 use crate::exit::{Exit, Failure};
 use crate::output;
 use crate::tls::{ClientTls, Credentials, patient_channel};
+use futures::future::{Either, select};
 use kms_proto::cluster::v1::access_client::AccessClient;
 use kms_proto::cluster::v1::audit_client::AuditClient;
 use kms_proto::cluster::v1::backup_client::BackupClient;
@@ -21,8 +22,8 @@ use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_types::{ClusterId, RegionName};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::Future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -115,7 +116,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn operator(&self, region: &RegionName) -> anyhow::Result<ClusterClient<Channel>> {
+    pub(super) fn operator(&self, region: &RegionName) -> anyhow::Result<ClusterClient> {
         Ok(ClusterClient::new(self.channel(region)?))
     }
 
@@ -123,7 +124,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn access(&self, region: &RegionName) -> anyhow::Result<AccessClient<Channel>> {
+    pub(super) fn access(&self, region: &RegionName) -> anyhow::Result<AccessClient> {
         Ok(AccessClient::new(self.channel(region)?))
     }
 
@@ -131,7 +132,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn audit(&self, region: &RegionName) -> anyhow::Result<AuditClient<Channel>> {
+    pub(super) fn audit(&self, region: &RegionName) -> anyhow::Result<AuditClient> {
         Ok(AuditClient::new(self.channel(region)?))
     }
 
@@ -139,7 +140,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn backup(&self, region: &RegionName) -> anyhow::Result<BackupClient<Channel>> {
+    pub(super) fn backup(&self, region: &RegionName) -> anyhow::Result<BackupClient> {
         Ok(BackupClient::new(self.channel(region)?))
     }
 
@@ -147,7 +148,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn identity(&self, region: &RegionName) -> anyhow::Result<IdentityClient<Channel>> {
+    pub(super) fn identity(&self, region: &RegionName) -> anyhow::Result<IdentityClient> {
         Ok(IdentityClient::new(self.channel(region)?))
     }
 
@@ -155,7 +156,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn roles(&self, region: &RegionName) -> anyhow::Result<RolesClient<Channel>> {
+    pub(super) fn roles(&self, region: &RegionName) -> anyhow::Result<RolesClient> {
         Ok(RolesClient::new(self.channel(region)?))
     }
 
@@ -163,7 +164,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn members(&self, region: &RegionName) -> anyhow::Result<MembersClient<Channel>> {
+    pub(super) fn members(&self, region: &RegionName) -> anyhow::Result<MembersClient> {
         Ok(MembersClient::new(self.channel(region)?))
     }
 
@@ -176,7 +177,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn recovery(&self, region: &RegionName) -> anyhow::Result<RecoveryClient<Channel>> {
+    pub(super) fn recovery(&self, region: &RegionName) -> anyhow::Result<RecoveryClient> {
         Ok(RecoveryClient::new(self.channel(region)?))
     }
 
@@ -184,7 +185,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn region_keys(&self, region: &RegionName) -> anyhow::Result<RegionKeysClient<Channel>> {
+    pub(super) fn region_keys(&self, region: &RegionName) -> anyhow::Result<RegionKeysClient> {
         Ok(RegionKeysClient::new(self.channel(region)?))
     }
 
@@ -192,7 +193,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn upgrade(&self, region: &RegionName) -> anyhow::Result<UpgradeClient<Channel>> {
+    pub(super) fn upgrade(&self, region: &RegionName) -> anyhow::Result<UpgradeClient> {
         Ok(UpgradeClient::new(self.channel(region)?))
     }
 
@@ -200,7 +201,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn residency(&self, region: &RegionName) -> anyhow::Result<ResidencyClient<Channel>> {
+    pub(super) fn residency(&self, region: &RegionName) -> anyhow::Result<ResidencyClient> {
         Ok(ResidencyClient::new(self.channel(region)?))
     }
 
@@ -208,7 +209,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn drills(&self, region: &RegionName) -> anyhow::Result<DrillsClient<Channel>> {
+    pub(super) fn drills(&self, region: &RegionName) -> anyhow::Result<DrillsClient> {
         Ok(DrillsClient::new(self.channel(region)?))
     }
 
@@ -216,7 +217,7 @@ impl Client {
     ///
     /// # Errors
     /// Fails for an unknown Region or an address that cannot be dialled.
-    pub(super) fn keys(&self, region: &RegionName) -> anyhow::Result<KmsClient<Channel>> {
+    pub(super) fn keys(&self, region: &RegionName) -> anyhow::Result<KmsClient> {
         Ok(KmsClient::new(self.channel(region)?))
     }
 
@@ -319,7 +320,7 @@ impl Client {
 }
 
 /// Asks a Region for its status again and again while it is too busy to take the connection.
-async fn ask_status(region: &RegionName, mut operator: ClusterClient<Channel>) -> Result<StatusResponse, Failure> {
+async fn ask_status(region: &RegionName, mut operator: ClusterClient) -> Result<StatusResponse, Failure> {
     loop {
         match operator.status(StatusRequest {}).await {
             Ok(response) => return Ok(response.into_inner()),
@@ -356,20 +357,21 @@ pub(super) async fn within<T>(
     deadline: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
-    let notice = async {
+    match select(pin!(call), pin!(wait_for_answer(region, deadline))).await {
+        Either::Left((Ok(response), _)) => Ok(response.into_inner()),
+        Either::Left((Err(status), _)) => Err(failure(region, &status)),
+        Either::Right(_) => Err(silence(region)),
+    }
+}
+
+/// Returns after `deadline`, and prints a notice if that takes long.
+async fn wait_for_answer(region: &RegionName, deadline: Duration) {
+    let end = tokio::time::sleep(deadline);
+    if deadline > NOTICE_AFTER {
         tokio::time::sleep(NOTICE_AFTER).await;
         output::note(format_args!("Waiting for an answer of {region} …"));
-        std::future::pending::<Infallible>().await
-    };
-    let answered = tokio::select! {
-        answered = tokio::time::timeout(deadline, call) => answered,
-        never = notice => match never {},
-    };
-    match answered {
-        Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(failure(region, &status)),
-        Err(_elapsed) => Err(silence(region)),
     }
+    end.await;
 }
 
 /// Converts a gRPC status into an exit code and a message.

@@ -18,7 +18,6 @@ use kms_types::RegionName;
 use serde_json::Value;
 use std::future::Future;
 use std::time::Duration;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// Manage users, roles, access keys and identity policies, which are the same in every Region.
@@ -147,8 +146,8 @@ fn choose_account(region: &RegionName, accounts: &[String]) -> Result<String, Fa
 /// The Region and account of a command.
 struct Target {
     client: Client,
-    users: IdentityClient<Channel>,
-    roles: RolesClient<Channel>,
+    users: IdentityClient,
+    roles: RolesClient,
     region: RegionName,
     account: String,
     output: Format,

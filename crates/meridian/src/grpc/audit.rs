@@ -12,6 +12,7 @@ use futures::FutureExt as _;
 use kms_audit::{Cursor, Day, Elements, Filter, Member, WantedOutcome};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::audit_server::Audit;
+use kms_proto::rpc::Messages;
 use kms_types::{KeyId, Timestamp};
 use parking_lot::Mutex;
 use reader::Reader;
@@ -35,7 +36,7 @@ const TAIL_RECORDS_MAX: u32 = 1_000;
 const PAGES_WAITING: usize = 2;
 
 /// What a call answers.
-type Pages = ReceiverStream<Result<pb::AuditPage, Status>>;
+type Pages = Messages<pb::AuditPage>;
 
 /// The service.
 #[derive(Debug)]
@@ -61,7 +62,7 @@ impl AuditService {
     /// Creates a reader and the stream of its pages.
     fn reader(&self, filter: Filter, place: OwnedSemaphorePermit) -> (Reader, Pages) {
         let (sender, pages) = mpsc::channel(PAGES_WAITING);
-        (Reader::new(Arc::clone(&self.handles.audit), filter, sender, place), ReceiverStream::new(pages))
+        (Reader::new(Arc::clone(&self.handles.audit), filter, sender, place), Box::pin(ReceiverStream::new(pages)))
     }
 
     /// Starts a read, which ends with its deadline, with the caller, or with the node.
@@ -92,23 +93,13 @@ impl AuditService {
 
 #[tonic::async_trait]
 impl Audit for AuditService {
-    type SearchAuditStream = Pages;
-    type TailAuditStream = Pages;
-    type ArchiveAuditStream = archiving::Progress;
-
-    async fn search_audit(
-        &self,
-        request: Request<pb::SearchAuditRequest>,
-    ) -> Result<Response<Self::SearchAuditStream>, Status> {
+    async fn search_audit(&self, request: Request<pb::SearchAuditRequest>) -> Result<Response<Pages>, Status> {
         let shown = shown(request.get_ref().filter.as_ref(), request.get_ref().limit);
         let search = async |request| self.search(&request);
         Call::read("SearchAuditLog", shown).make(&self.handles, request, search).await
     }
 
-    async fn tail_audit(
-        &self,
-        request: Request<pb::TailAuditRequest>,
-    ) -> Result<Response<Self::TailAuditStream>, Status> {
+    async fn tail_audit(&self, request: Request<pb::TailAuditRequest>) -> Result<Response<Pages>, Status> {
         let shown = shown(request.get_ref().filter.as_ref(), request.get_ref().count);
         let tail = async |request| self.tail(&request);
         Call::read("TailAuditLog", shown).make(&self.handles, request, tail).await
@@ -117,7 +108,7 @@ impl Audit for AuditService {
     async fn archive_audit(
         &self,
         request: Request<pb::ArchiveAuditRequest>,
-    ) -> Result<Response<Self::ArchiveAuditStream>, Status> {
+    ) -> Result<Response<Messages<pb::ArchiveAuditProgress>>, Status> {
         let shown = archiving::shown(request.get_ref());
         let recording = Call::change("ArchiveAuditLog", shown).begin(&self.handles, &request)?;
         let begun = archiving::Move::parse(request.get_ref()).and_then(|asked| Ok((asked, self.place()?)));
@@ -131,7 +122,7 @@ impl Audit for AuditService {
             asked.run(audit, recording, &sender, shutdown).await;
             drop(place);
         });
-        Ok(Response::new(ReceiverStream::new(progress)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(progress))))
     }
 }
 

@@ -11,6 +11,7 @@ use kms_audit::{Elements, Member};
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_server::Backup;
+use kms_proto::rpc::Messages;
 use kms_service::AuditDetails;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -43,12 +44,10 @@ impl BackupService {
 
 #[tonic::async_trait]
 impl Backup for BackupService {
-    type BackUpRegionStream = ReceiverStream<Result<pb::BackupPart, Status>>;
-
     async fn back_up_region(
         &self,
         request: Request<pb::BackUpRegionRequest>,
-    ) -> Result<Response<Self::BackUpRegionStream>, Status> {
+    ) -> Result<Response<Messages<pb::BackupPart>>, Status> {
         let recipient = BackupRecipient::from_bytes(&request.get_ref().recipient);
         let shown = recipient.as_ref().map(|recipient| hex::encode(recipient.fingerprint())).unwrap_or_default();
         let call = Call::change("BackUpRegion", Elements::new().text(Member::RECIPIENT, shown));
@@ -82,7 +81,7 @@ impl Backup for BackupService {
             }
             .boxed(),
         );
-        Ok(Response::new(ReceiverStream::new(parts)))
+        Ok(Response::new(Box::pin(ReceiverStream::new(parts))))
     }
 
     async fn confirm_backup(

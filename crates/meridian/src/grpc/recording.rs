@@ -161,20 +161,24 @@ impl Recording {
 
     /// Records how the call went, then answers.
     pub(super) async fn finish<T>(mut self, outcome: Result<T, Status>) -> Result<Response<T>, Status> {
+        self.conclude(outcome.as_ref().err()).await?;
+        outcome.map(Response::new)
+    }
+
+    async fn conclude(&mut self, failure: Option<&Status>) -> Result<(), Status> {
         self.is_finished = true;
-        let code = outcome.as_ref().err().map(status::error_code);
+        let code = failure.map(status::error_code);
         if let Some(span) = &self.span {
             span.answered(self.name, self.record.request_id(), code.as_deref());
         }
-        let ended = match (&outcome, &code) {
-            (Err(status), Some(code)) => Outcome::Failure { code, message: status.message() },
-            (Ok(_), _) | (_, None) => Outcome::Success,
+        let ended = match failure.zip(code.as_deref()) {
+            Some((status, code)) => Outcome::Failure { code, message: status.message() },
+            None => Outcome::Success,
         };
         let recorded = self.record.finish(ended).await;
         let code = if recorded.is_err() { Some(UNRECORDED) } else { code.as_deref() };
         self.handles.calls.record(self.name, code, self.started.elapsed());
-        recorded.map_err(|error| unrecorded(&error))?;
-        outcome.map(Response::new)
+        recorded.map_err(|error| unrecorded(&error))
     }
 }
 

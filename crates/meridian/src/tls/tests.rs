@@ -290,7 +290,7 @@ async fn channel_reaches_the_region_it_names_and_no_other() {
     let shutdown = CancellationToken::new();
     let (address, incoming) = cluster.listen("us-east-1", &shutdown).await;
     let (_reporter, health) = tonic_health::server::health_reporter();
-    let server = tonic::transport::Server::builder().add_service(health).serve_with_incoming(incoming);
+    let server = tonic::transport::Server::builder().serve_with_incoming(health, incoming);
     let server = tokio::spawn(server);
     let tls = Arc::new(ClientTls::new(cluster.credentials("eu-west-1").client_config().unwrap()));
     let calls = PeerCalls { cluster_id: cluster_id("one"), tls, user_agent: "meridian".to_owned() };

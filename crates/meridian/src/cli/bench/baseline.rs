@@ -26,8 +26,7 @@ use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
-use tonic::server::{Grpc, NamedService};
-use tonic::service::Routes;
+use tonic::server::Grpc;
 use uuid::Uuid;
 
 /// Both servers. They end when this is dropped.
@@ -72,8 +71,9 @@ impl Work {
         let certificate = Arc::new(ServerTls::new(Credentials::load(&config.tls)?.server_config()?));
         let never = CancellationToken::new();
         let incoming = tls::incoming(grpc, certificate, grpc::incoming_settings(config), never.clone());
+        let routes = grpc::Routes::default().with(kms_server::SERVICE_NAME, self.clone());
         // The clients report a server that has ended.
-        drop(tokio::spawn(grpc::serve_routes(Routes::new(self.clone()), incoming, never).map(drop).boxed()));
+        drop(tokio::spawn(grpc::serve_routes(routes, incoming, never).map(drop).boxed()));
 
         let tls = config.api_tls.as_ref().map(tls::api_server_config).transpose()?.map(TlsAcceptor::from);
         let accept = async move {
@@ -114,10 +114,6 @@ impl Work {
         let ciphertext_blob = blob.ok_or_else(|| tonic::Status::internal("the floor could not encrypt"))?;
         Ok(pb::EncryptResponse { key_id: request.key_id, ciphertext_blob })
     }
-}
-
-impl NamedService for Work {
-    const NAME: &'static str = kms_server::SERVICE_NAME;
 }
 
 /// Treats every gRPC call as Encrypt.

@@ -26,7 +26,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tonic::transport::Channel;
 
 /// Longest wait for a connection or an answer; longer than a node's own deadlines.
 pub(super) const PATIENCE: Duration = Duration::from_secs(40);
@@ -133,7 +132,7 @@ pub(super) enum Answer {
 /// A connection that repeats one call.
 pub(super) enum Client {
     Aws(Box<AwsClient>),
-    Grpc(Box<KmsClient<Channel>>, Call),
+    Grpc(Box<KmsClient>, Call),
 }
 
 impl Client {

@@ -21,7 +21,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// Pause of a caller after a call.
@@ -49,9 +48,9 @@ pub(super) struct Target {
     /// ARN of the key in this Region, if the Region holds it.
     pub(super) key: Option<String>,
     /// The data plane, with the credentials of a principal.
-    pub(super) keys: KmsClient<Channel>,
+    pub(super) keys: KmsClient,
     /// The directory of principals, with the credentials of an operator.
-    pub(super) users: IdentityClient<Channel>,
+    pub(super) users: IdentityClient,
     /// The user whose policies this Region's caller changes.
     pub(super) user: UserName,
 }

@@ -7,15 +7,11 @@ use kms_proto::cluster::v1 as pb;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 /// Messages that wait for the caller.
 pub(super) const MESSAGES_WAITING: usize = 16;
-
-/// The answer to a call.
-pub(super) type Progress = ReceiverStream<Result<pb::ArchiveAuditProgress, Status>>;
 
 /// The move that an operator requests.
 pub(super) struct Move {

@@ -1,0 +1,50 @@
+//! Passes each call to the service that its path names.
+
+use futures::TryFutureExt as _;
+use http::{Request, Response};
+use kms_proto::rpc::{self, HttpReply};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::body::Body;
+use tower::{Service, ServiceExt as _};
+
+type Route = Arc<dyn Fn(Request<Body>) -> HttpReply + Send + Sync>;
+
+/// The services of a gRPC server, by their names.
+#[derive(Clone, Default)]
+pub(crate) struct Routes(Arc<Vec<(&'static str, Route)>>);
+
+impl Routes {
+    /// Adds a service. `name` includes its package.
+    pub(crate) fn with<S, B>(mut self, name: &'static str, service: S) -> Self
+    where
+        S: Service<Request<Body>, Response = Response<B>, Error = Infallible, Future: Send>,
+        S: Clone + Send + Sync + 'static,
+        B: hyper::body::Body<Data = bytes::Bytes, Error = tonic::Status> + Send + 'static,
+    {
+        let route = move |request| -> HttpReply {
+            Box::pin(service.clone().oneshot(request).map_ok(|response| response.map(Body::new)))
+        };
+        Arc::make_mut(&mut self.0).push((name, Arc::new(route)));
+        self
+    }
+}
+
+impl Service<Request<Body>> for Routes {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = HttpReply;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> HttpReply {
+        let named = request.uri().path().split('/').nth(1);
+        match self.0.iter().find(|(name, _)| Some(*name) == named) {
+            Some((_, route)) => route(request),
+            None => rpc::unknown_method(),
+        }
+    }
+}
