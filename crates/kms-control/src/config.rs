@@ -116,6 +116,13 @@ impl ControlConfig {
         Duration::from_millis(self.election_max_ms / 2)
     }
 
+    /// Returns the time between two heartbeats in an idle cluster, which is up to twice the usual one. The next answer
+    /// renews the lease in time even if it takes twice as long as the last one.
+    pub(crate) fn idle_heartbeat(&self, round_trip: Duration) -> Duration {
+        let usual = Duration::from_millis(self.heartbeat_ms);
+        Duration::from_millis(self.lease_ms()).saturating_sub(round_trip * 2).clamp(usual, usual * 2)
+    }
+
     /// Returns the time between two probes of a peer.
     pub(crate) fn probe_interval(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms.saturating_mul(2).clamp(50, 2_000))
@@ -174,6 +181,12 @@ mod tests {
     /// The shortest and the longest silence before an election.
     fn silence(config: &ControlConfig) -> (u64, u64) {
         (config.lease_ms() + config.after_lease_min_ms(), config.lease_ms() * 2)
+    }
+
+    #[test]
+    fn heartbeats_of_an_idle_cluster_are_further_apart_only_on_fast_links() {
+        let interval = |round_trip| config(150, 600, 1_050).idle_heartbeat(Duration::from_millis(round_trip));
+        assert_eq!([1, 50, 100, 149].map(|round_trip| interval(round_trip).as_millis()), [300, 275, 175, 150]);
     }
 
     #[test]

@@ -19,6 +19,7 @@ mod relaying;
 mod sightings;
 mod standing;
 mod status;
+mod ticks;
 pub(crate) mod transfer;
 
 use crate::ControlError;
@@ -48,7 +49,7 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -113,6 +114,8 @@ pub(crate) struct Inner {
     pub(crate) heard: handover::Heard,
     confirmed: handover::Confirmed,
     pub(crate) filled: catch_up::Filled,
+    /// Notified for each heartbeat or entry that Raft accepts from a leader.
+    pub(crate) leader_accepted: Notify,
     /// Lost members that this node has given up.
     pub(crate) given_up: GivenUp,
     /// Held while it is decided who is given up.
@@ -195,6 +198,7 @@ impl ControlNode {
             heard: handover::Heard::default(),
             confirmed: handover::Confirmed::default(),
             filled: catch_up::Filled::default(),
+            leader_accepted: Notify::new(),
             given_up,
             giving_up: tokio::sync::Mutex::default(),
         });
@@ -274,6 +278,7 @@ impl Inner {
             });
         };
         spawn(Box::pin(probes::probe_members(Arc::clone(self))));
+        spawn(Box::pin(ticks::pause_when_unneeded(Arc::clone(self))));
         spawn(Box::pin(former::stop_permanently(Arc::clone(self))));
         spawn(Box::pin(membership::bring_in_line(Arc::clone(self))));
         spawn(Box::pin(bootstrap::found_cluster(Arc::clone(self))));

@@ -545,3 +545,22 @@ async fn a_store_of_another_node_is_refused() {
     let refused = cluster.try_start(1).await;
     assert!(matches!(refused, Err(kms_control::ControlError::ForeignStore { .. })), "{refused:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_cluster_keeps_its_leader_and_replaces_a_failed_one() {
+    // A cluster is idle after 10 s. From then on, openraft's timer is paused on all members.
+    const QUIET: Duration = Duration::from_secs(15);
+    let cluster = Cluster::start().await;
+    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let (term, started) = (cluster.node(leader).status().term, Instant::now());
+    eventually("the quiet time has passed", || {
+        assert_eq!([0, 1, 2].map(|index| cluster.node(index).status().term), [term; 3]);
+        (started.elapsed() > QUIET).then_some(())
+    })
+    .await;
+    cluster.isolate(leader);
+    let next = cluster.leader_among(&[(leader + 1) % 3, (leader + 2) % 3]).await;
+    cluster.register(next, 1).await;
+    cluster.heal();
+    cluster.register(leader, 2).await;
+}

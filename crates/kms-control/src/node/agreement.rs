@@ -63,9 +63,8 @@ pub(super) async fn compare_for_ever(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(COMPARE_INTERVAL).await;
         // The probes compare the states of an idle cluster.
-        if !inner.probes.is_idle() {
-            compare(&inner).await;
-        }
+        inner.probes.until_busy().await;
+        compare(&inner).await;
     }
 }
 

@@ -30,7 +30,7 @@ const IDLE_FACTOR: u32 = 3;
 pub(super) struct ProbeBoard {
     peers: Mutex<BTreeMap<u64, PeerProbe>>,
     /// When a probe last showed a new entry, or anything but a healthy member with this node's state.
-    unsettled: Mutex<Option<Instant>>,
+    unsettled: watch::Sender<Option<Instant>>,
     /// Notified after each probe, answered or not.
     pub(super) updated: Notify,
 }
@@ -40,13 +40,19 @@ impl ProbeBoard {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_unsettled(&self) {
-        *self.unsettled.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    pub(super) fn note_unsettled(&self) {
+        self.unsettled.send_replace(Some(Instant::now()));
     }
 
     /// Returns whether the cluster is idle. Every member has this node's control state then.
     pub(super) fn is_idle(&self) -> bool {
-        self.unsettled.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() >= IDLE_AFTER)
+        self.unsettled.borrow().is_some_and(|at| at.elapsed() >= IDLE_AFTER)
+    }
+
+    /// Waits until the cluster is not idle.
+    pub(super) async fn until_busy(&self) {
+        let mut unsettled = self.unsettled.subscribe();
+        while self.is_idle() && unsettled.changed().await.is_ok() {}
     }
 
     fn update(&self, member: &Member, change: impl FnOnce(&mut PeerProbe)) {

@@ -27,6 +27,9 @@ pub(super) fn answers(
     let input = accepted(Arc::clone(&inner), region, requests, Arc::clone(&refusal));
     let answers = inner.raft.stream_append(input).map(move |answer| {
         let _held_while_streaming = &permit;
+        if matches!(answer, Ok(Ok(_))) {
+            inner.leader_accepted.notify_one();
+        }
         answer.map(wire::appended_to_pb).map_err(|fatal| fatal_status(&fatal))
     });
     let end = futures::stream::once(async move { refusal.get().cloned() });

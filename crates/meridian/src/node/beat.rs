@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Waits for about `period`, from half of it to one and a half, until a time at which other tasks with the same period
@@ -10,6 +11,17 @@ pub(crate) async fn next(period: Duration) {
     static ORIGIN: OnceLock<Instant> = OnceLock::new();
     let elapsed = ORIGIN.get_or_init(Instant::now).elapsed();
     tokio::time::sleep(wait(period, elapsed)).await;
+}
+
+/// Waits for news, or like [`next`] without any. Returns no sooner than after `gathering`, so that a burst of news causes
+/// one round of work.
+pub(crate) async fn next_or_news<T>(period: Duration, news: &mut watch::Receiver<T>, gathering: Duration) {
+    let gathered = Instant::now() + gathering;
+    tokio::select! {
+        () = next(period) => {}
+        _changed = news.changed() => {}
+    }
+    tokio::time::sleep_until(gathered).await;
 }
 
 /// Returns the time to the next multiple of `period`, or the one after it if that is too soon.

@@ -1,5 +1,6 @@
 //! Reports destroyed single-Region keys to the control log. They wait in the store until a majority can be reached.
 
+use super::beat;
 use kms_service::{Progress, Service};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(super) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
         };
         tokio::select! {
             () = shutdown.cancelled() => return,
-            () = tokio::time::sleep(wait) => {}
+            () = beat::next(wait) => {}
         }
     }
 }

@@ -8,6 +8,7 @@ mod own_log;
 
 use super::events::RecordedTo;
 use crate::checkpoint_copy::{CheckpointCopy, Journal};
+use crate::node::beat;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{
@@ -30,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Changes within this time are handled together: checkpoints of others are countersigned within about a second.
 const GATHERING: Duration = Duration::from_millis(500);
-/// Longest time between two polls: what had no majority is proposed again after it.
+/// Time between two polls: what had no majority is proposed again after it.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest wait for a checkpoint at shutdown, which needs a majority.
 const LAST_DEADLINE: Duration = Duration::from_secs(1);
@@ -98,9 +99,9 @@ impl Checkpoints {
                 signed_at = tokio::time::Instant::now();
                 self.sign_own().await;
             }
-            tokio::time::sleep(GATHERING.min(self.interval)).await;
-            let until_due = self.interval.saturating_sub(signed_at.elapsed());
-            drop(tokio::time::timeout(until_due.min(POLL_INTERVAL), news.changed()).await);
+            let until_due = self.interval.saturating_sub(signed_at.elapsed()).max(GATHERING.min(self.interval));
+            let next = beat::next_or_news(POLL_INTERVAL, &mut news, GATHERING);
+            tokio::time::timeout(until_due, next).await.unwrap_or_default();
         }
     }
 
