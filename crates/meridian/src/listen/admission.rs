@@ -1,7 +1,17 @@
 //! Bounds the requests in work. Under overload each request would otherwise wait for all others. The excess is refused at
 //! once, and the others are answered within a bounded time.
 
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Shortest time between a refusal and the next request of the same connection.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Longest such time.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// Time between two refused connections that resume.
+const RESUME_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The requests in work, and how many were refused.
 #[derive(Debug)]
@@ -9,6 +19,8 @@ pub(crate) struct Admission {
     places: usize,
     in_work: AtomicUsize,
     refused: AtomicU64,
+    /// When the connection that was refused last resumes.
+    last_resumption: Mutex<Option<Instant>>,
 }
 
 /// A request in work.
@@ -18,7 +30,7 @@ pub(crate) struct Place<'a>(&'a Admission);
 impl Admission {
     /// Admits at most `places` requests at one time.
     pub(crate) const fn new(places: usize) -> Self {
-        Self { places, in_work: AtomicUsize::new(0), refused: AtomicU64::new(0) }
+        Self { places, in_work: AtomicUsize::new(0), refused: AtomicU64::new(0), last_resumption: Mutex::new(None) }
     }
 
     /// Counts a request as in work until the returned value is dropped. Returns `None` if there are too many.
@@ -30,6 +42,15 @@ impl Admission {
         }
         self.refused.fetch_add(1, Ordering::Relaxed);
         None
+    }
+
+    /// Returns when a connection that is refused now may begin its next request. A refusal takes half the processor time
+    /// of an answer. Refused connections therefore resume one after another, so that clients that retry at once cannot
+    /// take that time from the admitted requests.
+    pub(crate) fn resumption(&self, now: Instant) -> Instant {
+        let mut last = self.last_resumption.lock();
+        let next = last.map_or(now, |last| last + RESUME_INTERVAL);
+        *last.insert(next.clamp(now + PAUSE_MIN, now + PAUSE_MAX))
     }
 
     /// Returns the number of refused requests since the start.
@@ -57,5 +78,14 @@ mod tests {
         drop(first);
         assert!(admission.admit().is_some());
         assert_eq!(admission.refused(), 2);
+    }
+
+    #[test]
+    fn the_pause_grows_with_the_refused_connections_and_shrinks_after_the_overload() {
+        let (admission, now) = (Admission::new(2), Instant::now());
+        let pauses: Vec<_> = (0..10_000).map(|_| (admission.resumption(now) - now).as_millis()).collect();
+        assert_eq!([0, 1, 1_000, 9_999].map(|number| pauses[number]), [100, 101, 1_100, 3_000]);
+        let later = now + PAUSE_MAX;
+        assert_eq!(admission.resumption(later) - later, PAUSE_MIN);
     }
 }

@@ -7,10 +7,6 @@ use std::task::Waker;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Time between a refusal because of overload and the next request of the same connection. Refusals take processor time
-/// too, and a client that repeats its requests immediately would take it from the requests of others.
-const REFUSED_PAUSE: Duration = Duration::from_millis(100);
-
 /// How long a connection can be without a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Patience {
@@ -71,15 +67,15 @@ impl Usage {
     }
 
     /// Delays the next request because one was refused.
-    pub(crate) fn pause(&self) {
-        let until = self.opened.elapsed() + REFUSED_PAUSE;
+    pub(crate) fn pause(&self, until: Instant) {
+        let until = until.duration_since(self.opened);
         self.paused_until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Waits for the end of the pause after a refusal, if there was one.
     pub(crate) async fn resumed(&self) {
         let until = self.paused_until.load(Ordering::Relaxed);
-        if until > 0 {
+        if until > 0 && self.opened.elapsed().as_millis() < until.into() {
             tokio::time::sleep_until(self.opened + Duration::from_millis(until)).await;
         }
     }

@@ -127,7 +127,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     // Changes wait for disks and other Regions, in queues of their own.
     let place = kind.is_immediate.then(|| api.admission.admit());
     let (mut response, outcome) = if matches!(place, Some(None)) {
-        usage.pause();
+        usage.pause(api.admission.resumption(tokio::time::Instant::now()));
         listen::discard(body);
         api.api.throttled(kind.protocol)
     } else {

@@ -1,4 +1,4 @@
-//! Measures clusters with large states, and idle ones. `docs/performance.md` has the commands and the figures.
+//! Measures clusters with large states, overloaded ones and idle ones. `docs/performance.md` has the figures.
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -6,6 +6,7 @@
 )]
 
 mod control;
+mod overload;
 mod region;
 mod requests;
 
@@ -22,10 +23,13 @@ async fn main() -> ExitCode {
         Some("principals") => control::principals(count(10_000)).await,
         Some("absence") => control::absence(count(100_000)).await,
         Some("lost-disk") => control::lost_disk(count(400)).await,
+        Some("overload") => overload::compare(count(4_000)).await,
         Some("changes") => control::changes().await,
         Some("idle") => control::idle().await,
         _ => {
-            println!("usage: scale keys|versions|grants|principals|absence|lost-disk [COUNT], or scale changes|idle");
+            println!(
+                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload [COUNT], or scale changes|idle"
+            );
             return ExitCode::from(2);
         }
     }

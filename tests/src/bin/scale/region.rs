@@ -16,7 +16,7 @@ fn one_region(quota: &str) -> Cluster {
     Cluster::start_with(ClusterOptions { regions: vec![US.to_owned()], ..ClusterOptions::with(&["--quota", quota]) })
 }
 
-fn encrypt(key_id: &str) -> String {
+pub(crate) fn encrypt(key_id: &str) -> String {
     format!(r#"{{"KeyId":"{key_id}","Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}}"#)
 }
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 /// Signed requests to one Region.
 pub(crate) struct Requests {
-    address: String,
-    texts: Vec<String>,
+    pub(crate) address: String,
+    pub(crate) texts: Vec<String>,
 }
 
 impl Requests {
@@ -43,8 +43,7 @@ impl Requests {
             (&socket).write_all(text.as_bytes()).unwrap();
             let mut head = String::with_capacity(512);
             while reader.read_line(&mut head).unwrap() > "\r\n".len() {}
-            let length = head.rsplit_once("Content-Length: ").and_then(|(_, rest)| rest.lines().next()).unwrap();
-            let mut body = vec![0; length.parse().unwrap()];
+            let mut body = vec![0; body_length(&head)];
             reader.read_exact(&mut body).unwrap();
             let body = String::from_utf8(body).unwrap();
             assert!(head.starts_with("HTTP/1.1 200"), "{body}");
@@ -57,4 +56,9 @@ impl Requests {
 /// Returns a text member of an answer, at any depth.
 pub(crate) fn member(body: &str, name: &str) -> Option<String> {
     Some(body.split_once(&format!("\"{name}\":\""))?.1.split_once('"')?.0.to_owned())
+}
+
+/// Returns the length that the head of an answer announces.
+pub(crate) fn body_length(head: &str) -> usize {
+    head.rsplit_once("Content-Length: ").and_then(|(_, rest)| rest.lines().next()).unwrap().parse().unwrap()
 }
