@@ -197,11 +197,11 @@ impl Chain {
         out.push_str(SEQUENCE);
         push_number(out, sequence);
         out.push_str(PREVIOUS);
-        head.hash.0.iter().for_each(|byte| push_hex(out, *byte));
+        push_hex(out, &head.hash.0);
         out.push_str(END_OF_PREVIOUS);
         let hash = self.hash(&head.hash, out.as_bytes().get(start..).unwrap_or_default());
         out.push_str(HASH);
-        hash.0.iter().for_each(|byte| push_hex(out, *byte));
+        push_hex(out, &hash.0);
         out.push_str(END);
         out.push('\n');
         Head { sequence, hash }

@@ -93,7 +93,7 @@ impl JsonLine {
     pub(crate) fn hex(&mut self, name: &str, value: &[u8]) {
         self.name(name);
         self.text.push('"');
-        value.iter().for_each(|byte| push_hex(&mut self.text, *byte));
+        push_hex(&mut self.text, value);
         self.text.push('"');
     }
 
@@ -167,10 +167,14 @@ impl JsonLine {
     }
 }
 
-/// Appends a byte as two lower-case hex digits.
-pub(crate) fn push_hex(out: &mut String, byte: u8) {
-    for nibble in [byte >> 4, byte & 15] {
-        out.push(char::from(nibble + if nibble < 10 { b'0' } else { b'a' - 10 }));
+/// Appends each byte as two lower-case hex digits.
+pub(crate) fn push_hex(out: &mut String, bytes: &[u8]) {
+    for part in bytes.chunks(32) {
+        let mut digits = [[0; 2]; 32];
+        for (pair, byte) in digits.iter_mut().zip(part) {
+            *pair = [byte >> 4, byte & 15].map(|nibble| nibble + if nibble < 10 { b'0' } else { b'a' - 10 });
+        }
+        out.push_str(str::from_utf8(digits.get(..part.len()).unwrap_or_default().as_flattened()).unwrap_or_default());
     }
 }
 

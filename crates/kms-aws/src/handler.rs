@@ -160,6 +160,8 @@ impl Api {
         if !request.record.is_authenticated() {
             request.record.claimed_access_key = claims::access_key(&parts);
         }
+        // The head refers to the connection's read buffer. While it does, the server allocates another one.
+        drop(parts);
         conclude(answered, &mut request).await
     }
 

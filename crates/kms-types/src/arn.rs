@@ -84,14 +84,12 @@ impl KeyRef {
     }
 
     fn parse_arn(value: &str) -> Option<Self> {
-        let mut parts = value.splitn(6, ':').skip(1);
-        let partition = Partition::parse(parts.next()?)?;
-        if parts.next()? != "kms" {
-            return None;
-        }
-        let region = RegionName::parse(parts.next()?).ok()?;
-        let account = AccountId::parse(parts.next()?).ok()?;
-        let resource = parts.next()?;
+        let (partition, rest) = value.strip_prefix("arn:")?.split_once([':'])?;
+        let partition = Partition::parse(partition)?;
+        let (region, rest) = rest.strip_prefix("kms:")?.split_once([':'])?;
+        let region = RegionName::parse(region).ok()?;
+        let (account, resource) = rest.split_once([':'])?;
+        let account = AccountId::parse(account).ok()?;
         if let Some(id) = resource.strip_prefix("key/") {
             let key_id = KeyId::parse(id).ok()?;
             return Some(Self::Arn(KeyArn { partition, region, account, key_id }));

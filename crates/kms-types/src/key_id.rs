@@ -15,23 +15,15 @@ impl KeyId {
     /// [`Invalid`] when the value has neither form.
     pub fn parse(value: &str) -> Result<Self, Invalid> {
         let bytes: [u8; 36] = value.as_bytes().try_into().map_err(|_invalid| Invalid("key ID"))?;
-        let is_lower = !value.bytes().any(|c| c.is_ascii_uppercase());
-        if is_lower && Self::has_form(value) { Ok(Self(bytes)) } else { Err(Invalid("key ID")) }
+        if is_key_id(&bytes) { Ok(Self(bytes)) } else { Err(Invalid("key ID")) }
     }
 
     /// Returns whether AWS treats the value as a key ID. This includes values with upper-case digits, which no key ID
     /// has.
     #[must_use]
     pub fn has_form(value: &str) -> bool {
-        let is_hex = |c: u8| c.is_ascii_hexdigit();
-        value.len() == 36
-            && match value.strip_prefix("mrk-") {
-                Some(rest) => rest.bytes().all(is_hex),
-                None => value.bytes().enumerate().all(|(i, c)| match i {
-                    8 | 13 | 18 | 23 => c == b'-',
-                    _ => is_hex(c),
-                }),
-            }
+        let lower = |c: u8| if c.is_ascii_hexdigit() { c.to_ascii_lowercase() } else { c };
+        <[u8; 36]>::try_from(value.as_bytes()).is_ok_and(|bytes| is_key_id(&bytes.map(lower)))
     }
 
     /// Makes a single-Region key ID (a version 4 UUID, RFC 9562 §5.4) from random bytes.
@@ -75,6 +67,13 @@ impl KeyId {
     pub fn as_bytes(&self) -> &[u8; 36] {
         &self.0
     }
+}
+
+fn is_key_id(text: &[u8; 36]) -> bool {
+    // Both forms have four characters that are no hex digits.
+    let has_marks = text.starts_with(b"mrk-") || [text[8], text[13], text[18], text[23]] == *b"----";
+    // A sum needs no branches, which a processor cannot predict for random digits.
+    has_marks && text.iter().map(|c| u8::from(c.is_ascii_digit() | (b'a'..=b'f').contains(c))).sum::<u8>() == 32
 }
 
 fn hex_digits(random: &[u8; 16]) -> [u8; 32] {
@@ -162,6 +161,9 @@ mod tests {
             "1234ABCD-12ab-34cd-56ef-1234567890ab",
             "mrk-1234abcd12ab34cd56ef1234567890a",
             "mrk-1234abcd12ab34cd56ef1234567890ag",
+            "MRK-1234abcd12ab34cd56ef1234567890ab",
+            "mrk-abcd-12ab-34cd-56ef-1234567890ab",
+            "1234abc-d12ab-34cd-56ef-1234567890ab",
         ];
         for value in bad {
             assert_eq!(KeyId::parse(value), Err(Invalid("key ID")), "{value}");

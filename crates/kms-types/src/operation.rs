@@ -35,6 +35,15 @@ macro_rules! operations {
                 }
             }
 
+            /// Returns the operation with this name, if any. Case-sensitive.
+            #[must_use]
+            pub fn parse(name: &str) -> Option<Self> {
+                match name {
+                    $(stringify!($name) => Some(Self::$name),)*
+                    _ => None,
+                }
+            }
+
             const fn effect(self) -> Effect {
                 match self {
                     $(Self::$name => Effect::$effect,)*
@@ -104,12 +113,6 @@ operations! {
 }
 
 impl KmsOperation {
-    /// Returns the operation with this name, if any. Case-sensitive.
-    #[must_use]
-    pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.binary_search_by_key(&name, |operation| operation.name()).ok().map(|index| Self::ALL[index])
-    }
-
     /// Returns whether the operation changes nothing, as CloudTrail's `readOnly` has it. Cryptography is read-only.
     #[must_use]
     pub const fn is_read_only(self) -> bool {

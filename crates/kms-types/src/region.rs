@@ -20,12 +20,11 @@ impl RegionName {
     /// Returns whether the value has the form of a Region name, whatever its length.
     #[must_use]
     pub fn has_form(value: &str) -> bool {
-        let Some((words, number)) = value.rsplit_once('-') else { return false };
-        let is_word = |word: &str| !word.is_empty() && word.bytes().all(|c| c.is_ascii_lowercase());
-        (2..=3).contains(&words.split('-').count())
-            && words.split('-').all(is_word)
-            && !number.is_empty()
-            && number.bytes().all(|c| c.is_ascii_digit())
+        let mut parts = value.as_bytes().rsplit(|c| *c == b'-');
+        let is_number = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_digit);
+        let is_word = |part: &[u8]| !part.is_empty() && part.iter().all(u8::is_ascii_lowercase);
+        parts.next().is_some_and(is_number)
+            && matches!(parts.try_fold(0, |words, part| is_word(part).then_some(words + 1)), Some(2..=3))
     }
 
     /// Returns the name as text.

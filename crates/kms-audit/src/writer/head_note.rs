@@ -155,7 +155,7 @@ fn encode(log: &LogName, generation: u64, note: &HeadNote) -> Vec<u8> {
     let mut text = line.into_text();
     let check = check(&text);
     text.push_str(CHECK);
-    check.iter().for_each(|byte| push_hex(&mut text, *byte));
+    push_hex(&mut text, &check);
     text.push_str(END);
     let mut bytes = text.into_bytes();
     bytes.resize(SLOT - 1, b' ');

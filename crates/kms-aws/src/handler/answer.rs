@@ -85,7 +85,7 @@ pub(super) fn respond(answered: Answered, protocol: Protocol, mut outcome: Outco
     *response.status_mut() = status;
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(protocol.content_type()));
-    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, no-store, must-revalidate, private"));
+    headers.insert(CACHE_CONTROL, const { HeaderValue::from_static("no-cache, no-store, must-revalidate, private") });
     headers.insert(EXPIRES, HeaderValue::from_static("0"));
     headers.insert(PRAGMA, HeaderValue::from_static("no-cache"));
     if let Some(Ok(error)) = query_error.map(HeaderValue::try_from) {
@@ -95,7 +95,7 @@ pub(super) fn respond(answered: Answered, protocol: Protocol, mut outcome: Outco
         headers.insert(HeaderName::from_static("smithy-protocol"), HeaderValue::from_static("rpc-v2-cbor"));
     }
     if let Ok(request_id) = HeaderValue::try_from(outcome.request_id.to_string()) {
-        headers.insert(HeaderName::from_static("x-amzn-requestid"), request_id);
+        headers.insert(const { HeaderName::from_static("x-amzn-requestid") }, request_id);
     }
     (response, outcome)
 }
@@ -108,10 +108,10 @@ pub(super) fn log((response, outcome): &(Response<Bytes>, Outcome), started: Ins
     let principal = principal.as_deref().unwrap_or("-");
     let code = code.unwrap_or("-");
     let status = response.status().as_u16();
-    let micros = started.elapsed().as_micros();
+    let micros = || started.elapsed().as_micros();
     if response.status().is_server_error() {
-        tracing::info!(%request_id, operation, principal, code, status, micros, "request failed");
+        tracing::info!(%request_id, operation, principal, code, status, micros = micros(), "request failed");
     } else {
-        tracing::debug!(%request_id, operation, principal, code, status, micros, "request answered");
+        tracing::debug!(%request_id, operation, principal, code, status, micros = micros(), "request answered");
     }
 }

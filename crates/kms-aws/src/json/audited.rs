@@ -138,7 +138,9 @@ fn member(name: &str) -> Option<M> {
     let (first, rest) = (*name.as_bytes().first()?, name.get(1..)?);
     let is = |member: &&M| {
         let shown = member.name().as_bytes();
-        shown.first() == Some(&first.to_ascii_lowercase()) && shown.get(1..) == Some(rest.as_bytes())
+        shown.len() == name.len()
+            && shown.first() == Some(&first.to_ascii_lowercase())
+            && shown.get(1..) == Some(rest.as_bytes())
     };
     first.is_ascii_uppercase().then(|| SHOWN.iter().find(is)).flatten().copied()
 }
@@ -171,8 +173,8 @@ fn add(shown: Elements<'static>, member: M, value: &Json<'_>) -> Elements<'stati
     }
 }
 
-fn pairs(entries: &Entries<'_>) -> Vec<(Cow<'static, str>, Cow<'static, str>)> {
-    entries.iter().filter_map(|(key, value)| Some((owned(key.as_text()?), owned(value.as_text()?)))).collect()
+fn pairs(entries: &Entries<'_>) -> impl Iterator<Item = (Cow<'static, str>, Cow<'static, str>)> {
+    entries.iter().filter_map(|(key, value)| Some((owned(key.as_text()?), owned(value.as_text()?))))
 }
 
 fn owned(text: &str) -> Cow<'static, str> {

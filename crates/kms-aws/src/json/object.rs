@@ -142,16 +142,13 @@ impl Object<'_> {
 
 /// Writes a JSON string (RFC 8259 §7).
 fn write_text(buffer: &mut Vec<u8>, text: &str) {
-    let is_escaped = |byte: &u8| matches!(byte, b'"' | b'\\' | 0..0x20);
+    let is_escaped = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < 0x20);
     buffer.push(b'"');
-    for run in text.as_bytes().split_inclusive(is_escaped) {
-        match run.split_last() {
-            Some((&last, plain)) if is_escaped(&last) => {
-                buffer.extend_from_slice(plain);
-                write_escape(buffer, last);
-            }
-            Some(_) | None => buffer.extend_from_slice(run),
-        }
+    // Nearly all text is plain, and a loop without branches is fast.
+    if text.bytes().fold(false, |any, byte| any | is_escaped(byte)) {
+        text.bytes().for_each(|byte| if is_escaped(byte) { write_escape(buffer, byte) } else { buffer.push(byte) });
+    } else {
+        buffer.extend_from_slice(text.as_bytes());
     }
     buffer.push(b'"');
 }

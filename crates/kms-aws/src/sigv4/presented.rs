@@ -58,12 +58,16 @@ impl<'a> SessionToken<'a> {
 
 /// `access key/date/Region/service/aws4_request`.
 #[derive(Debug)]
-pub(super) struct CredentialScope<'a>(Cow<'a, str>);
+pub(super) struct CredentialScope<'a> {
+    text: Cow<'a, str>,
+    slashes: [usize; 4],
+}
 
 impl<'a> CredentialScope<'a> {
     fn parse(value: Cow<'a, str>) -> Result<Self, SignatureFault> {
-        if value.split('/').count() == 5 {
-            return Ok(Self(value));
+        let mut slashes = memchr::memchr_iter(b'/', value.as_bytes());
+        if let [Some(a), Some(b), Some(c), Some(d), None] = std::array::from_fn(|_| slashes.next()) {
+            return Ok(Self { text: value, slashes: [a, b, c, d] });
         }
         Err(SignatureFault::Incomplete(format!(
             "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got \
@@ -73,8 +77,8 @@ impl<'a> CredentialScope<'a> {
 
     /// Returns access key, date, Region, service and terminator.
     pub(super) fn parts(&self) -> [&str; 5] {
-        let mut parts = self.0.split('/');
-        std::array::from_fn(|_| parts.next().unwrap_or_default())
+        let [a, b, c, d] = self.slashes;
+        [0..a, a + 1..b, b + 1..c, c + 1..d, d + 1..self.text.len()].map(|part| self.text.get(part).unwrap_or_default())
     }
 }
 

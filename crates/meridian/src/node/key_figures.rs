@@ -131,10 +131,13 @@ impl CountedRequests {
         let mut batch = Batch::default();
         let read = key_requests(&files, figures.position.as_ref().and_then(cursor), LINES_AT_ONCE, |request| {
             let Some(operation) = Operation::parse(request.operation) else { return };
-            let mut keys: Vec<_> = request.resources.iter().filter_map(|arn| key_of(arn)).collect();
-            // ReEncrypt can name one key twice.
-            keys.dedup();
-            keys.into_iter().for_each(|(account, key)| batch.count(request.time, account, key, operation));
+            let mut before = None;
+            for (account, key) in request.resources.into_iter().filter_map(key_of) {
+                // ReEncrypt can name one key twice.
+                if before.replace(key) != Some(key) {
+                    batch.count(request.time, account, key, operation);
+                }
+            }
         })?;
         let is_all = match read {
             ReadTo::Limit(to) => {
