@@ -73,7 +73,7 @@ fn create(number: u64) -> RegionalBody {
 }
 
 fn used(number: u64) -> RegionalBody {
-    let request_id = "07070707-0707-4707-8707-070707070707".to_owned();
+    let request_id = [7; 16];
     let at = Timestamp::from_millis(1_700_000_000_000);
     RegionalBody::RecordUse(vec![(key_id(number), LastUse { operation: KmsOperation::Encrypt, at, request_id })])
 }

@@ -247,7 +247,7 @@ impl<'a> Access<'a> {
     fn note(&self, resource: Resource<'_>) {
         match resource {
             Resource::Key(entry) | Resource::Ciphertext(entry) => {
-                self.caller.details.touched(&entry.arn_text, entry.arn.account);
+                self.caller.details.touched(entry.arn_text(), entry.record.account);
             }
             Resource::Alias(arn) => self.caller.details.touched(arn, self.caller.account()),
             Resource::Remote(_)

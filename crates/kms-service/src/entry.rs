@@ -5,7 +5,7 @@ use kms_core::regional::KeyRecord;
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
 use kms_types::{AliasName, KeyArn, KeyMaterialId, KeyState, KmsOperation, NameEpoch, Partition, RegionName};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use crate::authorise::KeyView;
 use crate::key_grants::KeyGrants;
@@ -16,17 +16,14 @@ use crate::{KmsError, ReplicaAccess};
 /// A key resource of this Region with all data that requests need. It is immutable. Each change publishes a new one.
 #[derive(Debug)]
 pub struct KeyEntry {
-    /// The key's ARN in this Region.
-    pub arn: KeyArn,
-    /// The ARN as text.
-    pub arn_text: Arc<str>,
+    partition: Partition,
+    region: RegionName,
+    /// Formatted at the first use, which many keys of a large Region never have.
+    arn_text: OnceLock<Arc<str>>,
     /// Independent properties.
     pub record: Arc<KeyRecord>,
     /// Shared properties of a multi-Region key.
     pub set: Option<Arc<KeySet>>,
-    /// The material that this Region encrypts with: the newest that is activated and installed here. Imported material
-    /// is also named while it is missing and the key waits for its import.
-    pub current: Option<KeyMaterialId>,
     /// The key policy, compiled.
     pub(crate) policy: Arc<PolicyDocument>,
     /// The aliases of the key.
@@ -55,8 +52,28 @@ impl KeyEntry {
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        let arn = KeyArn { partition, region: region.clone(), account: record.account, key_id: record.key_id };
-        let current = match &set {
+        Self { partition, region: region.clone(), arn_text: OnceLock::new(), record, set, policy, aliases, live }
+    }
+
+    /// Returns the key's ARN in this Region.
+    #[must_use]
+    pub fn arn(&self) -> KeyArn {
+        let KeyRecord { account, key_id, .. } = *self.record;
+        KeyArn { partition: self.partition, region: self.region.clone(), account, key_id }
+    }
+
+    /// Returns the ARN as text.
+    #[must_use]
+    pub fn arn_text(&self) -> &Arc<str> {
+        self.arn_text.get_or_init(|| self.arn().to_string().into())
+    }
+
+    /// Returns the material that this Region encrypts with: the newest that is activated and installed here. Imported
+    /// material is also named while it is missing and the key waits for its import.
+    #[must_use]
+    pub fn current(&self) -> Option<KeyMaterialId> {
+        let record = &self.record;
+        match &self.set {
             Some(set) if set.is_external() => set.current().map(|m| m.material_id),
             Some(set) => {
                 let usable = set.materials.iter().rev().filter(|m| m.activation.is_some());
@@ -64,8 +81,7 @@ impl KeyEntry {
             }
             None if record.is_multi_region() => None,
             None => record.current_material().map(|m| m.material_id),
-        };
-        Self { arn_text: arn.to_string().into(), arn, record, set, current, policy, aliases, live }
+        }
     }
 
     /// Returns the key state that callers see.
@@ -77,7 +93,7 @@ impl KeyEntry {
     /// Returns whether this Region is the primary of a multi-Region key.
     #[must_use]
     pub fn is_primary(&self) -> bool {
-        self.set.as_ref().is_some_and(|set| set.primary == self.arn.region)
+        self.set.as_ref().is_some_and(|set| set.primary == self.region)
     }
 
     /// Returns the schedule of automatic rotation, `None` if it is off.
@@ -101,8 +117,8 @@ impl KeyEntry {
     /// Returns the key for decisions.
     pub(crate) fn view(&self) -> KeyView<'_> {
         KeyView {
-            arn: &self.arn_text,
-            account: self.arn.account,
+            arn: self.arn_text(),
+            account: self.record.account,
             policy: &self.policy,
             facts: self.facts(),
             tags: &self.record.tags,
@@ -125,8 +141,7 @@ impl KeyEntry {
     /// # Errors
     /// [`KmsError::InvalidState`].
     pub fn check_state(&self, operation: KmsOperation) -> Result<(), KmsError> {
-        state_matrix::check(operation, self.state())
-            .map_err(|fault| KmsError::InvalidState { key: self.arn.clone(), fault })
+        state_matrix::check(operation, self.state()).map_err(|fault| KmsError::InvalidState { key: self.arn(), fault })
     }
 }
 

@@ -49,7 +49,7 @@ impl LastUseCell {
     /// Restores a saved use, unless a later one has been recorded.
     pub(crate) fn restore(&self, saved: &LastUse) {
         self.stored_at.store(saved.at.millis(), Ordering::Relaxed);
-        let Some(request_id) = RequestId::parse(&saved.request_id) else { return };
+        let request_id = RequestId::from_bytes(saved.request_id);
         if self.read().is_none_or(|noted| noted.at < saved.at) {
             self.write(&Use { operation: saved.operation, at: saved.at, request_id });
         }
@@ -118,7 +118,7 @@ impl Service {
         entry.live.uses.count(class);
         let used = Use { operation, at: self.now(), request_id: caller.request_id };
         if entry.live.last_use.note(&used) {
-            self.published().add_unsaved_use(entry.arn.key_id);
+            self.published().add_unsaved_use(entry.record.key_id);
         }
     }
 
@@ -138,7 +138,7 @@ impl Service {
                 if entry.live.last_use.distance_from_stored(at) < stale {
                     fresh_left = fresh_left.checked_sub(1)?;
                 }
-                Some((*key_id, LastUse { operation, at, request_id: request_id.to_string() }))
+                Some((*key_id, LastUse { operation, at, request_id: *request_id.as_bytes() }))
             });
             let uses = uses.collect();
             // After taking the last uses: a later use marks its key again.
@@ -188,7 +188,7 @@ mod tests {
     fn a_saved_use_does_not_replace_a_later_one() {
         let saved = |at| {
             let Use { operation, at, request_id } = used(KmsOperation::Decrypt, at, 9);
-            LastUse { operation, at, request_id: request_id.to_string() }
+            LastUse { operation, at, request_id: *request_id.as_bytes() }
         };
         let cell = LastUseCell::default();
         cell.restore(&saved(5));

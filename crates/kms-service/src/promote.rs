@@ -224,7 +224,7 @@ impl Service {
             }
             None => match promoter {
                 Promoter::Operator(_) => Ok(self.find_for_operator(key_id).await?.arn),
-                Promoter::Principal(_) => Ok(self.resolve(&access, key_id, Accept::Alias).await?.arn.clone()),
+                Promoter::Principal(_) => Ok(self.resolve(&access, key_id, Accept::Alias).await?.arn()),
             },
         }
     }

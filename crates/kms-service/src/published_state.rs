@@ -8,7 +8,7 @@ use crate::entry::Live;
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry};
 use kms_core::control::{ControlChange, ControlState};
-use kms_core::regional::{RegionalChange, RegionalState};
+use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName};
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -82,7 +82,7 @@ impl PublishedState {
         states.regional = regional.clone();
         self.entries.pin().reserve(regional.key_count());
         for record in regional.keys_after(None) {
-            self.publish(&mut states, &record.key_id);
+            self.replace(&mut states, Arc::clone(record), None);
         }
         for alias in regional.aliases() {
             self.aliases.pin().insert((alias.account, alias.name.clone()), alias.target);
@@ -229,24 +229,26 @@ impl PublishedState {
 
     fn publish(&self, states: &mut States, key_id: &KeyId) {
         match states.regional.key(key_id).cloned() {
-            Some(record) => {
-                let set = states.control.key_set(key_id).cloned();
-                let is_same = |entry: &Arc<KeyEntry>| {
-                    entry.policy.names() == record.policy_names && entry.record.policy == record.policy
-                };
-                let before = self.key(key_id);
-                let live = before.as_ref().map_or_else(|| Self::live(states, key_id), |entry| Arc::clone(&entry.live));
-                let policy = match before.filter(is_same) {
-                    Some(entry) => Arc::clone(&entry.policy),
-                    None => states.policies.compiled(&record.policy, record.policy_names, key_id),
-                };
-                let aliases = states.regional.aliases_of(key_id).cloned().collect();
-                let entry = KeyEntry::new(self.partition, &self.region, record, set, policy, aliases, live);
-                self.entries.pin().insert(*key_id, Arc::new(entry));
-            }
+            Some(record) => self.replace(states, record, self.key(key_id)),
             None => {
                 self.entries.pin().remove(key_id);
             }
         }
+    }
+
+    /// Publishes the entry of a key. Reuses what is unchanged since the entry `before`.
+    fn replace(&self, states: &mut States, record: Arc<KeyRecord>, before: Option<Arc<KeyEntry>>) {
+        let key_id = record.key_id;
+        let set = states.control.key_set(&key_id).cloned();
+        let is_same =
+            |entry: &Arc<KeyEntry>| entry.policy.names() == record.policy_names && entry.record.policy == record.policy;
+        let live = before.as_ref().map_or_else(|| Self::live(states, &key_id), |entry| Arc::clone(&entry.live));
+        let policy = match before.filter(is_same) {
+            Some(entry) => Arc::clone(&entry.policy),
+            None => states.policies.compiled(&record.policy, record.policy_names, &key_id),
+        };
+        let aliases = states.regional.aliases_of(&key_id).cloned().collect();
+        let entry = KeyEntry::new(self.partition, &self.region, record, set, policy, aliases, live);
+        self.entries.pin().insert(key_id, Arc::new(entry));
     }
 }

@@ -23,13 +23,6 @@ impl RequestId {
         Self(Uuid::from_bytes(bytes))
     }
 
-    /// Parses the text that [`fmt::Display`] writes. Returns `None` for any other text.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        let id = Self(Uuid::parse_str(text).ok()?);
-        (id.0.hyphenated().encode_lower(&mut Uuid::encode_buffer()) == text).then_some(id)
-    }
-
     /// Returns the 16 bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 16] {
@@ -69,10 +62,6 @@ mod tests {
         let id = RequestId::from_random([0xff; 16]);
         assert_eq!(id.to_string(), "ffffffff-ffff-4fff-bfff-ffffffffffff");
         assert_eq!(RequestId::from_bytes(*id.as_bytes()), id);
-        assert_eq!(RequestId::parse(&id.to_string()), Some(id));
-        for other in ["", "ffffffff-ffff-4fff-bfff-fffffffffff", "FFFFFFFF-ffff-4fff-bfff-ffffffffffff"] {
-            assert_eq!(RequestId::parse(other), None, "{other}");
-        }
         let event = id.event_id();
         assert_eq!(event, id.event_id());
         assert_eq!((event.to_string().as_bytes()[14], event.to_string().len()), (b'8', 36));

@@ -60,8 +60,9 @@ impl Service {
             let set = control.key_set(&entry.record.key_id);
             let others = set.iter().flat_map(|set| set.holders.keys());
             let mut holders = others.chain([self.region()]);
-            holders
-                .try_for_each(|region| check(control, &subject, region, &format_args!("{} with these tags", entry.arn)))
+            holders.try_for_each(|region| {
+                check(control, &subject, region, &format_args!("{} with these tags", entry.arn()))
+            })
         })
     }
 

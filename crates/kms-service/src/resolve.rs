@@ -80,7 +80,7 @@ impl Service {
         account: AccountId,
         key_id: KeyId,
     ) -> Result<Arc<KeyEntry>, KmsError> {
-        let found = self.known_key(&key_id).await?.filter(|entry| entry.arn.account == account);
+        let found = self.known_key(&key_id).await?.filter(|entry| entry.record.account == account);
         match found {
             Some(entry) => {
                 access.authorise(Resource::Key(&entry))?;

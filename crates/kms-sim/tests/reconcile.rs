@@ -52,7 +52,9 @@ impl Found {
             material_id,
             created_at: Timestamp::from_millis(created_at),
             rotation: None,
-            import: set.is_external().then(|| ImportedMaterial { present, pending, ..ImportedMaterial::default() }),
+            import: set
+                .is_external()
+                .then(|| ImportedMaterial { present, pending, ..ImportedMaterial::default() }.into()),
         };
         let drawn = set.materials.iter().zip(self.versions.iter().cycle());
         let known = drawn.filter(|(_, (known, ..))| *known).map(|(version, (_, earlier, present, pending))| {

@@ -129,8 +129,7 @@ fn command(now: u64, ask: &Ask) -> RegionalBody {
             RegionalBody::DeleteGrant { key_id: key_id(*key), grant_id: grant_id(*grant) }
         }
         Ask::RecordUse { uses } => {
-            let last_use =
-                |millis| LastUse { operation: KmsOperation::Encrypt, at: at(millis), request_id: String::new() };
+            let last_use = |millis| LastUse { operation: KmsOperation::Encrypt, at: at(millis), request_id: [0; 16] };
             RegionalBody::RecordUse(uses.iter().map(|(key, millis)| (key_id(*key), last_use(*millis))).collect())
         }
     }

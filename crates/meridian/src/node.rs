@@ -23,6 +23,7 @@ pub(crate) mod peer_partitions;
 mod reconciler;
 mod region_keys;
 mod region_line;
+mod regional_rows;
 mod regional_writer;
 pub(crate) mod registration;
 pub(crate) mod reload;

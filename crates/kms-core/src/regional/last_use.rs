@@ -9,6 +9,6 @@ pub struct LastUse {
     pub operation: KmsOperation,
     /// When.
     pub at: Timestamp,
-    /// The ID of the request.
-    pub request_id: String,
+    /// The UUID of the request.
+    pub request_id: [u8; 16],
 }

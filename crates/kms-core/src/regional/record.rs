@@ -171,8 +171,8 @@ pub struct LocalMaterial {
     pub created_at: Timestamp,
     /// The rotation that made it current, for a single-Region key. `None` for the first material.
     pub rotation: Option<(RotationType, Timestamp)>,
-    /// Properties of imported material; `None` for generated material.
-    pub import: Option<ImportedMaterial>,
+    /// Properties of imported material; `None` for generated material, which the box keeps small.
+    pub import: Option<Box<ImportedMaterial>>,
 }
 
 impl LocalMaterial {

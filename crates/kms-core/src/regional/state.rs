@@ -4,18 +4,20 @@ use super::deadlines::Deadlines;
 use super::grants::Grants;
 use super::{AliasRecord, GrantPrincipal, GrantRecord, KeyRecord, LastUse, RegionalChange, Restoration};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// All key resources, aliases and grants of one Region. Does not contain material.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RegionalState {
-    keys: BTreeMap<KeyId, Arc<KeyRecord>>,
+    keys: BTreeMap<KeyId, KeyRows>,
     aliases: BTreeMap<(AccountId, AliasName), Arc<AliasRecord>>,
     /// Alias names by target; derived from the aliases.
     aliases_by_key: BTreeMap<KeyId, BTreeSet<AliasName>>,
     grants: Grants,
-    last_uses: BTreeMap<KeyId, Arc<LastUse>>,
+    /// Whether a last use was loaded whose key does not exist.
+    has_stray_use: bool,
     /// Keys that have returned from a backup.
     restorations: BTreeMap<KeyId, Restoration>,
     /// Destroyed single-Region keys that the control log does not have on record yet.
@@ -28,6 +30,13 @@ pub struct RegionalState {
     deadlines: Deadlines,
 }
 
+/// The rows that nearly every key has. A map for each would store the key ID twice.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct KeyRows {
+    record: Arc<KeyRecord>,
+    last_use: Option<Arc<LastUse>>,
+}
+
 impl RegionalState {
     /// Returns when the next imported material expires, or `None` if none does.
     #[must_use]
@@ -38,14 +47,14 @@ impl RegionalState {
     /// Returns a key.
     #[must_use]
     pub fn key(&self, key_id: &KeyId) -> Option<&Arc<KeyRecord>> {
-        self.keys.get(key_id)
+        self.keys.get(key_id).map(|rows| &rows.record)
     }
 
     /// Returns all keys by ID, starting after `after`.
     pub fn keys_after<'a>(&'a self, after: Option<&KeyId>) -> impl Iterator<Item = &'a Arc<KeyRecord>> + use<'a> {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(*id));
-        self.keys.range((from, Bound::Unbounded)).map(|(_, record)| record)
+        self.keys.range((from, Bound::Unbounded)).map(|(_, rows)| &rows.record)
     }
 
     /// Returns the IDs of the multi-Region keys, without reading the others.
@@ -148,7 +157,7 @@ impl RegionalState {
     /// Returns when a key was last used.
     #[must_use]
     pub fn last_use(&self, key_id: &KeyId) -> Option<&LastUse> {
-        self.last_uses.get(key_id).map(Arc::as_ref)
+        self.keys.get(key_id)?.last_use.as_deref()
     }
 
     /// Returns how much of a key has returned from a backup; `None` if nothing has.
@@ -207,15 +216,26 @@ impl RegionalState {
     pub fn absorb(&mut self, change: &RegionalChange) {
         match change {
             RegionalChange::PutKey(record) => {
-                self.forget_key(&record.key_id);
+                match self.keys.entry(record.key_id) {
+                    Entry::Vacant(place) => {
+                        place.insert(KeyRows { record: Arc::clone(record), last_use: None });
+                    }
+                    Entry::Occupied(mut rows) => {
+                        let old = std::mem::replace(&mut rows.get_mut().record, Arc::clone(record));
+                        self.unindex(&old);
+                    }
+                }
                 self.deadlines.insert(record);
                 let of_account = self.key_counts.entry(record.account).or_default();
                 *of_account = of_account.saturating_add(1);
                 let with_policy = self.policies.entry(Arc::clone(&record.policy)).or_default();
                 *with_policy = with_policy.saturating_add(1);
-                self.keys.insert(record.key_id, Arc::clone(record));
             }
-            RegionalChange::DeleteKey(key_id) => self.forget_key(key_id),
+            RegionalChange::DeleteKey(key_id) => {
+                if let Some(old) = self.keys.remove(key_id) {
+                    self.unindex(&old.record);
+                }
+            }
             RegionalChange::PutAlias(alias) => {
                 self.forget_alias_target(&alias.account, &alias.name);
                 self.aliases_by_key.entry(alias.target).or_default().insert(alias.name.clone());
@@ -227,11 +247,14 @@ impl RegionalState {
             }
             RegionalChange::PutGrant(grant) => self.grants.insert(grant),
             RegionalChange::DeleteGrant(key_id, grant_id) => self.grants.remove(key_id, grant_id),
-            RegionalChange::PutLastUse(key_id, last_use) => {
-                self.last_uses.insert(*key_id, Arc::clone(last_use));
-            }
+            RegionalChange::PutLastUse(key_id, last_use) => match self.keys.get_mut(key_id) {
+                Some(rows) => rows.last_use = Some(Arc::clone(last_use)),
+                None => self.has_stray_use = true,
+            },
             RegionalChange::DeleteLastUse(key_id) => {
-                self.last_uses.remove(key_id);
+                if let Some(rows) = self.keys.get_mut(key_id) {
+                    rows.last_use = None;
+                }
             }
             RegionalChange::PutRestoration(key_id, restoration) => {
                 self.restorations.insert(*key_id, *restoration);
@@ -252,15 +275,15 @@ impl RegionalState {
     /// Frees the spare memory of a loaded state. Insertions in order leave the nodes of a B-tree half empty.
     pub fn compact(&mut self) {
         self.keys = std::mem::take(&mut self.keys).into_iter().collect();
-        self.last_uses = std::mem::take(&mut self.last_uses).into_iter().collect();
     }
 
     /// Returns every row of the state except wrapped material, which only the store has.
     pub fn rows(&self) -> impl Iterator<Item = RegionalChange> {
-        let keys = self.keys.values().map(|k| RegionalChange::PutKey(Arc::clone(k)));
+        let keys = self.keys_after(None).map(|k| RegionalChange::PutKey(Arc::clone(k)));
         let aliases = self.aliases.values().map(|a| RegionalChange::PutAlias(Arc::clone(a)));
         let grants = self.grants.iter().map(|g| RegionalChange::PutGrant(Arc::clone(g)));
-        let uses = self.last_uses.iter().map(|(key_id, u)| RegionalChange::PutLastUse(*key_id, Arc::clone(u)));
+        let uses =
+            self.keys.iter().filter_map(|(id, rows)| Some(RegionalChange::PutLastUse(*id, rows.last_use.clone()?)));
         let restorations = self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, *r));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
         keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported)
@@ -271,16 +294,16 @@ impl RegionalState {
     /// # Errors
     /// The first broken invariant.
     pub fn check_invariants(&self) -> Result<(), &'static str> {
-        self.keys.values().try_for_each(|record| record.check_invariants())?;
-        let target_is_there = |a: &Arc<AliasRecord>| self.keys.get(&a.target).is_some_and(|k| k.account == a.account);
+        self.keys_after(None).try_for_each(|record| record.check_invariants())?;
+        let target_is_there = |a: &Arc<AliasRecord>| self.key(&a.target).is_some_and(|k| k.account == a.account);
         if !self.aliases.values().all(target_is_there) {
             return Err("the target of an alias is not a key of its account");
         }
-        let key_is_there = |g: &Arc<GrantRecord>| self.keys.get(&g.key_id).is_some_and(|k| k.account == g.account);
+        let key_is_there = |g: &Arc<GrantRecord>| self.key(&g.key_id).is_some_and(|k| k.account == g.account);
         if !self.grants.iter().all(key_is_there) {
             return Err("the key of a grant is not in its account");
         }
-        if !self.last_uses.keys().all(|key_id| self.keys.contains_key(key_id)) {
+        if self.has_stray_use {
             return Err("a last use has no key");
         }
         Ok(())
@@ -291,12 +314,12 @@ impl RegionalState {
         deadlines: &'a BTreeSet<(Timestamp, KeyId)>,
         now: Timestamp,
     ) -> impl Iterator<Item = &'a Arc<KeyRecord>> {
-        deadlines.iter().take_while(move |(due, _)| *due <= now).filter_map(|(_, key_id)| self.keys.get(key_id))
+        deadlines.iter().take_while(move |(due, _)| *due <= now).filter_map(|(_, key_id)| self.key(key_id))
     }
 
-    fn forget_key(&mut self, key_id: &KeyId) {
-        let Some(old) = self.keys.remove(key_id) else { return };
-        self.deadlines.remove(&old);
+    /// Removes a former record from everything that is derived from the keys.
+    fn unindex(&mut self, old: &KeyRecord) {
+        self.deadlines.remove(old);
         subtract(&mut self.key_counts, &old.account);
         subtract(&mut self.policies, &old.policy);
     }

@@ -116,12 +116,12 @@ fn expired_imports_do_not_return() {
         material_id: material(n).material_id,
         created_at: at(1),
         rotation: None,
-        import: Some(ImportedMaterial {
+        import: Some(Box::new(ImportedMaterial {
             present: true,
             expires_at: Some(at(expires)),
             description: String::new(),
             pending,
-        }),
+        })),
     };
     let record = KeyRecord {
         origin: Origin::External,

@@ -5,7 +5,7 @@ use kms_core::regional::LastUse;
 
 fn used(n: u8, millis: u64) -> (KeyId, LastUse) {
     let operation = KmsOperation::Decrypt;
-    (key(n), LastUse { operation, at: at(millis), request_id: format!("request {millis}") })
+    (key(n), LastUse { operation, at: at(millis), request_id: u128::from(millis).to_be_bytes() })
 }
 
 fn last_use(region: &Region, n: u8) -> Option<u64> {
@@ -70,4 +70,20 @@ fn keys_are_counted_by_account() {
     region.does(RegionalBody::DisableKey(key(1)));
     assert_eq!((region.state.key_count_of(&account()), region.state.key_count_of(&stranger())), (2, 1));
     assert_eq!(region.state.key_count(), 3);
+}
+
+#[test]
+fn a_change_of_a_key_keeps_its_last_use() {
+    let mut region = Region::with_keys(1);
+    region.does(RegionalBody::RecordUse(vec![used(1, 2)]));
+    region.does(delete_at(key(1), Some(10)));
+    assert_eq!(last_use(&region, 1), Some(2));
+}
+
+#[test]
+fn a_stored_use_without_its_key_is_damage() {
+    let mut region = Region::with_keys(1);
+    let (key_id, last_use) = used(7, 1);
+    region.state.absorb(&RegionalChange::PutLastUse(key_id, last_use.into()));
+    assert_eq!(region.state.check_invariants(), Err("a last use has no key"));
 }

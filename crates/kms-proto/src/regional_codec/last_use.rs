@@ -5,6 +5,7 @@ use crate::{FormatError, state::v1 as pb};
 use kms_core::regional::LastUse;
 use kms_types::{KmsOperation, Timestamp};
 use prost::Message;
+use uuid::Uuid;
 
 const F: Format = Format("last use");
 
@@ -13,7 +14,7 @@ pub(super) fn encode(value: &LastUse) -> Vec<u8> {
         format: VERSION,
         operation: value.operation.name().to_owned(),
         at_ms: value.at.millis(),
-        request_id: value.request_id.clone(),
+        request_id: Uuid::from_bytes(value.request_id).to_string(),
     }
     .encode_to_vec()
 }
@@ -25,6 +26,6 @@ pub(super) fn decode(bytes: &[u8]) -> Result<LastUse, FormatError> {
     Ok(LastUse {
         operation: F.required(operation, "operation")?,
         at: Timestamp::from_millis(m.at_ms),
-        request_id: m.request_id,
+        request_id: F.required(Uuid::try_parse(&m.request_id).ok(), "request ID")?.into_bytes(),
     })
 }

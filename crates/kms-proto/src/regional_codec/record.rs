@@ -93,7 +93,7 @@ fn material(value: &LocalMaterial) -> pb::LocalMaterial {
         created_at_ms: value.created_at.millis(),
         rotation_type: kind.into(),
         rotated_at_ms: at,
-        import: value.import.as_ref().map(import),
+        import: value.import.as_deref().map(import),
     }
 }
 
@@ -103,7 +103,7 @@ fn parse_material(m: &pb::LocalMaterial) -> Result<LocalMaterial, FormatError> {
         material_id: F.material_id(&m.material_id)?,
         created_at: Timestamp::from_millis(m.created_at_ms),
         rotation: kind.map(|kind| (kind, Timestamp::from_millis(m.rotated_at_ms))),
-        import: m.import.as_ref().map(parse_import),
+        import: m.import.as_ref().map(parse_import).map(Box::new),
     })
 }
 

@@ -465,7 +465,7 @@ fn external_key_record() -> KeyRecord {
         material_id: material(n),
         created_at: at(n.into()),
         rotation: (n == 2).then(|| (RotationType::OnDemand, at(5))),
-        import: Some(import),
+        import: Some(Box::new(import)),
     };
     let imported =
         ImportedMaterial { present: true, expires_at: Some(at(40)), description: "of 2026".to_owned(), pending: false };
@@ -512,7 +512,7 @@ fn plain_grant() -> GrantRecord {
 }
 
 pub(crate) fn last_use_row() -> RegionalChange {
-    let request_id = "7d5f6a3c-0b9e-4c51-9a0d-2f6f1f8c2c11".to_owned();
+    let request_id = uuid::uuid!("7d5f6a3c-0b9e-4c51-9a0d-2f6f1f8c2c11").into_bytes();
     let last_use = LastUse { operation: KmsOperation::GenerateDataKey, at: at(8), request_id };
     RegionalChange::PutLastUse(single(), last_use.into())
 }

@@ -286,9 +286,10 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
     let wrapped = (key(), material(), bytes()).prop_map(|(key_id, material_id, wrapped)| {
         RegionalChange::PutMaterial(key_id, NewMaterial { material_id, wrapped })
     });
-    let last_use = (key(), select(uses()), time(), ".{0,12}").prop_map(|(key_id, operation, at, request_id)| {
-        RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id }.into())
-    });
+    let last_use =
+        (key(), select(uses()), time(), any::<[u8; 16]>()).prop_map(|(key_id, operation, at, request_id)| {
+            RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id }.into())
+        });
     let restoration = (key(), select(vec![Restoration::Begun, Restoration::Complete]))
         .prop_map(|(key_id, restoration)| RegionalChange::PutRestoration(key_id, restoration));
     let unreported = key().prop_map(RegionalChange::PutUnreported);
@@ -352,9 +353,11 @@ fn record() -> impl Strategy<Value = RegionalChange> {
     )
 }
 
-fn import() -> impl Strategy<Value = ImportedMaterial> {
+fn import() -> impl Strategy<Value = Box<ImportedMaterial>> {
     (any::<bool>(), option::of(time()), ".{0,8}", any::<bool>()).prop_map(
-        |(present, expires_at, description, pending)| ImportedMaterial { present, expires_at, description, pending },
+        |(present, expires_at, description, pending)| {
+            ImportedMaterial { present, expires_at, description, pending }.into()
+        },
     )
 }
 

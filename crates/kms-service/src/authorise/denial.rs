@@ -35,7 +35,7 @@ impl Access<'_> {
                 Denied::Explicit(_) => format!("{start} resource: {arn} {}", self.reason(denied)),
                 _ => format!("{start} {NOTHING_THERE}"),
             },
-            Resource::Key(entry) => format!("{start} resource: {} {}", entry.arn_text, self.reason(denied)),
+            Resource::Key(entry) => format!("{start} resource: {} {}", entry.arn_text(), self.reason(denied)),
             Resource::Ciphertext(_) => {
                 format!("{start} the resource associated with this ciphertext {}", self.reason(denied))
             }
@@ -58,11 +58,11 @@ impl Access<'_> {
 
     /// Returns the error that the caller would get if the key did not exist.
     fn denied_absent(&self, entry: &crate::KeyEntry) -> KmsError {
-        let absent = Resource::Absent(&entry.arn);
+        let absent = Resource::Absent(&entry.arn());
         match self.decide(absent) {
             Decision::Denied(denied) => self.denied(absent, &denied),
             // Unreachable: the default key policy allows no principal of another account.
-            Decision::Allowed(_) => KmsError::KeyNotFound(entry.arn.clone()),
+            Decision::Allowed(_) => KmsError::KeyNotFound(entry.arn()),
         }
     }
 
@@ -70,7 +70,7 @@ impl Access<'_> {
     /// access.
     fn is_hidden(&self, resource: Resource<'_>, denied: &Denied) -> bool {
         let owner = match resource {
-            Resource::Key(entry) | Resource::Ciphertext(entry) => entry.arn.account,
+            Resource::Key(entry) | Resource::Ciphertext(entry) => entry.record.account,
             _ => return false,
         };
         let by_key = match denied {

@@ -36,7 +36,7 @@ impl Service {
         let entry =
             self.resolve(&self.access(&caller, Action::CancelKeyDeletion), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::CancelKeyDeletion)?;
-        self.change_key(&entry, RegionalBody::CancelDeletion(entry.arn.key_id)).await?;
-        Ok(CancelKeyDeletionResponse { key_id: Arc::clone(&entry.arn_text) })
+        self.change_key(&entry, RegionalBody::CancelDeletion(entry.record.key_id)).await?;
+        Ok(CancelKeyDeletionResponse { key_id: Arc::clone(entry.arn_text()) })
     }
 }

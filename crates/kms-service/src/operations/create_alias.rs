@@ -29,9 +29,9 @@ impl Service {
         let body = RegionalBody::CreateAlias(SetAlias {
             account: caller.account(),
             name: alias.name.clone(),
-            target: entry.arn.key_id,
+            target: entry.record.key_id,
             alias_limit: self.config().quotas.aliases_per_key,
         });
-        self.change_alias(&alias, &entry.arn, body).await
+        self.change_alias(&alias, &entry.arn(), body).await
     }
 }

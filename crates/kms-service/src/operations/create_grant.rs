@@ -72,17 +72,17 @@ impl Service {
             RegionalOutcome::GrantExists(grant_id) => grant_id,
             RegionalOutcome::Refused(refusal) => return Err(self.grant_refused(&entry, &refusal)),
         };
-        Ok(CreateGrantResponse { grant_token: self.keyring().grant_token(&entry.arn.key_id, &grant_id)?, grant_id })
+        Ok(CreateGrantResponse { grant_token: self.keyring().grant_token(&entry.record.key_id, &grant_id)?, grant_id })
     }
 
     fn new_grant(&self, caller: &Caller, entry: &KeyEntry, request: CreateGrantRequest) -> Result<NewGrant, KmsError> {
-        let (grantee, retiring) = check_principals(entry.arn.partition, &request)?;
+        let (grantee, retiring) = check_principals(entry.arn().partition, &request)?;
         check_operations(entry, &request.operations)?;
         check_constraints(entry, &request.constraints)?;
         let mut grant_id = [0; 32];
         self.entropy().fill(&mut grant_id).map_err(|_opaque| KmsError::Internal)?;
         Ok(NewGrant {
-            key_id: entry.arn.key_id,
+            key_id: entry.record.key_id,
             grant_id: GrantId::from_bytes(grant_id),
             name: request.name,
             names: self.names_of_grant(&grantee, retiring.as_ref())?,
@@ -97,7 +97,7 @@ impl Service {
 
     /// Checks the quota of grants for a dry run, which must fail like the real request.
     fn check_room_for_grant(&self, entry: &KeyEntry) -> Result<(), KmsError> {
-        let count = self.published().read(|regional, _| regional.grant_count_of(&entry.arn.key_id));
+        let count = self.published().read(|regional, _| regional.grant_count_of(&entry.record.key_id));
         let full = count >= self.config().quotas.grants_per_key;
         if full { Err(self.grant_refused(entry, &RegionalRefusal::TooManyGrants)) } else { Ok(()) }
     }
@@ -105,7 +105,7 @@ impl Service {
     /// Converts a refusal. AWS's text for the quota of grants is not verified; it follows the one for aliases.
     fn grant_refused(&self, entry: &KeyEntry, refusal: &RegionalRefusal) -> KmsError {
         if *refusal != RegionalRefusal::TooManyGrants {
-            return regional_refused(&entry.arn, refusal);
+            return regional_refused(&entry.arn(), refusal);
         }
         let limit = self.config().quotas.grants_per_key;
         KmsError::LimitExceeded(format!(

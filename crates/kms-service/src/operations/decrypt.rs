@@ -97,7 +97,7 @@ impl Service {
         self.note_use(&opened.entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, opened.material_id);
         Ok(DecryptResponse {
-            key_id: Arc::clone(&opened.entry.arn_text),
+            key_id: Arc::clone(opened.entry.arn_text()),
             key_material_id: opened.material_id.filter(|_| attested.is_none()),
             plaintext: self.deliver(attested.as_ref(), opened.plaintext)?,
             encryption_algorithm: opened.algorithm,
@@ -133,7 +133,7 @@ impl Service {
             return Err(KmsError::InvalidCiphertext);
         };
         let entry = match named {
-            Some(entry) if entry.arn.key_id != header.key_id => return Err(KmsError::IncorrectKey),
+            Some(entry) if entry.record.key_id != header.key_id => return Err(KmsError::IncorrectKey),
             Some(entry) => entry,
             None => self.key_of_ciphertext(&access, &header).await?,
         };
@@ -160,7 +160,7 @@ impl Service {
     ) -> Result<Option<Arc<KeyEntry>>, KmsError> {
         let Ok(KeyRef::Id(key_id)) = KeyRef::parse(key_id) else { return Ok(None) };
         let made_it = parse_header(blob).is_ok_and(|header| header.key_id == key_id);
-        let entry = self.known_key(&key_id).await?.filter(|entry| entry.arn.account != access.caller().account());
+        let entry = self.known_key(&key_id).await?.filter(|entry| entry.record.account != access.caller().account());
         let Some(entry) = entry else { return Ok(None) };
         // A denial does not end the request, because the ID may mean a key of the caller's own account.
         if !made_it || !access.decide(Resource::Ciphertext(&entry)).is_allowed() {
@@ -199,7 +199,7 @@ impl Service {
         if !entry.record.is_multi_region() {
             return Err(KmsError::InvalidCiphertext);
         }
-        let key_id = &entry.arn.key_id;
+        let key_id = &entry.record.key_id;
         let deadline = self.config().catch_up_deadline;
         let known = || {
             self.published()

@@ -50,7 +50,7 @@ impl Service {
         let deleted = request.key_material_id.or(current).and_then(|id| shown_id(&entry, id));
         let symmetric = entry.record.spec == KeySpec::SymmetricDefault;
         let shown = symmetric.then(|| deleted.map(|id| id.to_string()).unwrap_or_default());
-        Ok(DeleteImportedKeyMaterialResponse { key_id: Arc::clone(&entry.arn_text), key_material_id: shown })
+        Ok(DeleteImportedKeyMaterialResponse { key_id: Arc::clone(entry.arn_text()), key_material_id: shown })
     }
 
     async fn delete_material(
@@ -59,8 +59,8 @@ impl Service {
         entry: &KeyEntry,
         material_id: KeyMaterialId,
     ) -> Result<(), KmsError> {
-        let key_id = entry.arn.key_id;
-        let not_found = || KmsError::KeyMaterialNotFound { key: entry.arn.clone(), material_id };
+        let key_id = entry.record.key_id;
+        let not_found = || KmsError::KeyMaterialNotFound { key: entry.arn(), material_id };
         if entry.record.material(&material_id).is_none() {
             return Err(not_found());
         }
@@ -81,7 +81,7 @@ impl Service {
         match self.submit(body).await? {
             Ok(()) => {}
             Err(RegionalRefusal::MaterialNotFound) => return Err(not_found()),
-            Err(refusal) => return Err(regional_refused(&entry.arn, &refusal)),
+            Err(refusal) => return Err(regional_refused(&entry.arn(), &refusal)),
         }
         self.report_to_key_set(&key_id).await;
         Ok(())

@@ -22,6 +22,6 @@ impl Service {
         let Authenticated { caller, request } = request;
         let entry = self.resolve(&self.access(&caller, Action::EnableKey), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::EnableKey)?;
-        self.change_key(&entry, RegionalBody::EnableKey(entry.arn.key_id)).await
+        self.change_key(&entry, RegionalBody::EnableKey(entry.record.key_id)).await
     }
 }

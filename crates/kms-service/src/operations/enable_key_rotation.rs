@@ -48,7 +48,7 @@ impl Service {
         entry: &KeyEntry,
         schedule: Option<RotationSchedule>,
     ) -> Result<(), KmsError> {
-        let key_id = entry.arn.key_id;
+        let key_id = entry.record.key_id;
         match &entry.set {
             Some(set) => {
                 let body = SetRotation { key_id, expected_epoch: set.epoch, schedule };

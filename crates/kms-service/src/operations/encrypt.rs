@@ -66,7 +66,7 @@ impl Service {
         let (ciphertext_blob, material) = self.seal_with(&entry, algorithm, context, &request.plaintext.0)?;
         self.note_use(&entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, material);
-        Ok(EncryptResponse { ciphertext_blob, key_id: Arc::clone(&entry.arn_text), encryption_algorithm: algorithm })
+        Ok(EncryptResponse { ciphertext_blob, key_id: Arc::clone(entry.arn_text()), encryption_algorithm: algorithm })
     }
 
     /// Encrypts with a checked algorithm. For a symmetric key, also returns the ID of the material.
@@ -92,10 +92,10 @@ impl Service {
         context: &EncryptionContext,
         plaintext: &[u8],
     ) -> Result<(Vec<u8>, KeyMaterialId), KmsError> {
-        let material_id = entry.current.ok_or(KmsError::KeyUnavailable)?;
-        let cipher = self.keyring().cipher(&entry.arn.key_id, &material_id)?;
+        let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
+        let cipher = self.keyring().cipher(&entry.record.key_id, &material_id)?;
         let blob = cipher
-            .encrypt(&entry.arn.key_id, &material_id, context, plaintext, self.entropy())
+            .encrypt(&entry.record.key_id, &material_id, context, plaintext, self.entropy())
             .map_err(|_opaque| KmsError::Internal)?;
         Ok((blob, material_id))
     }

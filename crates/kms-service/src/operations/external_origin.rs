@@ -21,13 +21,13 @@ pub(crate) fn check_external(entry: &KeyEntry) -> Result<(), KmsError> {
 
 /// Returns the `UnsupportedOperationException` of an operation that needs a key of the other origin.
 pub(crate) fn wrong_origin(entry: &KeyEntry) -> KmsError {
-    let text = format!("{} origin is {} which is not valid for this operation.", entry.arn, entry.record.origin);
+    let text = format!("{} origin is {} which is not valid for this operation.", entry.arn(), entry.record.origin);
     KmsError::UnsupportedOperation(Some(text))
 }
 
 /// Returns the error of `RotateKeyOnDemand` for a key with imported material of which none waits for rotation.
 pub(crate) fn nothing_pending(entry: &KeyEntry) -> KmsError {
-    KmsError::MaterialState(format!("No available key material pending rotation for the key: {}.", entry.arn))
+    KmsError::MaterialState(format!("No available key material pending rotation for the key: {}.", entry.arn()))
 }
 
 /// Returns the error of importing new material while other new material waits for its rotation.
@@ -35,7 +35,7 @@ pub(crate) fn rotation_pending(entry: &KeyEntry, new: &KeyMaterialId, pending: &
     KmsError::MaterialState(format!(
         "New key material (id: {new}) cannot be imported into KMS key {}, because another key material (id: {pending}) \
          is pending rotation.",
-        entry.arn
+        entry.arn()
     ))
 }
 

@@ -40,7 +40,7 @@ impl Service {
         caller.details.used(Member::KEY_MATERIAL_ID, Some(key_material_id));
         Ok(GenerateDataKeyWithoutPlaintextResponse {
             ciphertext_blob,
-            key_id: Arc::clone(&entry.arn_text),
+            key_id: Arc::clone(entry.arn_text()),
             key_material_id,
         })
     }

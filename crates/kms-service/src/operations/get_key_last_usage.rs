@@ -60,7 +60,7 @@ impl Service {
             kms_request_id: used.request_id,
         };
         Ok(GetKeyLastUsageResponse {
-            key_id: entry.arn.key_id,
+            key_id: entry.record.key_id,
             key_last_usage: entry.live.last_use.read().map(data),
             tracking_start_date: created_at.max(self.config().uses_tracked_since),
             key_creation_date: created_at,

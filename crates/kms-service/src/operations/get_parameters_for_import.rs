@@ -55,11 +55,11 @@ impl Service {
         let (algorithm, spec) = (request.wrapping_algorithm, request.wrapping_key_spec);
         check_wrapping(&entry, algorithm, spec)?;
         let expires_at = self.now().plus(VALID);
-        let parameters = ImportParameters { key_id: entry.arn.key_id, algorithm, expires_at };
+        let parameters = ImportParameters { key_id: entry.record.key_id, algorithm, expires_at };
         let keyring = Arc::clone(self.keyring());
         let drawn = self.on_worker(WorkKind::RsaKey, move || keyring.import_token(&parameters, spec)).await??;
         Ok(GetParametersForImportResponse {
-            key_id: Arc::clone(&entry.arn_text),
+            key_id: Arc::clone(entry.arn_text()),
             import_token: drawn.token,
             public_key: drawn.public_key_der,
             parameters_valid_to: expires_at,

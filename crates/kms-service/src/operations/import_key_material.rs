@@ -62,7 +62,7 @@ impl Service {
         let expires_at = check_expiry(self.now(), &request)?;
         check_symmetric_members(&entry, &request)?;
         let material = self.open_import(&entry, &request)?;
-        let material_id = material.material_id(&entry.arn.key_id);
+        let material_id = material.material_id(&entry.record.key_id);
         if request.key_material_id.is_some_and(|named| named != material_id) {
             return Err(KmsError::IncorrectKeyMaterial(
                 "The key material does not have the key material ID in the request.",
@@ -77,24 +77,24 @@ impl Service {
             None => request.import_type.unwrap_or(default_type(entry.record.materials.is_empty())),
         };
         let body = ImportMaterial {
-            key_id: entry.arn.key_id,
-            material: self.keyring().wrap(&entry.arn.key_id, &material)?,
+            key_id: entry.record.key_id,
+            material: self.keyring().wrap(&entry.record.key_id, &material)?,
             import_type,
             expires_at,
             description: request.key_material_description,
         };
         let imported = self.submit(RegionalBody::ImportMaterial(Box::new(body))).await?;
         imported.map_err(|refusal| import_refused(&entry, &material_id, &refusal))?;
-        self.report_to_key_set(&entry.arn.key_id).await;
+        self.report_to_key_set(&entry.record.key_id).await;
         let key_material_id = shown_id(&entry, material_id);
-        Ok(ImportKeyMaterialResponse { key_id: Arc::clone(&entry.arn_text), key_material_id })
+        Ok(ImportKeyMaterialResponse { key_id: Arc::clone(entry.arn_text()), key_material_id })
     }
 
     /// Opens the token, unwraps the bytes, and parses them as material of the key's spec.
     fn open_import(&self, entry: &KeyEntry, request: &ImportKeyMaterialRequest) -> Result<KeyMaterial, KmsError> {
         let token = self.keyring().open_import_token(&request.import_token).ok_or(KmsError::InvalidImportToken)?;
         let parameters = token.parameters();
-        if parameters.key_id != entry.arn.key_id {
+        if parameters.key_id != entry.record.key_id {
             return Err(KmsError::InvalidImportToken);
         }
         if parameters.expires_at <= self.now() {
@@ -136,14 +136,14 @@ impl Service {
             return Err(unknown_material());
         }
         // Adds the version to this Region's record. Otherwise the background work would do so later.
-        self.synchronise(&entry.arn.key_id).await?;
+        self.synchronise(&entry.record.key_id).await?;
         Ok(())
     }
 
     /// Returns the key set. Catches up with the control log first if this Region does not know the material.
     async fn set_that_may_know(&self, entry: &KeyEntry, material_id: &KeyMaterialId) -> Result<Arc<KeySet>, KmsError> {
-        let read = || self.published().read(|_, control| control.key_set(&entry.arn.key_id).cloned());
-        let gone = || KmsError::KeyNotFound(entry.arn.clone());
+        let read = || self.published().read(|_, control| control.key_set(&entry.record.key_id).cloned());
+        let gone = || KmsError::KeyNotFound(entry.arn());
         let set = read().ok_or_else(gone)?;
         if set.material(material_id).is_some() {
             return Ok(set);
@@ -231,7 +231,7 @@ fn import_refused(entry: &KeyEntry, new: &KeyMaterialId, refusal: &RegionalRefus
         RegionalRefusal::PendingRotation { pending } => rotation_pending(entry, new, pending),
         RegionalRefusal::IncorrectMaterial if entry.record.material(new).is_some() => known_material(),
         RegionalRefusal::IncorrectMaterial => unknown_material(),
-        other => regional_refused(&entry.arn, other),
+        other => regional_refused(&entry.arn(), other),
     }
 }
 

@@ -54,7 +54,7 @@ impl KeyMetadata {
         };
         let (expiration_model, valid_to) = expiration(record);
         Self {
-            arn: entry.arn.clone(),
+            arn: entry.arn(),
             account: record.account,
             creation_date: record.created_at,
             description: record.description.clone(),
@@ -64,11 +64,11 @@ impl KeyMetadata {
             origin: record.origin,
             deletion_date,
             pending_deletion_window_in_days,
-            current_key_material_id: entry.current.filter(|_| record.spec == KeySpec::SymmetricDefault),
+            current_key_material_id: entry.current().filter(|_| record.spec == KeySpec::SymmetricDefault),
             expiration_model,
             valid_to,
             multi_region: entry.set.as_ref().map(|set| MultiRegionConfiguration {
-                is_primary: set.primary == entry.arn.region,
+                is_primary: set.primary == entry.arn().region,
                 primary: set.primary.clone(),
                 replicas: set.replicas().cloned().collect(),
             }),

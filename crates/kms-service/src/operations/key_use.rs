@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// Checks usage and state of a key.
 pub(crate) fn check_use(entry: &KeyEntry, operation: KmsOperation, usage: KeyUsage) -> Result<(), KmsError> {
     if entry.record.usage != usage {
-        let (key, usage) = (entry.arn.clone(), entry.record.usage);
+        let (key, usage) = (entry.arn(), entry.record.usage);
         return Err(KmsError::InvalidKeyUsage(KeyMisuse::Operation { key, usage, operation }));
     }
     entry.check_state(operation)
@@ -66,13 +66,13 @@ pub(crate) fn asked(algorithm: Option<EncryptionAlgorithm>) -> EncryptionAlgorit
 impl Service {
     /// Returns the key pair of an asymmetric key, which has only one version.
     pub(crate) fn key_pair(&self, entry: &KeyEntry) -> Result<Arc<AsymmetricKey>, KmsError> {
-        let material_id = entry.current.ok_or(KmsError::KeyUnavailable)?;
-        Ok(self.keyring().asymmetric(&entry.arn.key_id, &material_id)?)
+        let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
+        Ok(self.keyring().asymmetric(&entry.record.key_id, &material_id)?)
     }
 
     /// Returns the prepared key of an HMAC key, which has only one version.
     pub(crate) fn mac_key(&self, entry: &KeyEntry) -> Result<Arc<MacKey>, KmsError> {
-        let material_id = entry.current.ok_or(KmsError::KeyUnavailable)?;
-        Ok(self.keyring().mac(&entry.arn.key_id, &material_id)?)
+        let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
+        Ok(self.keyring().mac(&entry.record.key_id, &material_id)?)
     }
 }

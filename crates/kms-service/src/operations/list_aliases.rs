@@ -79,7 +79,7 @@ impl Service {
     async fn own_key(&self, access: &Access<'_>, key_id: &str) -> Result<KeyId, KmsError> {
         let (account, key_id) = self.referenced(access, key_id, Accept::KeyOnly)?;
         match self.known_key(&key_id).await? {
-            Some(entry) if entry.arn.account == account && account == access.caller().account() => Ok(key_id),
+            Some(entry) if entry.record.account == account && account == access.caller().account() => Ok(key_id),
             Some(_) | None => Err(KmsError::KeyNotFound(self.key_arn(account, key_id))),
         }
     }

@@ -49,7 +49,7 @@ impl Service {
             return Err(only_for_services("GranteeServicePrincipal"));
         }
         let only = request.grant_id.as_deref().map(parse_grant_id).transpose()?;
-        let key_id = entry.arn.key_id;
+        let key_id = entry.record.key_id;
         let who = request.grantee_principal.as_deref().unwrap_or("-");
         let scope = format!("{key_id}/{who}/{}", request.grant_id.as_deref().unwrap_or("-"));
         let pages = Pages { operation: "ListGrants", scope: &scope };

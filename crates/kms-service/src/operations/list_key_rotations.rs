@@ -115,7 +115,7 @@ impl Service {
         let size = Limits::KEYS.size(request.limit)?;
         check_symmetric(&entry)?;
         let include = request.include_key_material;
-        let scope = format!("{}/{}", entry.arn.key_id, include.as_str());
+        let scope = format!("{}/{}", entry.record.key_id, include.as_str());
         let pages = Pages { operation: "ListKeyRotations", scope: &scope };
         let mut entries = materials(&entry);
         if include == IncludeKeyMaterial::RotationsOnly {
@@ -143,7 +143,7 @@ fn materials(entry: &KeyEntry) -> Vec<RotationsListEntry> {
     };
     let current = versions.iter().rev().find(|version| version.waits.is_none()).map(|version| version.id);
     let entry_of = |version: Version| RotationsListEntry {
-        key_id: entry.arn.key_id,
+        key_id: entry.record.key_id,
         key_material_id: version.id,
         key_material_state: match version.waits {
             Some(state) => state,

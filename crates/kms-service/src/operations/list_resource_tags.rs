@@ -37,7 +37,7 @@ impl Service {
         let entry =
             self.resolve(&self.access(&caller, Action::ListResourceTags), &request.key_id, Accept::KeyOnly).await?;
         let size = Limits::TAGS.size(request.limit)?;
-        let pages = Pages { operation: "ListResourceTags", scope: entry.arn.key_id.as_str() };
+        let pages = Pages { operation: "ListResourceTags", scope: entry.record.key_id.as_str() };
         let from = pages.after(request.marker.as_deref())?.map_or(Bound::Unbounded, Bound::Excluded);
         let tags = entry.record.tags.range((from, Bound::Unbounded)).map(|(k, v)| (k.clone(), v.clone()));
         let (tags, next_marker) = pages.take(size, tags, |(key, _)| key.clone());

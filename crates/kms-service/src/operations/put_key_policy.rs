@@ -38,10 +38,10 @@ impl Service {
         }
         let document = self.with_names(check_policy(&request.policy)?)?;
         if !bypass.unwrap_or_default() {
-            check_lockout(&access.with(|r| r.key(entry.facts())), &entry.arn_text, &document)?;
+            check_lockout(&access.with(|r| r.key(entry.facts())), entry.arn_text(), &document)?;
         }
         entry.check_state(KmsOperation::PutKeyPolicy)?;
         let policy = PolicyDocument::text_to_store(&request.policy).to_owned();
-        self.change_key(&entry, RegionalBody::PutKeyPolicy(entry.arn.key_id, policy, document.names())).await
+        self.change_key(&entry, RegionalBody::PutKeyPolicy(entry.record.key_id, policy, document.names())).await
     }
 }

@@ -11,7 +11,7 @@ use kms_types::{AliasArn, KeyArn, RegionName};
 impl Service {
     /// Changes independent properties of a key.
     pub(crate) async fn change_key(&self, entry: &KeyEntry, body: RegionalBody) -> Result<(), KmsError> {
-        self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn, &refusal))
+        self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))
     }
 
     /// Creates, moves or deletes an alias of a key.
@@ -103,7 +103,7 @@ fn alias_refused(alias: &AliasArn, key: &KeyArn, limit: usize, refusal: &Regiona
 /// if it has none.
 pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &Refusal) -> KmsError {
     match refusal {
-        Refusal::KeyNotFound => KmsError::KeyNotFound(entry.arn.clone()),
+        Refusal::KeyNotFound => KmsError::KeyNotFound(entry.arn()),
         Refusal::NotPrimary { .. } => not_primary(entry),
         // The primary Region has changed twice since the key was read. The caller can retry.
         Refusal::WrongEpoch { .. } => KmsError::DependencyTimeout,
@@ -112,11 +112,11 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
         ),
         Refusal::NoReplica | Refusal::AlreadyPrimary => no_replica_there(entry),
         Refusal::RegionUnknown => unknown_region(target),
-        Refusal::ResidencyForbidden { rule } => residency_denied(&entry.arn, target, rule),
+        Refusal::ResidencyForbidden { rule } => residency_denied(&entry.arn(), target, rule),
         Refusal::RotationInProgress => {
             KmsError::Conflict("The request was rejected because a rotation of this key is in progress.")
         }
-        Refusal::RotationLimit => rotation_limit(&entry.arn),
+        Refusal::RotationLimit => rotation_limit(&entry.arn()),
         Refusal::NotRotatable => KmsError::UnsupportedOperation(None),
         // The holding Regions or the material versions have changed during every attempt.
         Refusal::BoxesMismatch => KmsError::DependencyTimeout,
@@ -153,7 +153,7 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
 
 /// Returns the `UnsupportedOperationException` of an operation that only a primary supports.
 pub(crate) fn not_primary(entry: &KeyEntry) -> KmsError {
-    KmsError::UnsupportedOperation(Some(format!("{} is not a multi-region primary key.", entry.arn)))
+    KmsError::UnsupportedOperation(Some(format!("{} is not a multi-region primary key.", entry.arn())))
 }
 
 /// Returns the error for a Region that is not in the cluster or holds no keys. AWS's code and text are not verified.
@@ -163,7 +163,7 @@ pub(crate) fn unknown_region(region: &RegionName) -> KmsError {
 
 /// Returns the error of UpdatePrimaryRegion for a Region without a replica, such as the primary's own.
 pub(crate) fn no_replica_there(entry: &KeyEntry) -> KmsError {
-    KmsError::service(format!("{} does not have a replica key in the specified Region.", entry.arn.key_id))
+    KmsError::service(format!("{} does not have a replica key in the specified Region.", entry.record.key_id))
 }
 
 fn rotation_limit(key: &KeyArn) -> KmsError {

@@ -57,7 +57,7 @@ impl Service {
         let replica_region = request.replica_region.as_str();
         let access = self.access(&caller, Action::ReplicateKey).with(|r| r.replica_region(replica_region));
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
-        let arn = KeyArn { region: request.replica_region.clone(), ..entry.arn.clone() };
+        let arn = KeyArn { region: request.replica_region.clone(), ..entry.arn() };
         let create = self.authorise_replica(&caller, &entry, &request, &arn)?;
         let asked = Asked::ReplicateKey(Box::new(request.clone()));
         let is_done = self.is_done_by_earlier_attempt(&caller, &asked).await?;
@@ -73,7 +73,7 @@ impl Service {
             tags: &request.tags,
         };
         let initial = initial.check(self, &create, &arn)?;
-        let (replica, key_id) = (&request.replica_region, &entry.arn.key_id);
+        let (replica, key_id) = (&request.replica_region, &entry.record.key_id);
         let is_reachable = is_done || self.check_replica_quota(replica, key_id).await?;
         if !is_done {
             self.add_replica(&caller, &asked, &entry, replica, &initial).await?;
@@ -118,7 +118,7 @@ impl Service {
         if replica == self.region() {
             return Err(KmsError::service(format!("{replica} cannot have a replica because it contains the primary.")));
         }
-        let key_id = &entry.arn.key_id;
+        let key_id = &entry.record.key_id;
         let (role, is_holder) = self.published().read(|_, control| {
             let role = control.region(replica).map(|line| line.role);
             (role, control.key_set(key_id).is_some_and(|set| set.is_held_by(replica)))
@@ -145,12 +145,12 @@ impl Service {
         replica: &RegionName,
         initial: &InitialProperties,
     ) -> Result<(), KmsError> {
-        let key_id = &entry.arn.key_id;
+        let key_id = &entry.record.key_id;
         for _ in 0..ATTEMPTS {
             let (set, line) = self
                 .published()
                 .read(|_, control| (control.key_set(key_id).cloned(), control.region(replica).cloned()));
-            let set = set.ok_or_else(|| KmsError::KeyNotFound(entry.arn.clone()))?;
+            let set = set.ok_or_else(|| KmsError::KeyNotFound(entry.arn()))?;
             if set.primary != *self.region() {
                 return Err(not_primary(entry));
             }
@@ -202,12 +202,12 @@ impl Service {
 
     /// Returns the metadata of the committed replica. Its state is Creating, as on AWS.
     fn new_replica(&self, entry: &KeyEntry, replica: &RegionName, initial: &InitialProperties) -> KeyMetadata {
-        let set = self.published().read(|_, control| control.key_set(&entry.arn.key_id).cloned());
+        let set = self.published().read(|_, control| control.key_set(&entry.record.key_id).cloned());
         let added_at = set.as_ref().and_then(|set| set.holders.get(replica)).map(|holder| holder.added_at);
         let replicas = set.iter().flat_map(|set| set.replicas().cloned()).collect();
         let record = &entry.record;
         KeyMetadata {
-            arn: KeyArn { region: replica.clone(), ..entry.arn.clone() },
+            arn: KeyArn { region: replica.clone(), ..entry.arn() },
             account: record.account,
             creation_date: added_at.unwrap_or_else(|| self.now()),
             description: initial.description.clone(),
@@ -232,7 +232,7 @@ impl Service {
 /// Checks that a key is a multi-Region primary. AWS's text for a single-Region key is verified, its code is not.
 pub(crate) fn check_is_multi_region_primary(entry: &KeyEntry) -> Result<(), KmsError> {
     if !entry.record.is_multi_region() {
-        return Err(KmsError::UnsupportedOperation(Some(format!("{} is not a multi-region key.", entry.arn))));
+        return Err(KmsError::UnsupportedOperation(Some(format!("{} is not a multi-region key.", entry.arn()))));
     }
     if entry.is_primary() { Ok(()) } else { Err(not_primary(entry)) }
 }

@@ -37,7 +37,7 @@ impl Service {
             // Only a caller that may retire every grant on the key learns that this one does not exist.
             (_, _) => {
                 let entry = self.authorised_key(&access, account, key_id).await?;
-                Err(KmsError::GrantNotFound { key: entry.arn.clone(), grant_id })
+                Err(KmsError::GrantNotFound { key: entry.arn(), grant_id })
             }
         }
     }
@@ -53,7 +53,7 @@ impl Service {
             (Some(token), None, None) => {
                 let (key_id, grant_id) = self.grant_of_token(token)?;
                 let entry = self.published().key(&key_id).ok_or(KmsError::InvalidGrantToken)?;
-                Ok((entry.arn.account, key_id, grant_id))
+                Ok((entry.record.account, key_id, grant_id))
             }
             (None, Some(key_id), Some(grant_id)) => {
                 let (account, key_id) = self.referenced(access, key_id, Accept::KeyOnly)?;

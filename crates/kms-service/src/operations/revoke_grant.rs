@@ -30,17 +30,17 @@ impl Service {
 
     /// Deletes a grant for an authorised caller.
     pub(crate) async fn end_grant(&self, entry: &KeyEntry, grant_id: &GrantId, dry_run: bool) -> Result<(), KmsError> {
-        let not_found = || KmsError::GrantNotFound { key: entry.arn.clone(), grant_id: *grant_id };
+        let not_found = || KmsError::GrantNotFound { key: entry.arn(), grant_id: *grant_id };
         if !entry.live.grants.has(grant_id) {
             return Err(not_found());
         }
         if dry_run {
             return Err(KmsError::DryRun);
         }
-        let body = RegionalBody::DeleteGrant { key_id: entry.arn.key_id, grant_id: *grant_id };
+        let body = RegionalBody::DeleteGrant { key_id: entry.record.key_id, grant_id: *grant_id };
         match self.submit(body).await? {
             Err(RegionalRefusal::GrantNotFound) => Err(not_found()),
-            done => done.map_err(|refusal| super::refused::regional_refused(&entry.arn, &refusal)),
+            done => done.map_err(|refusal| super::refused::regional_refused(&entry.arn(), &refusal)),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Service {
             self.resolve(&self.access(&caller, Action::RotateKeyOnDemand), &request.key_id, Accept::KeyOnly).await?;
         let asked = Asked::RotateKeyOnDemand(request);
         if self.is_done_by_earlier_attempt(&caller, &asked).await? {
-            return Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(&entry.arn_text) });
+            return Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(entry.arn_text()) });
         }
         entry.check_state(KmsOperation::RotateKeyOnDemand)?;
         check_symmetric(&entry)?;
@@ -64,18 +64,18 @@ impl Service {
             self.check_automatic_is_not_near(&entry)?;
             self.rotate(Some((&caller, &asked)), &entry, RotationType::OnDemand).await?;
         }
-        Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(&entry.arn_text) })
+        Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(entry.arn_text()) })
     }
 
     /// Makes waiting imported material current. For a multi-Region key every Region must have imported it.
     async fn rotate_to_imported(&self, caller: &Caller, asked: Asked, entry: &KeyEntry) -> Result<(), KmsError> {
         let on_demand_limit = self.config().quotas.on_demand_rotations_per_key;
-        let key_id = entry.arn.key_id;
+        let key_id = entry.record.key_id;
         let Some(set) = &entry.set else {
             let body = RegionalBody::RotateToImported { key_id, on_demand_limit };
             return match self.submit(body).await? {
                 Err(RegionalRefusal::NothingPending) => Err(nothing_pending(entry)),
-                done => done.map_err(|refusal| regional_refused(&entry.arn, &refusal)),
+                done => done.map_err(|refusal| regional_refused(&entry.arn(), &refusal)),
             };
         };
         let staged = set.staged().ok_or_else(|| nothing_pending(entry))?;
@@ -118,7 +118,7 @@ impl Service {
     }
 
     async fn rotate_single_region(&self, entry: &KeyEntry, rotation_type: RotationType) -> Result<(), KmsError> {
-        let key_id = entry.arn.key_id;
+        let key_id = entry.record.key_id;
         let material = self.keyring().generate(entry.record.spec)?;
         let period = entry.record.rotation.map(|r| r.period_days);
         let body = RotateMaterial {
@@ -142,8 +142,8 @@ impl Service {
         for _ in 0..STAGE_ATTEMPTS {
             let set = self
                 .published()
-                .read(|_, control| control.key_set(&entry.arn.key_id).cloned())
-                .ok_or_else(|| KmsError::KeyNotFound(entry.arn.clone()))?;
+                .read(|_, control| control.key_set(&entry.record.key_id).cloned())
+                .ok_or_else(|| KmsError::KeyNotFound(entry.arn()))?;
             let body = ControlBody::StageMaterial(self.sealed_stage(&set, rotation_type)?);
             let staged = match request {
                 Some((caller, asked)) => self.propose_asked(caller, asked.clone(), body).await?.map(Attempt::settle),
@@ -213,6 +213,6 @@ pub(crate) fn check_is_primary(entry: &KeyEntry, operation: &str) -> Result<(), 
     if !entry.record.is_multi_region() || entry.is_primary() {
         return Ok(());
     }
-    let text = format!("{} is a multi-region replica key which is not valid for {operation}.", entry.arn);
+    let text = format!("{} is a multi-region replica key which is not valid for {operation}.", entry.arn());
     Err(KmsError::UnsupportedOperation(Some(text)))
 }

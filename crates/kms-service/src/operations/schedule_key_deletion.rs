@@ -47,10 +47,10 @@ impl Service {
         entry.check_state(KmsOperation::ScheduleKeyDeletion)?;
         let window = self.config().day_length.days(window_days);
         let deletion_date = (!waits_for_replicas(&entry)).then(|| self.clock().latest().plus(window));
-        let body = ScheduleDeletion { key_id: entry.arn.key_id, window_days, deletion_date };
+        let body = ScheduleDeletion { key_id: entry.record.key_id, window_days, deletion_date };
         self.change_key(&entry, RegionalBody::ScheduleDeletion(body)).await?;
         Ok(ScheduleKeyDeletionResponse {
-            key_id: Arc::clone(&entry.arn_text),
+            key_id: Arc::clone(entry.arn_text()),
             deletion_date,
             key_state: match deletion_date {
                 Some(_) => KeyState::PendingDeletion,

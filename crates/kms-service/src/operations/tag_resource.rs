@@ -29,6 +29,6 @@ impl Service {
         check_tags(&request.tags)?;
         let tags = request.tags.into_iter().collect();
         self.check_new_tags(&entry, &tags)?;
-        self.change_key(&entry, RegionalBody::Tag(entry.arn.key_id, tags)).await
+        self.change_key(&entry, RegionalBody::Tag(entry.record.key_id, tags)).await
     }
 }

@@ -25,6 +25,6 @@ impl Service {
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::UntagResource)?;
         let tag_keys = request.tag_keys.into_iter().collect();
-        self.change_key(&entry, RegionalBody::Untag(entry.arn.key_id, tag_keys)).await
+        self.change_key(&entry, RegionalBody::Untag(entry.record.key_id, tag_keys)).await
     }
 }

@@ -40,7 +40,7 @@ impl Service {
         let to = request.primary_region;
         let access = self.access(&caller, Action::UpdatePrimaryRegion).with(|r| r.primary_region(to.as_str()));
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
-        let target = KeyArn { region: to.clone(), ..entry.arn.clone() };
+        let target = KeyArn { region: to.clone(), ..entry.arn() };
         if self.is_done_by_earlier_attempt(&caller, &asked).await? {
             return Ok(());
         }
@@ -54,7 +54,7 @@ impl Service {
             return Err(KmsError::InvalidState { key: target, fault: StateFault::Creating });
         }
         let body = UpdatePrimary {
-            key_id: entry.arn.key_id,
+            key_id: entry.record.key_id,
             from: self.region().clone(),
             to: to.clone(),
             expected_epoch: set.epoch,

@@ -207,9 +207,9 @@ impl Cell {
         };
         match state_matrix::check(self.operation, self.state) {
             Err(fault) => {
-                let refused = KmsError::InvalidState { key: entry.arn.clone(), fault };
+                let refused = KmsError::InvalidState { key: entry.arn(), fault };
                 assert_eq!(answer, Err(refused.clone()), "{self:?}");
-                assert_eq!(refused.to_string(), format!("{} {fault}", entry.arn));
+                assert_eq!(refused.to_string(), format!("{} {fault}", entry.arn()));
             }
             Ok(()) if self.state == KeyState::Enabled => assert_eq!(answer, Ok(()), "{self:?}"),
             // The operation can fail for another reason, such as the origin or a missing grant.

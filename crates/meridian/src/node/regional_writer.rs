@@ -6,11 +6,12 @@
 
 use super::audit::deleted_keys::DeletedKey;
 use super::reconciler::PendingKeys;
+use super::regional_rows;
 use crate::exit::Failure;
 use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
 use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
-use kms_store::{Keyspace, Store, StoreError, WriteBatch, scan_prefix};
+use kms_store::{Keyspace, Store, StoreError, WriteBatch};
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
@@ -67,10 +68,7 @@ impl RegionalWriter {
         pending: Arc<PendingKeys>,
         failed: CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
-        let (state, sequence) = load(store.as_ref())?;
-        state
-            .check_invariants()
-            .map_err(|broken| Failure::damaged(format!("the regional state is damaged: {broken}")))?;
+        let (state, sequence) = (regional_rows::load(store.as_ref())?, last_sequence(store.as_ref())?);
         published.load_regional(&state);
         let (queue, submissions) = mpsc::channel(QUEUE_MAX);
         let changed = watch::Sender::new(0);
@@ -256,25 +254,8 @@ impl Writer {
     }
 }
 
-/// Reads every row but the wrapped material.
-fn load(store: &dyn Store) -> anyhow::Result<(RegionalState, u64)> {
-    let mut state = RegionalState::default();
-    for prefix in regional_codec::STATE_PREFIXES {
-        for row in scan_prefix(store, Keyspace::Regional, &[prefix]) {
-            let (key, value) = row?;
-            let mut row = regional_codec::row_to_change(&key, &value)?;
-            state.share_policy(&mut row);
-            state.absorb(&row);
-        }
-    }
-    state.compact();
-    let sequence = match store.get(Keyspace::Regional, SEQUENCE_KEY)? {
-        Some(bytes) => u64::from_be_bytes(
-            bytes
-                .try_into()
-                .map_err(|_invalid| Failure::damaged("the sequence number of the regional log is damaged"))?,
-        ),
-        None => 0,
-    };
-    Ok((state, sequence))
+fn last_sequence(store: &dyn Store) -> anyhow::Result<u64> {
+    let Some(bytes) = store.get(Keyspace::Regional, SEQUENCE_KEY)? else { return Ok(0) };
+    let damaged = |_invalid| Failure::damaged("the sequence number of the regional log is damaged");
+    Ok(u64::from_be_bytes(bytes.try_into().map_err(damaged)?))
 }

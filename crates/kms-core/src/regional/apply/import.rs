@@ -20,7 +20,7 @@ impl RegionalState {
         let version = match record.materials.iter_mut().find(|m| m.material_id == material_id) {
             Some(version) => version,
             None => {
-                let import = Some(ImportedMaterial { pending, ..ImportedMaterial::default() });
+                let import = Some(Box::new(ImportedMaterial { pending, ..ImportedMaterial::default() }));
                 record.materials.push(LocalMaterial { material_id, created_at: at, rotation: None, import });
                 record.materials.last_mut().ok_or(RegionalRefusal::MaterialNotFound)?
             }
@@ -85,12 +85,12 @@ impl RegionalState {
             material_id: body.material_id,
             created_at: body.created_at,
             rotation: None,
-            import: Some(ImportedMaterial {
+            import: Some(Box::new(ImportedMaterial {
                 present: false,
                 expires_at: None,
                 description: body.description.clone(),
                 pending: body.pending,
-            }),
+            })),
         });
         forget_switch(&mut record);
         Ok(vec![put(record)])

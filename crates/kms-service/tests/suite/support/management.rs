@@ -213,7 +213,7 @@ impl Cluster {
                 service.list_grants(by(caller, request)).await.map(drop)
             }
             KmsOperation::RetireGrant => {
-                let key_id = service.published().key(&id).map(|entry| entry.arn_text.to_string());
+                let key_id = service.published().key(&id).map(|entry| entry.arn_text().to_string());
                 let request = RetireGrantRequest { grant_token: None, key_id, grant_id: Some(grant_id), dry_run };
                 service.retire_grant(by(caller, request)).await
             }

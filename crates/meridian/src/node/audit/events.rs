@@ -13,6 +13,7 @@ mod shared;
 
 use super::deleted_keys::{DeletedKey, deleted_keys};
 use crate::exit::Failure;
+use crate::node::beat;
 use crate::node::handles::Handles;
 use changes::Changes;
 use kms_audit::{Acknowledgement, Filter, Search, ServiceEvent, Uuid, derived_id};
@@ -40,7 +41,7 @@ const SINCE_KEY: &[u8] = b"audited/since";
 const GATHERING: Duration = Duration::from_millis(10);
 /// Pause before what could not be recorded is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Longest time between two polls. The control log also has entries that change nothing.
+/// Time between two polls. The control log also has entries that change nothing.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Rows that are made durable together.
@@ -123,9 +124,10 @@ impl Events {
             ask_log = !waiting.is_empty() && ask_log;
             is_complete &= waiting.is_empty();
             let next = async {
-                tokio::time::sleep(if is_complete { GATHERING } else { RETRY_PAUSE }).await;
                 if is_complete {
-                    drop(tokio::time::timeout(POLL_INTERVAL, news.changed()).await);
+                    beat::next_or_news(POLL_INTERVAL, &mut news, GATHERING).await;
+                } else {
+                    tokio::time::sleep(RETRY_PAUSE).await;
                 }
             };
             tokio::select! {
@@ -215,7 +217,7 @@ impl Events {
         let not_before = self.since.max(entry.record.created_at);
         // The rotations of material that was missing for a while are recorded already.
         let ask_log = ask_log || (before.is_some() && was.is_none());
-        for rotation in between(&versions(entry), was, entry.current, not_before) {
+        for rotation in between(&versions(entry), was, entry.current(), not_before) {
             let material = rotation.to.material;
             let event = ServiceEvent::RotateKey {
                 key,

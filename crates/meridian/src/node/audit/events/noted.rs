@@ -25,7 +25,7 @@ impl Noted {
         let mut expiring: Vec<(KeyMaterialId, Timestamp)> =
             present.filter_map(|material| Some((material.material_id, material.expires_at()?))).collect();
         expiring.sort_unstable();
-        Self { account: entry.record.account, current: entry.current, expiring }
+        Self { account: entry.record.account, current: entry.current(), expiring }
     }
 
     pub(super) fn to_bytes(&self) -> Vec<u8> {
