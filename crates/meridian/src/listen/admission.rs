@@ -1,17 +1,14 @@
 //! Bounds the requests in work. Under overload each request would otherwise wait for all others. The excess is refused at
 //! once, and the others are answered within a bounded time.
 
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Shortest time between a refusal and the next request of the same connection.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+/// Shortest time between a refusal and the next request of the same connection, in milliseconds.
+const PAUSE_MIN_MS: u64 = 100;
 /// Longest such time.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// Time between two refused connections that resume.
-const RESUME_INTERVAL: Duration = Duration::from_millis(1);
+const PAUSE_MAX_MS: u64 = 3_000;
 
 /// The requests in work, and how many were refused.
 #[derive(Debug)]
@@ -19,8 +16,9 @@ pub(crate) struct Admission {
     places: usize,
     in_work: AtomicUsize,
     refused: AtomicU64,
-    /// When the connection that was refused last resumes.
-    last_resumption: Mutex<Option<Instant>>,
+    started: Instant,
+    /// Milliseconds from `started` until the connection that was refused last resumes.
+    last_resumption: AtomicU64,
 }
 
 /// A request in work.
@@ -29,28 +27,50 @@ pub(crate) struct Place<'a>(&'a Admission);
 
 impl Admission {
     /// Admits at most `places` requests at one time.
-    pub(crate) const fn new(places: usize) -> Self {
-        Self { places, in_work: AtomicUsize::new(0), refused: AtomicU64::new(0), last_resumption: Mutex::new(None) }
+    pub(crate) fn new(places: usize) -> Self {
+        Self {
+            places,
+            in_work: AtomicUsize::new(0),
+            refused: AtomicU64::new(0),
+            started: Instant::now(),
+            last_resumption: AtomicU64::new(0),
+        }
     }
 
     /// Counts a request as in work until the returned value is dropped. Returns `None` if there are too many.
     pub(crate) fn admit(&self) -> Option<Place<'_>> {
         let before = self.in_work.fetch_add(1, Ordering::Relaxed);
         let place = Place(self);
-        if before < self.places {
+        if before < self.fewest_places() || before < self.places_at(Instant::now()) {
             return Some(place);
         }
         self.refused.fetch_add(1, Ordering::Relaxed);
         None
     }
 
-    /// Returns when a connection that is refused now may begin its next request. A refusal takes half the processor time
-    /// of an answer. Refused connections therefore resume one after another, so that clients that retry at once cannot
-    /// take that time from the admitted requests.
+    /// Returns when a connection that is refused now may begin its next request. Refusals take processor time too.
+    /// Refused connections therefore resume a millisecond apart, so that clients that retry at once cannot take that time
+    /// from the admitted requests.
     pub(crate) fn resumption(&self, now: Instant) -> Instant {
-        let mut last = self.last_resumption.lock();
-        let next = last.map_or(now, |last| last + RESUME_INTERVAL);
-        *last.insert(next.clamp(now + PAUSE_MIN, now + PAUSE_MAX))
+        let now = self.millis(now);
+        let next = |last: u64| (last + 1).clamp(now + PAUSE_MIN_MS, now + PAUSE_MAX_MS);
+        let last = self.last_resumption.update(Ordering::Relaxed, Ordering::Relaxed, next);
+        self.started + Duration::from_millis(next(last))
+    }
+
+    /// Returns the limit, which falls by one for every three paused connections. A full queue absorbs a burst. In a
+    /// lasting overload it only adds latency and cache misses.
+    fn places_at(&self, now: Instant) -> usize {
+        let paused = self.last_resumption.load(Ordering::Relaxed).saturating_sub(self.millis(now) + PAUSE_MIN_MS);
+        self.places.saturating_sub(usize::try_from(paused / 3).unwrap_or(usize::MAX)).max(self.fewest_places())
+    }
+
+    const fn fewest_places(&self) -> usize {
+        self.places.div_ceil(4)
+    }
+
+    fn millis(&self, now: Instant) -> u64 {
+        u64::try_from(now.duration_since(self.started).as_millis()).unwrap_or_default()
     }
 
     /// Returns the number of refused requests since the start.
@@ -81,11 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn the_pause_grows_with_the_refused_connections_and_shrinks_after_the_overload() {
-        let (admission, now) = (Admission::new(2), Instant::now());
-        let pauses: Vec<_> = (0..10_000).map(|_| (admission.resumption(now) - now).as_millis()).collect();
-        assert_eq!([0, 1, 1_000, 9_999].map(|number| pauses[number]), [100, 101, 1_100, 3_000]);
-        let later = now + PAUSE_MAX;
-        assert_eq!(admission.resumption(later) - later, PAUSE_MIN);
+    fn a_lasting_overload_lengthens_the_pause_and_lowers_the_limit_until_it_ends() {
+        let admission = Admission::new(1_024);
+        let refuse = |now| ((admission.resumption(now) - now).as_millis(), admission.places_at(now));
+        let steps: Vec<_> = (0..10_000).map(|_| refuse(admission.started)).collect();
+        let expected = [(100, 1_024), (101, 1_024), (1_000, 724), (3_000, 256)];
+        assert_eq!([0, 1, 900, 9_999].map(|number| steps[number]), expected);
+        assert_eq!(refuse(admission.started + Duration::from_secs(3)), (100, 1_024));
     }
 }
