@@ -97,6 +97,7 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     if args.operation.contains(&Operation::GenerateDataKey) && args.bytes > DATA_KEY_BYTES_MAX {
         return Err(Failure::usage(format!("a data key has at most {DATA_KEY_BYTES_MAX} bytes")).into());
     }
+    check_open_files(args.connections, hardening::raise_descriptor_limit())?;
     let (config, development) = find_node(args)?;
     let certificate = if args.protocol.contains(&Protocol::Grpc) {
         let files = principal_files(args.principal.as_deref(), development.as_ref(), &config.tls.ca)?;
@@ -104,12 +105,24 @@ pub(crate) fn run(args: &BenchArgs) -> anyhow::Result<()> {
     } else {
         None
     };
-    hardening::raise_descriptor_limit();
     let node = Node::new(&config, args.ca.as_deref(), &args.server_name, certificate)?;
     let baselines = Baselines::start(&config, &node.server)?;
     // All clients run on this thread, so the other threads' CPU time is that of the baselines.
     let clients = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     clients.block_on(with_key(args, &node, &baselines).boxed_local())
+}
+
+/// Checks that this process may open enough files. Each connection takes a socket for each of the three clients, and one
+/// in each of the two servers of this process.
+fn check_open_files(connections: u32, limit: usize) -> Result<(), Failure> {
+    const OTHER_FILES: usize = 64;
+    let needed = connections as usize * 5 + OTHER_FILES;
+    if needed > limit {
+        return Err(Failure::failed(format!(
+            "{connections} connections need {needed} open files, but the limit is {limit} (ulimit -Hn)"
+        )));
+    }
+    Ok(())
 }
 
 fn find_node(args: &BenchArgs) -> anyhow::Result<(NodeConfig, Option<RuntimeFile>)> {
@@ -186,4 +199,16 @@ async fn alternate(node: &Node, mut loads: [Load; 3], duration: Duration) -> any
     tokio::time::sleep_until(last_request + DEFERRED_WORK.min(duration)).await;
     of_node.tally.cpu = node.cpu_time().await?.saturating_sub(before);
     Ok(loads.map(|load| load.tally))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn more_connections_than_the_open_files_allow_are_refused() {
+        check_open_files(3_900, 20_000).unwrap();
+        let refusal = check_open_files(4_096, 20_000).unwrap_err().to_string();
+        assert_eq!(refusal, "4096 connections need 20544 open files, but the limit is 20000 (ulimit -Hn)");
+    }
 }
