@@ -10,14 +10,12 @@ use std::time::{Duration, Instant};
 pub(crate) struct Event {
     /// The Region that received the request.
     pub(crate) region: &'static str,
-    /// The key.
     pub(crate) key_id: String,
     /// The requested change, or what was read.
     pub(crate) change: Change,
     /// When the request was sent, and when the answer arrived.
     pub(crate) sent: Instant,
     pub(crate) answered: Instant,
-    /// The outcome.
     pub(crate) outcome: Outcome,
 }
 

@@ -34,7 +34,6 @@ pub(crate) enum Fault {
     Full,
 }
 
-/// A mounted image.
 pub(crate) struct Mount {
     _session: BackgroundSession,
     disk: Arc<Mutex<Disk>>,

@@ -75,9 +75,7 @@ use std::future::Future;
 
 /// The JSON encoding of one operation.
 trait WireOperation: 'static {
-    /// The service's request.
     type Request: Send;
-    /// The service's response.
     type Response: Send;
 
     /// Whether the request body contains a plaintext, so that it is wiped after parsing.
@@ -86,7 +84,6 @@ trait WireOperation: 'static {
     /// Parses the members of a request. Errors are collected in `members`.
     fn decode(members: &mut Members<'_>) -> Self::Request;
 
-    /// Calls the service.
     fn call(
         service: &Service,
         request: Authenticated<Self::Request>,

@@ -28,7 +28,6 @@ struct Opened {
     entry: Arc<Entry>,
 }
 
-/// See the module.
 pub(crate) struct SessionCache {
     sessions: Arc<Sessions>,
     opened: papaya::HashMap<String, Arc<Opened>>,
@@ -65,7 +64,6 @@ impl SessionCache {
         self.opened.pin().retain(|_, known| self.sessions.is_current(&known.session));
     }
 
-    /// Removes all sessions.
     #[cfg(test)]
     pub(crate) fn clear(&self) {
         self.opened.pin().clear();

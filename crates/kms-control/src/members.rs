@@ -25,7 +25,6 @@ pub(crate) struct Progress {
     pub(crate) applied: u64,
 }
 
-/// Follows the members.
 #[derive(Debug)]
 pub(crate) struct Members {
     own: u64,
@@ -197,7 +196,6 @@ impl View {
         self.members.len()
     }
 
-    /// Returns a member.
     pub(crate) fn get(&self, node_id: u64) -> Option<&Member> {
         self.members.get(&node_id)
     }

@@ -106,7 +106,6 @@ pub(crate) struct Inner {
     pub(crate) log: LogStore,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) shared: Arc<Shared>,
-    /// The members now.
     pub(crate) members: Arc<Members>,
     pub(crate) links: Links,
     pub(crate) ports: ControlPorts,

@@ -167,7 +167,7 @@ async fn an_interrupted_recovery_ends_when_the_members_are_back() {
     kms_store::Store::put_durably(&*cluster.stores[2], kms_store::Keyspace::Node, b"raft/given-up", &row).unwrap();
     cluster.start_node(2).await;
     let given_up = || cluster.node(2).survey().unwrap().given_up.is_empty().then_some(());
-    eventually("nobody is given up", given_up).await;
+    eventually("no member is given up", given_up).await;
     cluster.leader_among(&[0, 1, 2]).await;
     cluster.register(2, 2).await;
     assert_eq!(cluster.same_state(&[0, 1, 2]).await.group_epoch(), 0);

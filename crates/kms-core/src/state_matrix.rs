@@ -52,7 +52,6 @@ enum Row {
     Schedule,
     /// Only while a deletion is pending.
     Cancel,
-    /// Imports material.
     Import,
     /// Prepares an import: like `Import`, but not while the primary moves.
     PrepareImport,

@@ -346,7 +346,6 @@ impl ActionSet {
         self.0 |= 1 << action as u128;
     }
 
-    /// Adds these actions.
     pub(crate) const fn with(self, actions: &[Action]) -> Self {
         self.union(Self::of(actions))
     }

@@ -117,14 +117,12 @@ pub(crate) enum Principals {
     AllBut(Vec<PrincipalName>),
 }
 
-/// One entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum PrincipalName {
     Everyone,
     /// An account, with the partition if an ARN names it.
     Account(AccountId, Option<Partition>),
     Arn(Box<str>),
-    /// An identity provider.
     Provider(Box<str>),
     /// An AWS service, which matches no caller.
     Elsewhere,

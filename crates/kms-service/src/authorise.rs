@@ -132,7 +132,6 @@ impl<'a> Access<'a> {
         self.context.action()
     }
 
-    /// Returns the caller.
     pub(crate) const fn caller(&self) -> &'a Caller {
         self.caller
     }

@@ -26,7 +26,6 @@ impl std::fmt::Debug for KeyGrants {
 }
 
 impl KeyGrants {
-    /// Adds a grant.
     pub(crate) fn insert(&self, grant: &Arc<GrantRecord>) {
         let maps = self.0.get_or_init(Box::default);
         if let GrantPrincipal::Arn(grantee) = &grant.grantee {
@@ -40,7 +39,6 @@ impl KeyGrants {
         maps.by_id.pin().insert(grant.grant_id, Arc::clone(grant));
     }
 
-    /// Removes a grant.
     pub(crate) fn remove(&self, grant_id: &GrantId) {
         let Some(maps) = self.0.get() else { return };
         let by_id = maps.by_id.pin();

@@ -26,7 +26,6 @@ const KEYS_MAX: usize = 4;
 /// What happened in a run, so that a test can detect runs in which nothing did.
 pub type Counts = BTreeMap<&'static str, usize>;
 
-/// A running cluster.
 #[derive(Debug)]
 struct Run {
     world: World,
@@ -50,7 +49,6 @@ struct Run {
     trace: Option<Vec<String>>,
 }
 
-/// What happens next.
 #[derive(Debug)]
 enum Next {
     /// A node does its periodic work.

@@ -16,7 +16,6 @@ pub(crate) struct Unsynced(AtomicU64);
 /// What a writer does after its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Duty {
-    /// Nothing.
     None,
     /// It asks for a sync and does not wait.
     AskForSync,

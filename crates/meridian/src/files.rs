@@ -46,7 +46,6 @@ impl NewFile {
         Ok(Self { file, temporary, path: path.to_owned() })
     }
 
-    /// Adds bytes.
     pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)
     }

@@ -42,7 +42,6 @@ use tonic_reflection::pb::v1::server_reflection_server;
 pub(crate) use identity::CallerLookup;
 pub(crate) use routes::Routes;
 
-/// Longest TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest gRPC request; a promotion waits for an election in the worst case.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -64,7 +63,6 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Prepares the server.
     pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>) -> Self {
         let settings = incoming_settings(config);
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));

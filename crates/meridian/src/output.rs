@@ -62,7 +62,6 @@ impl JsonArray {
         Ok(())
     }
 
-    /// Ends the array.
     pub(crate) fn end(self) {
         line(if self.has_items { "\n]" } else { "[]" });
     }

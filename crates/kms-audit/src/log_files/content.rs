@@ -7,9 +7,7 @@ use std::io;
 /// The content of a day.
 #[derive(Debug)]
 pub(crate) enum Content {
-    /// Of a plain file.
     Plain(Box<dyn VolumeFile>),
-    /// Of a compressed file.
     Compressed(Box<CompressedDay>),
 }
 

@@ -79,7 +79,6 @@ impl Closing {
     }
 }
 
-/// The running thread.
 #[derive(Debug)]
 pub(super) struct ClosedDays {
     closing: Arc<Closing>,

@@ -55,7 +55,6 @@ impl Unrecorded {
         Self::merged(so_far, Self { count: 1, first: time, last: time, at_least: false })
     }
 
-    /// Adds both numbers.
     pub(crate) fn merged(so_far: Option<Self>, more: Self) -> Self {
         so_far.map_or(more, |so_far| Self {
             count: so_far.count.saturating_add(more.count),

@@ -16,7 +16,6 @@ pub(super) struct Opened {
     pub(super) chain: Chain,
     /// The last record.
     pub(super) head: Head,
-    /// Its file.
     pub(super) file: Option<DayFile>,
     pub(super) day: Day,
     pub(super) missing_line_end: bool,

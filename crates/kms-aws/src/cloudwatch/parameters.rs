@@ -21,7 +21,6 @@ enum Scalar {
     Text(String),
 }
 
-/// A whole number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub(super) struct Whole(pub(super) i64);
@@ -39,7 +38,6 @@ impl TryFrom<Scalar> for Whole {
     }
 }
 
-/// True or false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub(super) struct Flag(pub(super) bool);
@@ -77,7 +75,6 @@ impl TryFrom<Scalar> for Instant {
     }
 }
 
-/// A list.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "ListForm<T>", bound = "T: DeserializeOwned")]
 pub(super) struct List<T>(pub(super) Vec<T>);

@@ -187,7 +187,6 @@ async fn the_error_for_a_request_that_took_too_long_is_retryable() {
     assert!(str::from_utf8(response.body()).unwrap().contains("<Code>ServiceUnavailable</Code>"));
 }
 
-/// Members of requests.
 #[rustfmt::skip]
 const MEMBERS: [&str; 42] = [
     "KeyId", "Plaintext", "CiphertextBlob", "EncryptionContext", "GrantTokens", "Tags", "TagKeys", "Limit", "Marker",

@@ -117,7 +117,6 @@ impl<'a> Members<'a> {
         Some(read)
     }
 
-    /// `KeyMaterialId`.
     pub(crate) fn key_material_id(&mut self) -> Option<KeyMaterialId> {
         KeyMaterialId::parse(&self.text("KeyMaterialId", &KEY_MATERIAL_ID)?).ok()
     }
@@ -161,7 +160,6 @@ impl<'a> Members<'a> {
         Some(elements.filter_map(read).collect())
     }
 
-    /// Reads an integer.
     pub(crate) fn integer(&mut self, name: &str, range: RangeInclusive<u32>) -> Option<u32> {
         let value = find(&self.entries, name)?;
         let Json::Integer(number) = value else {
@@ -190,7 +188,6 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Reads a boolean.
     pub(crate) fn boolean(&mut self, name: &str) -> Option<bool> {
         match find(&self.entries, name)? {
             Json::Boolean(value) => Some(*value),
@@ -224,7 +221,6 @@ impl<'a> Members<'a> {
         read_pairs(value, &mut self.faults)
     }
 
-    /// `GrantTokens`.
     pub(crate) fn grant_tokens(&mut self) -> Vec<String> {
         let name = "GrantTokens";
         let Some(elements) = list(&self.entries, name, &mut self.faults) else { return Vec::new() };

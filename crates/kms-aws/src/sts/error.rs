@@ -25,7 +25,6 @@ pub(crate) enum StsFault {
     /// The operation needs a signature, but the request has none.
     #[error("Request is missing Authentication Token")]
     MissingToken,
-    /// `Action` is missing.
     #[error("The request must contain the parameter Action.")]
     MissingAction,
     /// The operation does not exist in this version of the API.

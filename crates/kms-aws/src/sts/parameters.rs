@@ -7,7 +7,6 @@ use kms_types::AccountId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-/// Most session tags.
 const TAGS_MAX: usize = 50;
 
 /// Length in characters, the regular expression of the API model, and the same rule as code.

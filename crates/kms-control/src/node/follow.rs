@@ -16,7 +16,6 @@ pub(crate) enum LocalRefusal {
     /// It does not lead, or has lost its majority. Holds the Region that it follows, if any. The command may have been
     /// forwarded.
     NotLeader(Option<RegionName>),
-    /// It has stopped.
     Stopped,
 }
 

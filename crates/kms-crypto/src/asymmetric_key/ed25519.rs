@@ -63,7 +63,6 @@ impl Ed25519Key {
     }
 }
 
-/// The public key.
 pub(super) struct Verifier {
     pure: ParsedPublicKey,
     pre_hashed: VerifyingKey,

@@ -80,7 +80,6 @@ impl EllipticKey {
     }
 }
 
-/// The public key.
 pub(super) struct Verifier {
     curve: &'static Curve,
     key: ParsedPublicKey,

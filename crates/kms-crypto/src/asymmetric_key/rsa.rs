@@ -36,7 +36,6 @@ pub(crate) fn primes_of_pkcs8(size: KeySize, pkcs8: &[u8]) -> Result<Zeroizing<V
     Ok(primes)
 }
 
-/// A key pair.
 pub(super) struct RsaKey {
     signer: RsaKeyPair,
     verifier: Verifier,

@@ -147,7 +147,7 @@ proptest! {
         hours in 1..30_u32,
         tidied in any::<bool>(),
     ) {
-        // The Region observes the material in each minute, so that there is one span.
+        // The Region observes the material in each minute, which gives one span.
         let (from, to) = (NOW - first * 60, (NOW - first * 60 + last * 60).min(NOW));
         let expiring = [Expiring { account: account(), key: key(1), valid_to: at(from + left) }];
         let mut figures = Figures::default();

@@ -50,7 +50,6 @@ impl Name {
     }
 }
 
-/// The caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caller {
     Ada,

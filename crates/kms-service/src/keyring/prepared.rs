@@ -46,7 +46,6 @@ impl Prepared {
     }
 }
 
-/// The cache.
 pub(super) struct PreparedKeys {
     /// Keys with the number of their entry in `order`.
     keys: papaya::HashMap<Version, (u64, Prepared)>,
@@ -101,7 +100,6 @@ impl PreparedKeys {
         }
     }
 
-    /// Removes a key.
     pub(super) fn forget(&self, version: &Version) {
         self.keys.pin().remove(version);
     }

@@ -5,7 +5,7 @@ use crate::{KeyRoom, KmsError, Service};
 use kms_types::{AccountId, KeyId, RegionName};
 
 impl Service {
-    /// Checks that there is room for one more key of the account in this Region.
+    /// Checks that the account's quota in this Region allows one more key.
     pub(crate) fn check_key_quota(&self, account: &AccountId) -> Result<(), KmsError> {
         let count = self.published().read(|regional, _| regional.key_count_of(account));
         check(count, self.config().quotas.keys_per_account)

@@ -26,7 +26,6 @@ impl World {
         true
     }
 
-    /// Copies a disk.
     pub(crate) fn copy_disk(&mut self, at: usize) {
         let site = &mut self.sites[at];
         site.copy = Some(Arc::new(site.disk.clone()));

@@ -23,7 +23,6 @@ struct Print<'a> {
 }
 
 impl World {
-    /// Returns the fingerprint.
     pub(crate) fn fingerprint(&self) -> u64 {
         let mut print =
             Print { world: self, hash: 0, views: vec![], times: vec![], materials: vec![], numbers: vec![] };

@@ -37,7 +37,6 @@ pub(super) fn length_of_time(text: &str) -> Result<Duration, String> {
 /// A cluster with the means to reach it as an operator.
 #[derive(Clone, Debug)]
 pub(crate) struct Cluster {
-    /// Its name.
     pub(crate) cluster_id: ClusterId,
     /// Regions and the `host:port` of their gRPC services.
     pub(crate) endpoints: Vec<(RegionName, String)>,

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 /// The voters of the control log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Voters {
-    /// All of them.
     pub(super) all: usize,
     /// Those that answer and take part in elections.
     pub(super) living: usize,
@@ -16,7 +15,6 @@ pub(super) struct Voters {
 pub(super) enum Change {
     /// A node joins, and votes once it has caught up.
     Join,
-    /// A voter leaves.
     Leave {
         /// Whether it answers.
         lives: bool,

@@ -91,11 +91,9 @@ pub(crate) struct NodeConfig {
     pub(crate) limits: Limits,
     /// How long an epoch of the Region KEK lasts, in days.
     pub(crate) kek_rotation_days: u32,
-    /// Resource quotas.
     pub(crate) quotas: kms_service::Quotas,
     /// Most keys with metrics of their own.
     pub(crate) key_series: usize,
-    /// The audit log.
     pub(crate) audit: AuditConfig,
     /// The recipients for whom backups may be made.
     pub(crate) backup_recipients: BackupRecipients,

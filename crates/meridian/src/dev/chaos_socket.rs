@@ -17,49 +17,79 @@ use tokio::task::JoinSet;
 #[serde(tag = "action", rename_all = "snake_case")]
 pub(crate) enum ChaosRequest {
     /// SIGKILL to a Region's process.
-    Kill { region: String },
+    Kill {
+        region: String,
+    },
     /// SIGSTOP.
-    Pause { region: String },
+    Pause {
+        region: String,
+    },
     /// SIGCONT.
-    Resume { region: String },
+    Resume {
+        region: String,
+    },
     /// Start a Region's process again and wait until it is ready.
-    Restart { region: String },
+    Restart {
+        region: String,
+    },
     /// Block all links of a Region.
-    Isolate { region: String },
+    Isolate {
+        region: String,
+    },
     /// Block all links between groups.
-    Partition { groups: Vec<Vec<String>> },
-    /// Unblock all links.
+    Partition {
+        groups: Vec<Vec<String>>,
+    },
     Heal,
     /// Set the one-way latency of all links or of one.
-    Latency { ms: u64, between: Option<[String; 2]> },
+    Latency {
+        ms: u64,
+        between: Option<[String; 2]>,
+    },
     /// Limit each direction of all links or of one; `None` ends the limit.
-    Bandwidth { kib: Option<u64>, between: Option<[String; 2]> },
+    Bandwidth {
+        kib: Option<u64>,
+        between: Option<[String; 2]>,
+    },
     /// Say how everything is.
     Status,
     /// Make sure that a Region has the node with this number, and that it runs. A new node starts with an empty disk.
-    AddRegion { region: String, node_id: u64, witness: bool },
+    AddRegion {
+        region: String,
+        node_id: u64,
+        witness: bool,
+    },
     /// End the node of a Region that has left the cluster, and remove its files.
-    RemoveRegion { region: String },
+    RemoveRegion {
+        region: String,
+    },
 }
 
-/// The answer.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
 pub(crate) enum ChaosReply {
-    /// It is done.
-    Done { message: String },
+    Done {
+        message: String,
+    },
     /// It cannot be done, and why.
-    Refused { message: String },
+    Refused {
+        message: String,
+    },
     /// The answer to [`ChaosRequest::Status`].
-    Status { regions: Vec<RegionStatus>, links: Vec<LinkStatus> },
+    Status {
+        regions: Vec<RegionStatus>,
+        links: Vec<LinkStatus>,
+    },
     /// The answer to [`ChaosRequest::AddRegion`]: number and gRPC address of the Region's node.
-    Added { node_id: u64, address: String },
+    Added {
+        node_id: u64,
+        address: String,
+    },
 }
 
 /// A Region's process.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct RegionStatus {
-    /// The Region.
     pub(crate) region: String,
     /// `running`, `paused`, `killed` (on request), `died` (without a request) or `left` (no longer a member).
     pub(crate) state: String,

@@ -140,7 +140,6 @@ impl DataDir {
         Ok(())
     }
 
-    /// Returns the directory.
     #[must_use]
     pub(super) fn path(&self) -> &Path {
         &self.root

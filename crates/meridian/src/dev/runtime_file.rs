@@ -24,9 +24,7 @@ pub(crate) struct RuntimeFile {
     pub(crate) front_door: String,
     /// Certificate of the authority.
     pub(crate) ca: PathBuf,
-    /// Operator's certificate.
     pub(crate) operator_cert: PathBuf,
-    /// Operator's key.
     pub(crate) operator_key: PathBuf,
     /// File of the principals.
     pub(crate) principals_file: PathBuf,
@@ -49,7 +47,6 @@ impl RuntimeFile {
 /// Addresses of one Region.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct RegionEndpoints {
-    /// The Region.
     pub(crate) region: String,
     /// `ip:port` of the AWS KMS API.
     pub(crate) api: String,

@@ -32,7 +32,6 @@ pub(super) struct Plan {
 /// What others see of a Region's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ProcessState {
-    /// Alive.
     Running,
     /// Stopped by SIGSTOP.
     Paused,

@@ -38,7 +38,6 @@ const PAGES_WAITING: usize = 2;
 /// What a call answers.
 type Pages = Messages<pb::AuditPage>;
 
-/// The service.
 #[derive(Debug)]
 pub(crate) struct AuditService {
     handles: Arc<Handles>,

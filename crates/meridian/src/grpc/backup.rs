@@ -24,7 +24,6 @@ use tonic::{Request, Response, Status};
 /// Parts that wait for the caller.
 const PARTS_WAITING: usize = 4;
 
-/// The service.
 #[derive(Debug)]
 pub(crate) struct BackupService {
     handles: Arc<Handles>,

@@ -24,7 +24,6 @@ impl<S> Guarded<S> {
         Self { stream, usage, timer }
     }
 
-    /// Returns the socket.
     pub(crate) const fn get_ref(&self) -> &S {
         &self.stream
     }

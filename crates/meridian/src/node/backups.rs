@@ -11,7 +11,6 @@ use std::sync::Arc;
 const LAST_KEY: &[u8] = b"backup/last";
 const VERSION: u8 = 1;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Backups {
     store: Arc<dyn Store>,

@@ -11,7 +11,6 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Reports until shutdown.
 pub(super) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
     loop {
         let reported = tokio::select! {

@@ -27,7 +27,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Handles {
     pub(crate) cluster_id: ClusterId,

@@ -41,7 +41,6 @@ pub(crate) struct PendingKeys {
 }
 
 impl PendingKeys {
-    /// Adds keys.
     pub(crate) fn add(&self, keys: impl IntoIterator<Item = KeyId>) {
         self.keys.lock().extend(keys);
         self.wake.notify_one();

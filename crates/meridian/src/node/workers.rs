@@ -10,7 +10,6 @@ use tokio::sync::Semaphore;
 /// How much work may wait for each thread. The longest, an RSA key of 4096 bits, takes a second or a few.
 const WAITING_PER_THREAD_MAX: usize = 8;
 
-/// The worker threads.
 #[derive(Debug)]
 pub(crate) struct WorkerThreads {
     rsa_keys: Queue,

@@ -16,7 +16,6 @@ pub(crate) struct NodeName {
     pub(crate) region: RegionName,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct NodeTls {
     name: NodeName,

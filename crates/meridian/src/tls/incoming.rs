@@ -114,7 +114,6 @@ async fn accept(
 struct Reception {
     door: TlsDoor,
     cluster_id: ClusterId,
-    /// Places of principals.
     principals: Arc<Semaphore>,
 }
 

@@ -13,7 +13,6 @@ pub(super) struct Contents {
     durable: Vec<u8>,
     /// Changes since the last sync, in order.
     unsynced: Vec<Change>,
-    /// Preallocated space.
     allocated: u64,
 }
 

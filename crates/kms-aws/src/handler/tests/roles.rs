@@ -44,7 +44,6 @@ pub(super) struct Stage {
     commands: u64,
 }
 
-/// Temporary credentials.
 #[derive(Clone, Debug)]
 pub(super) struct Credentials {
     pub(super) access_key: String,

@@ -8,7 +8,6 @@ use kms_types::GrantOperation;
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Members<'_> {
-    /// Reads `GrantToken`.
     pub(crate) fn grant_token(&mut self) -> Option<String> {
         self.text("GrantToken", &GRANT_TOKEN)
     }

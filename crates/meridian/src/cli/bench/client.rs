@@ -210,7 +210,6 @@ impl AwsClient {
     }
 }
 
-/// An HTTP connection.
 pub(super) enum Http {
     One(http1::SendRequest<Full<Bytes>>),
     Two(http2::SendRequest<Full<Bytes>>),

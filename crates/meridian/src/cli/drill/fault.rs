@@ -64,7 +64,6 @@ impl Fault {
         Self { region, cut, hand, journal, is_present: AtomicBool::new(false) }
     }
 
-    /// Returns the Region.
     pub(super) const fn region(&self) -> &RegionName {
         &self.region
     }

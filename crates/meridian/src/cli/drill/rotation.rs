@@ -11,7 +11,6 @@ use tokio::time::Instant;
 /// Time under load after the rotation.
 const AFTERWARDS: Duration = Duration::from_secs(2);
 
-/// Conducts the drill.
 pub(super) async fn conduct(stage: &Stage, settings: &Settings) -> Conducted {
     let (journal, primary) = (&stage.journal, &stage.key.primary);
     stage.load.start(settings.callers);

@@ -40,14 +40,12 @@ pub(super) struct Ciphertexts {
     pub(super) regions: u64,
     /// Decryptions that failed.
     pub(super) failed: u64,
-    /// The first error.
     pub(super) first_error: Option<String>,
 }
 
 /// An event that the cluster promises, and the longest time until then.
 #[derive(Clone, Debug)]
 pub(super) struct Goal {
-    /// The promise.
     pub(super) promise: String,
     /// The time that it took, or why it did not happen.
     pub(super) outcome: Result<Duration, String>,
@@ -55,7 +53,6 @@ pub(super) struct Goal {
 }
 
 impl Findings {
-    /// Judges every promise.
     pub(super) fn judge(&self) -> Vec<Promise> {
         let mut promises = vec![self.calls(), self.shared_changes(), self.decryptions()];
         promises.extend(self.goals.iter().map(Goal::judge));

@@ -23,7 +23,6 @@ pub(super) enum Finding {
 pub(super) struct Plan {
     /// The survivor with the furthest log, which leads the new group.
     pub(super) leader: SurveyResponse,
-    /// The other survivors.
     pub(super) others: Vec<SurveyResponse>,
     /// The members to give up, with what is known of them.
     pub(super) lost: Vec<SurveyedMember>,

@@ -16,7 +16,6 @@ const ANY: &str = "any";
 /// The recipients for whom a Region makes backups. A recipient can read all of its key material.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum BackupRecipients {
-    /// Every recipient.
     Any,
     /// Those with these fingerprints.
     These(BTreeSet<[u8; 32]>),

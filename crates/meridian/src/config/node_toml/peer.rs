@@ -20,7 +20,6 @@ pub(super) struct RawPeer {
 /// A member of the cluster as others reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// Its Region.
     pub(crate) region: RegionName,
     /// Its number in the control log's membership.
     pub(crate) node_id: u64,

@@ -16,7 +16,6 @@ use kms_types::{Partition, RoleId};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// The service.
 #[derive(Debug)]
 pub(crate) struct RolesService {
     handles: Arc<Handles>,

@@ -17,10 +17,8 @@ use kms_types::{AccessKeyId, Partition, PrincipalId};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
-/// Longest certificate URI.
 const CERTIFICATE_BYTES_MAX: usize = 2_048;
 
-/// The service.
 #[derive(Debug)]
 pub(crate) struct IdentityService {
     handles: Arc<Handles>,

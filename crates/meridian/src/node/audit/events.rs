@@ -50,7 +50,6 @@ const NOTES_AT_ONCE: usize = 1000;
 /// Updates of rows whose events are recorded.
 #[derive(Debug, Default)]
 struct Notes {
-    /// Rows of keys.
     keys: WriteBatch,
     /// Rows of deleted keys that are recorded, to be removed.
     deleted: WriteBatch,

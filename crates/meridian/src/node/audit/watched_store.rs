@@ -4,7 +4,6 @@ use super::store_trouble::StoreTrouble;
 use kms_store::{DurableCallback, Keyspace, Row, Store, StoreError, WriteBatch};
 use std::sync::Arc;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct WatchedStore<S> {
     store: S,

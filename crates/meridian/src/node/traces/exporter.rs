@@ -7,7 +7,6 @@ use opentelemetry_sdk::trace::{SpanData, SpanExporter};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct ReportingExporter {
     exporter: Otlp,

@@ -23,7 +23,6 @@ const NOTED_AFTER: usize = 100;
 pub(crate) struct RecordedTo(Arc<AtomicU64>);
 
 impl RecordedTo {
-    /// Returns the index.
     pub(crate) fn index(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
