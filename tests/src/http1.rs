@@ -116,14 +116,15 @@ impl RawRequest {
     ) -> RawResponse {
         let connect = tokio::time::timeout(DEADLINE, TcpStream::connect(address));
         let socket = connect.await.expect("the server accepts in time").expect("the server accepts connections");
-        self.send_tls_over(socket, (address, authority), between).await
+        self.send_tls_over(socket, address, authority, between).await
     }
 
     /// Sends it like [`send_tls_in_halves`](Self::send_tls_in_halves), but over an open connection.
     pub async fn send_tls_over(
         &self,
         socket: TcpStream,
-        (address, authority): (&str, &Path),
+        address: &str,
+        authority: &Path,
         between: impl Future<Output = ()>,
     ) -> RawResponse {
         let name = address.rsplit_once(':').expect("an address and a port").0;

@@ -83,10 +83,10 @@ pub fn histories_are_the_models(state: &ControlState, model: &Model) -> Result<(
             (h.region.clone(), h.material_id, h.from.at, h.installed.map(|mark| mark.at), ended)
         });
         let mut actual: Vec<_> = actual.collect();
-        let lives = model.lives(key_id).iter().cloned();
-        let mut expected: Vec<_> = lives
-            .map(|(r, m, from, installed, end)| (r, m, from, installed, end.map(|(at, end)| (at, end.as_str()))))
-            .collect();
+        let expected = model.holdings(key_id).iter().map(|h| {
+            (h.region.clone(), h.material_id, h.from, h.installed, h.ended.map(|(at, end)| (at, end.as_str())))
+        });
+        let mut expected: Vec<_> = expected.collect();
         actual.sort();
         expected.sort();
         let gone = !model.keys().any(|(known, _)| known == key_id);

@@ -6,8 +6,6 @@ mod directory;
 mod imports;
 mod residency;
 
-pub use residency::Lifetime;
-
 pub use directory::{DirectoryModel, Role, User};
 
 use kms_core::control::{ControlBody, ControlCommand, CreateKeySet, ProposalId, RegionRole, StageMaterial};
@@ -64,7 +62,7 @@ impl Model {
         let external = key_before.is_some_and(|key| key.external);
         let verdict = self.follow(command).is_some();
         if verdict {
-            self.note_lives(command, was_ready, external);
+            self.follow_holdings(command, was_ready, external);
         }
         self.verdicts.insert(command.proposal_id, verdict);
         verdict

@@ -34,7 +34,7 @@ async fn usage_comes_before_state() {
     for operation in USES.into_iter().filter(|operation| *operation != KmsOperation::GetPublicKey) {
         let (_, usage) = kind_for(operation);
         let key_id = if usage == KeyUsage::SignVerify { &encrypting } else { &signing };
-        let result = cluster.perform((HERE, operation), &caller, key_id, b"nothing that it takes", false).await;
+        let result = cluster.perform(HERE, operation, &caller, key_id, b"nothing that it takes", false).await;
         assert!(
             matches!(result, Err(KmsError::InvalidKeyUsage(KeyMisuse::Operation { .. }))),
             "{operation:?}: {result:?}"

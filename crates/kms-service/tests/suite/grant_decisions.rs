@@ -119,11 +119,11 @@ async fn each_operation_is_permitted_by_its_own_grant_and_by_no_other() {
             }
             allow(&cluster, &key_id, ALICE, &[granted]).await;
         }
-        let without = cluster.perform((HERE, operation), &caller, &key_id, &input, false).await;
+        let without = cluster.perform(HERE, operation, &caller, &key_id, &input, false).await;
         assert!(is_denied(&without), "{operation:?}: {without:?}");
         for (index, granted) in own.iter().enumerate() {
             allow(&cluster, &key_id, ALICE, &[*granted]).await;
-            let with = cluster.perform((HERE, operation), &caller, &key_id, &input, false).await;
+            let with = cluster.perform(HERE, operation, &caller, &key_id, &input, false).await;
             assert_eq!(with.is_ok(), index + 1 == own.len(), "{operation:?}: {with:?}");
         }
     }

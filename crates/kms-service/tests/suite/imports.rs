@@ -369,8 +369,8 @@ async fn a_disabled_key_accepts_imports_and_deletions_of_material() {
     let door = cluster.door(HERE, &key_id).await;
     door.import(&[7; 32]).await.unwrap();
     let caller = admin(()).caller;
-    cluster.manage((HERE, KmsOperation::CreateGrant), &caller, &key_id).await.unwrap();
-    cluster.manage((HERE, KmsOperation::CreateGrant), &caller, &key_id).await.unwrap();
+    cluster.manage(HERE, KmsOperation::CreateGrant, &caller, &key_id).await.unwrap();
+    cluster.manage(HERE, KmsOperation::CreateGrant, &caller, &key_id).await.unwrap();
     cluster.at(HERE).disable_key(admin(DisableKeyRequest { key_id: key_id.clone() })).await.unwrap();
     let again = cluster.door(HERE, &key_id).await;
     again.import(&[7; 32]).await.unwrap();
@@ -378,7 +378,7 @@ async fn a_disabled_key_accepts_imports_and_deletions_of_material() {
     cluster.delete_import(HERE, &key_id, None).await.unwrap();
     assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
     for operation in [KmsOperation::ListGrants, KmsOperation::RetireGrant, KmsOperation::RevokeGrant] {
-        cluster.manage((HERE, operation), &caller, &key_id).await.unwrap();
+        cluster.manage(HERE, operation, &caller, &key_id).await.unwrap();
     }
     // As AWS documents it, a key that waited for its material is Enabled with it.
     again.import(&[7; 32]).await.unwrap();

@@ -25,11 +25,11 @@ async fn each_operation_succeeds_for_authorised_callers_only() {
         let (key_id, input) = prepared(&cluster, operation).await;
         let arn = cluster.describe(HERE, &key_id).await.unwrap().arn.to_string();
         for name in [&key_id, &arn] {
-            cluster.perform((HERE, operation), &admin(()).caller, name, &input, false).await.unwrap();
+            cluster.perform(HERE, operation, &admin(()).caller, name, &input, false).await.unwrap();
         }
         for stranger in [unprivileged(()).caller, admin_of(OTHER_ACCOUNT, ()).caller] {
             for dry_run in [false, true] {
-                let error = cluster.perform((HERE, operation), &stranger, &arn, &input, dry_run).await.unwrap_err();
+                let error = cluster.perform(HERE, operation, &stranger, &arn, &input, dry_run).await.unwrap_err();
                 assert!(matches!(error, KmsError::AccessDenied(_)), "{operation:?}: {error:?}");
             }
         }
@@ -41,7 +41,7 @@ async fn a_dry_run_of_each_operation_reports_success() {
     let cluster = Cluster::new(&[HERE]);
     for operation in USES.into_iter().filter(|operation| *operation != KmsOperation::GetPublicKey) {
         let (key_id, input) = prepared(&cluster, operation).await;
-        let error = cluster.perform((HERE, operation), &admin(()).caller, &key_id, &input, true).await.unwrap_err();
+        let error = cluster.perform(HERE, operation, &admin(()).caller, &key_id, &input, true).await.unwrap_err();
         assert_eq!(error, KmsError::DryRun, "{operation:?}");
         let text = "The request would have succeeded, but the DryRun option is set.";
         assert_eq!(error.to_string(), text);
@@ -67,7 +67,7 @@ async fn each_operation_refuses_keys_of_every_other_usage() {
             let misuse = KeyMisuse::Operation { key: arn.clone(), usage: *usage, operation };
             let expected = KmsError::InvalidKeyUsage(misuse);
             for dry_run in [false, true] {
-                let error = cluster.perform((HERE, operation), &admin(()).caller, key_id, b"x", dry_run).await;
+                let error = cluster.perform(HERE, operation, &admin(()).caller, key_id, b"x", dry_run).await;
                 assert_eq!(error.unwrap_err(), expected, "{operation:?}");
             }
             let text = format!("{arn} key usage is {usage} which is not valid for {operation:?}.");
@@ -81,11 +81,10 @@ async fn a_missing_key_is_not_found() {
     let cluster = Cluster::new(&[HERE]);
     let absent = "1234abcd-12ab-34cd-56ef-1234567890ab";
     for operation in USES {
-        let error = cluster.perform((HERE, operation), &admin(()).caller, absent, b"x", false).await.unwrap_err();
+        let error = cluster.perform(HERE, operation, &admin(()).caller, absent, b"x", false).await.unwrap_err();
         let text = format!("Key 'arn:aws:kms:{HERE}:111122223333:key/{absent}' does not exist");
         assert_eq!(error.to_string(), text, "{operation:?}");
-        let denied =
-            cluster.perform((HERE, operation), &unprivileged(()).caller, absent, b"x", false).await.unwrap_err();
+        let denied = cluster.perform(HERE, operation, &unprivileged(()).caller, absent, b"x", false).await.unwrap_err();
         assert!(matches!(denied, KmsError::AccessDenied(_)), "{operation:?}: {denied:?}");
     }
 }
@@ -100,7 +99,7 @@ async fn a_destroyed_key_cannot_be_used_from_the_cache() {
     for operation in [KmsOperation::Sign, KmsOperation::GenerateMac, KmsOperation::Encrypt] {
         let (key_id, input) = prepared(&cluster, operation).await;
         let caller = admin(()).caller;
-        let perform = || cluster.perform((HERE, operation), &caller, &key_id, &input, false);
+        let perform = || cluster.perform(HERE, operation, &caller, &key_id, &input, false);
         perform().await.unwrap();
         prepared_keys(&cluster, 1);
         let request = ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: Some(7) };
@@ -118,7 +117,7 @@ async fn deleted_and_expired_material_leaves_the_cache() {
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
     let door = cluster.door(HERE, &key_id).await;
     let caller = admin(()).caller;
-    let encrypt = || cluster.perform((HERE, KmsOperation::Encrypt), &caller, &key_id, b"", false);
+    let encrypt = || cluster.perform(HERE, KmsOperation::Encrypt, &caller, &key_id, b"", false);
     door.import(&[7; 32]).await.unwrap();
     encrypt().await.unwrap();
     prepared_keys(&cluster, 1);

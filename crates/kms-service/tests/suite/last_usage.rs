@@ -129,10 +129,10 @@ async fn every_tracked_operation_is_recorded_by_name_and_dry_runs_are_not() {
         let input = cluster.input_for(A, operation, &key_id).await;
         cluster.advance(Duration::from_secs(1));
         let before = last(&cluster, A, &key_id).await;
-        let dry = cluster.perform((A, operation), &caller, &key_id, &input, true).await;
+        let dry = cluster.perform(A, operation, &caller, &key_id, &input, true).await;
         assert_eq!(dry.is_ok(), operation == KmsOperation::GetPublicKey);
         assert_eq!(last(&cluster, A, &key_id).await, before, "{operation:?}");
-        cluster.perform((A, operation), &caller, &key_id, &input, false).await.unwrap();
+        cluster.perform(A, operation, &caller, &key_id, &input, false).await.unwrap();
         // GetPublicKey is the only one that AWS does not track.
         let is_tracked = operation != KmsOperation::GetPublicKey;
         let expected = if is_tracked { Some((operation.name(), cluster.now())) } else { before };

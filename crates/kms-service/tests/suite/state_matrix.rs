@@ -99,7 +99,7 @@ impl Cell {
         };
         self.give_alias(&cluster, &key_id).await;
         if matches!(self.operation, KmsOperation::RetireGrant | KmsOperation::RevokeGrant) && !external {
-            cluster.manage((HERE, KmsOperation::CreateGrant), &admin(()).caller, &key_id).await.unwrap();
+            cluster.manage(HERE, KmsOperation::CreateGrant, &admin(()).caller, &key_id).await.unwrap();
         }
         // A primary with replicas waits for them instead.
         let waits_alone = self.state == KeyState::PendingDeletion;
@@ -197,13 +197,13 @@ impl Cell {
         let Case { cluster, key_id, input, import } = self.prepare().await;
         let entry = cluster.at(HERE).published().key(&KeyId::parse(&key_id).unwrap()).unwrap();
         assert_eq!(entry.state(), self.state, "{self:?}");
-        let (place, caller) = ((HERE, self.operation), admin(()).caller);
+        let caller = admin(()).caller;
         let answer = if USES.contains(&self.operation) {
-            cluster.perform(place, &caller, &key_id, &input, false).await
+            cluster.perform(HERE, self.operation, &caller, &key_id, &input, false).await
         } else if let (KmsOperation::ImportKeyMaterial, Some(request)) = (self.operation, import) {
             cluster.at(HERE).import_key_material(admin(request)).await.map(drop)
         } else {
-            cluster.manage(place, &caller, &key_id).await
+            cluster.manage(HERE, self.operation, &caller, &key_id).await
         };
         match state_matrix::check(self.operation, self.state) {
             Err(fault) => {

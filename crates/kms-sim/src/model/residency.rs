@@ -6,8 +6,21 @@ use kms_core::control::{ControlBody, ControlCommand, HoldingEnd, InitialProperti
 use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A Region's time with a material version: from, known to be installed, ended and why.
-pub type Lifetime = (RegionName, KeyMaterialId, Timestamp, Option<Timestamp>, Option<(Timestamp, HoldingEnd)>);
+/// A period in which a Region holds a material version.
+#[derive(Clone, Debug)]
+pub(crate) struct Holding {
+    pub(crate) region: RegionName,
+    pub(crate) material_id: KeyMaterialId,
+    pub(crate) from: Timestamp,
+    pub(crate) installed: Option<Timestamp>,
+    pub(crate) ended: Option<(Timestamp, HoldingEnd)>,
+}
+
+impl Holding {
+    fn begin(region: &RegionName, material_id: KeyMaterialId, from: Timestamp) -> Self {
+        Self { region: region.clone(), material_id, from, installed: None, ended: None }
+    }
+}
 
 /// The model's state of residency.
 #[derive(Clone, Debug, Default)]
@@ -18,21 +31,20 @@ pub(super) struct Residency {
     accounts: BTreeMap<KeyId, AccountId>,
     /// Properties of resources that are being created.
     creating: BTreeMap<(KeyId, RegionName), InitialProperties>,
-    lives: BTreeMap<KeyId, Vec<Lifetime>>,
+    holdings: BTreeMap<KeyId, Vec<Holding>>,
     /// Activated material, with the excluded Regions.
     without: BTreeMap<KeyMaterialId, BTreeSet<RegionName>>,
 }
 
 impl Model {
     /// Returns the history of every material version of a key.
-    #[must_use]
-    pub fn lives(&self, key_id: &KeyId) -> &[Lifetime] {
-        self.residency.lives.get(key_id).map_or(&[], Vec::as_slice)
+    pub(crate) fn holdings(&self, key_id: &KeyId) -> &[Holding] {
+        self.residency.holdings.get(key_id).map_or(&[], Vec::as_slice)
     }
 
     /// Returns all keys that were ever created.
     pub fn keys_ever(&self) -> impl Iterator<Item = &KeyId> {
-        self.residency.lives.keys()
+        self.residency.holdings.keys()
     }
 
     pub(super) fn allowed(
@@ -43,7 +55,7 @@ impl Model {
         region: &RegionName,
     ) -> Option<()> {
         let Residency { rules, accepted, .. } = &self.residency;
-        allowed(rules, accepted, (account, key_id, tags), region).then_some(())
+        allowed(rules, accepted, account, key_id, tags, region).then_some(())
     }
 
     pub(super) fn account_of(&self, key_id: &KeyId) -> Option<AccountId> {
@@ -59,7 +71,7 @@ impl Model {
                 let account = self.account_of(key_id)?;
                 let creating = self.residency.creating.get(&(*key_id, region.clone()));
                 let tags: Vec<_> = creating.iter().map(|initial| &initial.tags).collect();
-                allowed(&b.rules, &b.accepted, (&account, key_id, &tags), region).then_some(())?;
+                allowed(&b.rules, &b.accepted, &account, key_id, &tags, region).then_some(())?;
             }
         }
         self.residency.version += 1;
@@ -69,60 +81,60 @@ impl Model {
     }
 
     /// Records which Regions gain or lose material through an accepted command. `was_ready` is from before the command.
-    pub(super) fn note_lives(&mut self, command: &ControlCommand, was_ready: bool, external: bool) {
+    pub(super) fn follow_holdings(&mut self, command: &ControlCommand, was_ready: bool, external: bool) {
         let (me, at) = (&command.region, command.at);
         let residency = &mut self.residency;
         match &command.body {
             ControlBody::CreateKeySet(b) => {
                 residency.accounts.insert(b.key_id, b.account);
                 residency.creating.insert((b.key_id, me.clone()), b.initial.clone());
-                let lives = residency.lives.entry(b.key_id).or_default();
-                lives.extend(b.first.iter().map(|(id, _)| (me.clone(), *id, at, None, None)));
+                let holdings = residency.holdings.entry(b.key_id).or_default();
+                holdings.extend(b.first.iter().map(|(id, _)| Holding::begin(me, *id, at)));
                 residency.without.extend(b.first.iter().map(|(id, _)| (*id, BTreeSet::new())));
             }
             ControlBody::AddReplica(b) => {
                 residency.creating.insert((b.key_id, b.replica.clone()), b.initial.clone());
-                let lives = residency.lives.entry(b.key_id).or_default();
-                lives.extend(b.boxes.keys().map(|id| (b.replica.clone(), *id, at, None, None)));
+                let holdings = residency.holdings.entry(b.key_id).or_default();
+                holdings.extend(b.boxes.keys().map(|id| Holding::begin(&b.replica, *id, at)));
             }
             ControlBody::ReplicaReady { key_id, .. } => {
                 residency.creating.remove(&(*key_id, me.clone()));
                 let without = residency.without.clone();
                 let received = |id: &KeyMaterialId| without.get(id).is_some_and(|regions| !regions.contains(me));
-                let installed = |life: &&mut Lifetime| !was_ready && life.0 == *me && received(&life.1);
-                residency.open(key_id).filter(installed).for_each(|life| life.3 = life.3.or(Some(at)));
+                let installed = |it: &&mut Holding| !was_ready && it.region == *me && received(&it.material_id);
+                residency.open(key_id).filter(installed).for_each(|it| it.installed = it.installed.or(Some(at)));
             }
             ControlBody::RemoveReplica { key_id, .. } => {
                 residency.creating.remove(&(*key_id, me.clone()));
-                let mine = |life: &&mut Lifetime| life.0 == *me;
-                residency.open(key_id).filter(mine).for_each(|life| life.4 = Some((at, HoldingEnd::ReplicaRemoved)));
+                let mine = |it: &&mut Holding| it.region == *me;
+                residency.open(key_id).filter(mine).for_each(|it| it.ended = Some((at, HoldingEnd::ReplicaRemoved)));
             }
             ControlBody::DeleteKeySet { key_id } => {
-                residency.open(key_id).for_each(|life| life.4 = Some((at, HoldingEnd::KeyDeleted)));
+                residency.open(key_id).for_each(|it| it.ended = Some((at, HoldingEnd::KeyDeleted)));
             }
             ControlBody::StageMaterial(b) => {
-                let lives = residency.lives.entry(b.key_id).or_default();
-                lives.extend(b.boxes.keys().map(|region| (region.clone(), b.material_id, at, None, None)));
+                let holdings = residency.holdings.entry(b.key_id).or_default();
+                holdings.extend(b.boxes.keys().map(|region| Holding::begin(region, b.material_id, at)));
             }
             ControlBody::ActivateMaterial(b) if !external => {
                 residency.without.insert(b.material_id, b.without.clone());
-                let asked = |life: &&mut Lifetime| life.1 == b.material_id && !b.without.contains(&life.0);
-                residency.open(&b.key_id).filter(asked).for_each(|life| life.3 = Some(at));
+                let asked = |it: &&mut Holding| it.material_id == b.material_id && !b.without.contains(&it.region);
+                residency.open(&b.key_id).filter(asked).for_each(|it| it.installed = Some(at));
             }
             ControlBody::ReportImport(b) => {
-                let mine = |life: &&mut Lifetime| life.0 == *me && life.1 == b.material_id;
-                let known = residency.open(&b.key_id).any(|life| mine(&&mut *life));
+                let mine = |it: &&mut Holding| it.region == *me && it.material_id == b.material_id;
+                let known = residency.open(&b.key_id).any(|it| mine(&&mut *it));
                 if b.present && !known {
-                    let lives = residency.lives.entry(b.key_id).or_default();
-                    lives.push((me.clone(), b.material_id, at, Some(at), None));
+                    let holdings = residency.holdings.entry(b.key_id).or_default();
+                    holdings.push(Holding { installed: Some(at), ..Holding::begin(me, b.material_id, at) });
                 } else if !b.present {
                     let ended = Some((at, HoldingEnd::ImportRemoved));
-                    residency.open(&b.key_id).filter(mine).for_each(|life| life.4 = ended);
+                    residency.open(&b.key_id).filter(mine).for_each(|it| it.ended = ended);
                 }
             }
             ControlBody::WithdrawImportedMaterial { key_id, material_id, .. } => {
-                let of_it = |life: &&mut Lifetime| life.1 == *material_id;
-                residency.open(key_id).filter(of_it).for_each(|life| life.4 = Some((at, HoldingEnd::Withdrawn)));
+                let of_it = |it: &&mut Holding| it.material_id == *material_id;
+                residency.open(key_id).filter(of_it).for_each(|it| it.ended = Some((at, HoldingEnd::Withdrawn)));
             }
             ControlBody::RegisterRegion(_)
             | ControlBody::ActivateMaterial(_)
@@ -144,15 +156,17 @@ impl Model {
 }
 
 impl Residency {
-    fn open(&mut self, key_id: &KeyId) -> impl Iterator<Item = &mut Lifetime> {
-        self.lives.get_mut(key_id).into_iter().flatten().filter(|life| life.4.is_none())
+    fn open(&mut self, key_id: &KeyId) -> impl Iterator<Item = &mut Holding> {
+        self.holdings.get_mut(key_id).into_iter().flatten().filter(|it| it.ended.is_none())
     }
 }
 
 fn allowed(
     rules: &[ResidencyRule],
     accepted: &BTreeSet<(KeyId, RegionName)>,
-    (account, key_id, tags): (&AccountId, &KeyId, &[&BTreeMap<String, String>]),
+    account: &AccountId,
+    key_id: &KeyId,
+    tags: &[&BTreeMap<String, String>],
     region: &RegionName,
 ) -> bool {
     if accepted.contains(&(*key_id, region.clone())) {

@@ -44,7 +44,8 @@ impl Cluster {
     /// Executes the operation in one Region.
     pub(crate) async fn manage(
         &self,
-        (at, operation): (&str, KmsOperation),
+        at: &str,
+        operation: KmsOperation,
         caller: &Caller,
         key_id: &str,
     ) -> Result<(), KmsError> {

@@ -97,7 +97,8 @@ impl Cluster {
     /// Executes the operation with an input created for it.
     pub(crate) async fn perform(
         &self,
-        (at, operation): (&str, KmsOperation),
+        at: &str,
+        operation: KmsOperation,
         caller: &Caller,
         key_id: &str,
         input: &[u8],
