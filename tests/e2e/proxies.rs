@@ -44,7 +44,7 @@ async fn the_client_of_a_load_balancer_is_the_one_that_it_names() {
     assert_eq!(cluster.call(US, "DescribeKey", &describe).await.0, 400, "another address");
     let socket = connect(&address, HEADER).await;
     let request = cluster.request(US, "DescribeKey", &describe);
-    let answer = request.send_tls_over(socket, (&address, &cluster.authority()), async {}).await;
+    let answer = request.send_tls_over(socket, &address, &cluster.authority(), async {}).await;
     assert_eq!(answer.status, 200, "{answer:?}");
 
     let data_dir = cluster.data_dir(US);

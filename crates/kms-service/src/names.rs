@@ -121,7 +121,7 @@ impl Service {
     pub(crate) fn unclaimed_names(&self, document: &PolicyDocument, directory: &IdentityState) -> Vec<String> {
         let file = self.published().file_names();
         let is_unclaimed = |arn: &&str| {
-            directory.lacks(arn) && directory.meant(arn, document.names()) == Meant::Nobody && !file.has(arn)
+            directory.lacks(arn) && directory.meant(arn, document.names()) == Meant::Unknown && !file.has(arn)
         };
         let names: BTreeSet<&str> = document.principal_arns().filter(is_unclaimed).collect();
         names.into_iter().map(str::to_owned).collect()
@@ -131,7 +131,7 @@ impl Service {
     pub(crate) fn gone(&self, arn: &str, names: NameEpoch, directory: &IdentityState) -> Option<String> {
         match directory.meant(arn, names) {
             Meant::Gone { unique_id } if !self.published().file_names().has(arn) => Some(unique_id),
-            Meant::Gone { .. } | Meant::Present | Meant::Nobody => None,
+            Meant::Gone { .. } | Meant::Present | Meant::Unknown => None,
         }
     }
 }

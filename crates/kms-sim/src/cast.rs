@@ -105,6 +105,6 @@ pub fn initial(at: Timestamp) -> InitialProperties {
         policy: format!("policy of {at}"),
         policy_names: Default::default(),
         description: String::new(),
-        tags: BTreeMap::from([("life".to_owned(), at.to_string())]),
+        tags: BTreeMap::from([("created".to_owned(), at.to_string())]),
     }
 }

@@ -227,12 +227,12 @@ impl Proposer {
             Wish::Ready => {
                 let waiting = set.holders.iter().find(|(_, h)| h.status != kms_core::control::HolderStatus::Ready);
                 let region = waiting.map_or(chosen, |(region, _)| region.clone());
-                let added_at = life(set, &region, draw);
+                let added_at = added_at(set, &region, draw);
                 (region, ControlBody::ReplicaReady { key_id, added_at })
             }
             Wish::Remove => {
                 let region = other.unwrap_or(leader);
-                let added_at = life(set, &region, draw);
+                let added_at = added_at(set, &region, draw);
                 (region, ControlBody::RemoveReplica { key_id, added_at })
             }
             Wish::Delete => (leader, ControlBody::DeleteKeySet { key_id }),
@@ -356,7 +356,7 @@ fn activate(set: &KeySet, expected_epoch: u64, draw: &Draw) -> ControlBody {
 }
 
 /// Returns when the Region was added or, with a flaw, an earlier time.
-fn life(set: &KeySet, region: &RegionName, draw: &Draw) -> Timestamp {
+fn added_at(set: &KeySet, region: &RegionName, draw: &Draw) -> Timestamp {
     let earlier = u64::from(draw.flaw == Some(Flaw::Epoch));
     let added_at = set.holders.get(region).map_or(0, |holder| holder.added_at.millis());
     Timestamp::from_millis(added_at.saturating_sub(earlier))

@@ -47,9 +47,9 @@ pub(crate) fn api() -> Api {
         100,
     );
     let ports = Ports {
-        control: Arc::new(Nobody),
+        control: Arc::new(Absent),
         regional,
-        peers: Arc::new(Nobody),
+        peers: Arc::new(Absent),
         clock: Arc::new(Still),
         entropy,
         workers: Arc::new(AtOnce),
@@ -57,7 +57,7 @@ pub(crate) fn api() -> Api {
     let service = Service::new(ServiceConfig::new(region.clone()), published, Arc::new(keyring), ports);
     let audit = Arc::new(Audit::open(region));
     let ids: kms_aws::RequestIds = Arc::new(|| [7; 16]);
-    let (history, figures) = (Arc::new(Nobody), Arc::new(Nobody));
+    let (history, figures) = (Arc::new(Absent), Arc::new(Absent));
     Api::new(Arc::new(service), Arc::new(principals()), Arc::new(Still), ids, audit, history, figures)
 }
 
@@ -88,7 +88,7 @@ impl Audit {
             volume: Arc::new(DiskVolume::new(PathBuf::from(directory.path()))),
             clock: Arc::new(|| Timestamp::from_millis(MILLIS)),
             event_ids: Arc::new(|| Uuid::from_bytes([7; 16])),
-            signer: Arc::new(Nobody),
+            signer: Arc::new(Absent),
         };
         let options = WriterOptions {
             reserve_bytes: 0,
@@ -181,9 +181,9 @@ impl RegionalLog for Memory {
 
 /// What no request of the benchmark needs: the control log, other Regions, signatures, histories and figures.
 #[derive(Debug)]
-struct Nobody;
+struct Absent;
 
-impl ControlLog for Nobody {
+impl ControlLog for Absent {
     fn propose(&self, _: ControlBody) -> PortFuture<'_, Result<Committed, ControlLogError>> {
         Box::pin(async { Err(ControlLogError::NoMajority { sent: false }) })
     }
@@ -197,7 +197,7 @@ impl ControlLog for Nobody {
     }
 }
 
-impl Peers for Nobody {
+impl Peers for Absent {
     fn replica_report<'a>(
         &'a self,
         region: &'a RegionName,
@@ -212,19 +212,19 @@ impl Peers for Nobody {
     }
 }
 
-impl Signer for Nobody {
+impl Signer for Absent {
     fn sign(&self, _: &[u8]) -> Result<Signature, SignerError> {
         Err(SignerError)
     }
 }
 
-impl EventHistory for Nobody {
+impl EventHistory for Absent {
     fn look_up(&self, _: HistoryQuery) -> PortFuture<'_, Result<HistoryPage, HistoryFault>> {
         Box::pin(async { Err(HistoryFault::Busy) })
     }
 }
 
-impl KeyFigures for Nobody {
+impl KeyFigures for Absent {
     fn statistics(&self, _: Vec<(Metric, Window)>) -> PortFuture<'_, Result<Vec<Points>, FiguresFault>> {
         Box::pin(async { Ok(Vec::new()) })
     }

@@ -109,7 +109,7 @@ fn a_name_means_who_had_it_when_the_text_was_written_or_else_who_got_it_first() 
             let expected = match meant {
                 Some(_) if meant == present => Meant::Present,
                 Some(earlier) => gone(&format!("AIDA{earlier}")),
-                None => Meant::Nobody,
+                None => Meant::Unknown,
             };
             for epoch in epochs {
                 assert_eq!(directory.meant(ZOE, epoch), expected, "sequence {number}");
@@ -132,7 +132,7 @@ fn the_path_belongs_to_the_name_but_not_in_arns_of_sessions() {
     assert_eq!(directory.meant(OPS, first), gone("AROA1"));
     assert_eq!(directory.meant("arn:aws:iam::111122223333:role/team/ops", first), Meant::Present);
     assert_eq!(directory.meant(SESSION, first), gone("AROA1:night"));
-    assert_eq!(directory.meant(OPS, directory.latest_epoch()), Meant::Nobody);
+    assert_eq!(directory.meant(OPS, directory.latest_epoch()), Meant::Unknown);
     assert_eq!(directory.meant(SESSION, directory.latest_epoch()), Meant::Present);
     let since = |path: Option<&str>| {
         let path = path.map(|path| IamPath::parse(path).unwrap());
@@ -157,7 +157,7 @@ fn users_and_roles_have_names_of_their_own_and_others_are_not_in_the_directory()
         "zoe",
         "",
     ] {
-        assert_eq!(directory.meant(other, NameEpoch::FIRST), Meant::Nobody, "{other}");
+        assert_eq!(directory.meant(other, NameEpoch::FIRST), Meant::Unknown, "{other}");
         assert_eq!(directory.epoch_of([other]), NameEpoch::FIRST, "{other}");
     }
 }

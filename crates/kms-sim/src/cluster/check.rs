@@ -24,9 +24,9 @@ impl Cluster {
         for node in &self.nodes {
             self.check_node(node).map_err(|broken| format!("{}: {broken}", node.region))?;
         }
-        for ((region, key_id), life) in &self.kept {
+        for ((region, key_id), created_at) in &self.kept {
             let node = self.node(|n| n.region == *region);
-            if node.regional.key(key_id).is_none_or(|record| record.created_at != *life) {
+            if node.regional.key(key_id).is_none_or(|record| record.created_at != *created_at) {
                 return Err(format!("{region}: {key_id} is deleted although its deletion was cancelled"));
             }
         }
@@ -48,8 +48,8 @@ impl Cluster {
         }
         for record in node.regional.keys_after(None) {
             // The properties contain the time of the proposal, which identifies the replica.
-            let life = record.created_at.millis().to_string();
-            if record.tags.get("life") != Some(&life) {
+            let created_at = record.created_at.millis().to_string();
+            if record.tags.get("created") != Some(&created_at) {
                 return Err(format!("{} has properties of an earlier replica", record.key_id));
             }
         }

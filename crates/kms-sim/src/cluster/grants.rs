@@ -43,17 +43,17 @@ impl Cluster {
     /// replica.
     pub(super) fn check_grants(&self) -> Result<(), String> {
         let mut found = BTreeSet::new();
-        let mut lives = BTreeSet::new();
+        let mut replicas = BTreeSet::new();
         for node in &self.nodes {
             for record in node.regional.keys_after(None) {
-                let life = (node.region.clone(), record.key_id, record.created_at);
+                let replica = (node.region.clone(), record.key_id, record.created_at);
                 let grants = node.regional.grants_of(&record.key_id, None);
-                found.extend(grants.map(|g| (life.0.clone(), life.1, life.2, g.grant_id)));
-                lives.insert(life);
+                found.extend(grants.map(|g| (replica.0.clone(), replica.1, replica.2, g.grant_id)));
+                replicas.insert(replica);
             }
         }
-        let lives_on = |g: &&Granted| lives.contains(&(g.0.clone(), g.1, g.2));
-        let expected: BTreeSet<_> = self.granted.iter().filter(lives_on).cloned().collect();
+        let exists = |g: &&Granted| replicas.contains(&(g.0.clone(), g.1, g.2));
+        let expected: BTreeSet<_> = self.granted.iter().filter(exists).cloned().collect();
         if found == expected { Ok(()) } else { Err(format!("grants are {found:?}, not {expected:?}")) }
     }
 }

@@ -94,11 +94,11 @@ impl Cluster {
             }
         }
         for (import, ends) in &self.imported {
-            let (region, key_id, life, material_id, created_at) = import;
+            let (region, key_id, key_created_at, material_id, created_at) = import;
             let set = self.latest.key_set(key_id);
             let version = set.and_then(|set| set.material(material_id)).filter(|m| m.created_at == *created_at);
             let node = self.nodes.iter().find(|n| n.region == *region);
-            let record = node.and_then(|n| n.regional.key(key_id)).filter(|r| r.created_at == *life);
+            let record = node.and_then(|n| n.regional.key(key_id)).filter(|r| r.created_at == *key_created_at);
             let (Some(_), Some(record)) = (version, record) else { continue };
             if ends.is_none_or(|ends| self.now < ends) && !record.has_material(material_id) {
                 return Err(format!("{import:?} is lost"));

@@ -1,6 +1,6 @@
 //! Commands about imported material.
 
-use super::{Draw, Flaw, Proposer, Wish, life};
+use super::{Draw, Flaw, Proposer, Wish, added_at};
 use crate::cast;
 use kms_core::control::{ControlBody, KeySet, MaterialVersion, OfferImportedMaterial, ReportImport};
 use kms_types::{KeyMaterialId, RegionName};
@@ -24,7 +24,7 @@ impl Proposer {
         let latest = set.materials.last();
         let differs = |region: &&RegionName| latest.is_some_and(|m| m.imported_by.contains(*region) != present);
         let region = set.holders.keys().find(differs).cloned().unwrap_or_else(|| cast::region(draw.region));
-        let added_at = life(set, &region, draw);
+        let added_at = added_at(set, &region, draw);
         let material_id = self.version_or_another(latest, draw);
         let body = ReportImport { key_id: set.key_id, added_at, material_id, present };
         (region, ControlBody::ReportImport(body))

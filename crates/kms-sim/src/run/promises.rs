@@ -5,8 +5,8 @@ use kms_core::regional::Lifecycle;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The lifetime of a key in one Region.
-type Lifetime = (RegionName, KeyId, Timestamp);
+/// A key in one Region, with its time of creation there.
+type Replica = (RegionName, KeyId, Timestamp);
 
 /// The promises of one run.
 #[derive(Debug, Default)]
@@ -14,9 +14,9 @@ pub(super) struct Promises {
     /// The keys and materials of acknowledged ciphertexts.
     ciphertexts: BTreeSet<(KeyId, KeyMaterialId)>,
     /// When the waiting periods that are running began, in true time.
-    waiting: BTreeMap<Lifetime, Timestamp>,
+    waiting: BTreeMap<Replica, Timestamp>,
     /// Keys whose deletion was cancelled and not requested again.
-    kept: BTreeSet<Lifetime>,
+    kept: BTreeSet<Replica>,
 }
 
 impl Promises {
@@ -28,45 +28,45 @@ impl Promises {
     pub(super) fn asked(&mut self, world: &World, at: usize, request: Request, key_id: Option<KeyId>) {
         let site = &world.sites[at];
         let Some(record) = key_id.and_then(|key_id| site.disk.regional.key(&key_id)) else { return };
-        let life = (site.region.clone(), record.key_id, record.created_at);
+        let replica = (site.region.clone(), record.key_id, record.created_at);
         let set = world.latest.state.key_set(&record.key_id);
         let is_held =
             set.and_then(|set| set.holders.get(&site.region)).is_some_and(|h| h.added_at == record.created_at);
         match request {
             // A Region that is being removed may not know yet that it no longer holds the key.
-            Request::CancelDeletion if is_held => drop(self.kept.insert(life)),
-            Request::Delete => drop(self.kept.remove(&life)),
+            Request::CancelDeletion if is_held => drop(self.kept.insert(replica)),
+            Request::Delete => drop(self.kept.remove(&replica)),
             _ => {}
         }
     }
 
     /// A Region loses its keys because an operator removes it.
     pub(super) fn removed(&mut self, region: &RegionName) {
-        self.kept.retain(|life| life.0 != *region);
+        self.kept.retain(|replica| replica.0 != *region);
     }
 
     /// Checks that no deletion begins before its waiting period is over in true time, whatever the clocks say.
     pub(super) fn watch(&mut self, world: &World, at: usize) -> Result<(), String> {
         let site = &world.sites[at];
         for record in site.disk.regional.keys_after(None) {
-            let life = (site.region.clone(), record.key_id, record.created_at);
+            let replica = (site.region.clone(), record.key_id, record.created_at);
             match record.lifecycle {
                 Lifecycle::PendingDeletion { .. } => {
-                    self.waiting.entry(life).or_insert(world.now);
+                    self.waiting.entry(replica).or_insert(world.now);
                 }
                 Lifecycle::Deleting { window_days, .. } => {
-                    let waited = self.waiting.get(&life).map(|since| world.now.since(*since));
+                    let waited = self.waiting.get(&replica).map(|since| world.now.since(*since));
                     // The clocks of two machines count as equal up to a second.
                     let least = World::day().days(window_days).saturating_sub(kms_core::steady_clock::STEP * 2);
                     if waited.is_some_and(|waited| waited < least) {
-                        return Err(format!("{life:?}: the deletion begins after only {waited:?}"));
+                        return Err(format!("{replica:?}: the deletion begins after only {waited:?}"));
                     }
                 }
                 Lifecycle::Creating
                 | Lifecycle::Enabled
                 | Lifecycle::Disabled
                 | Lifecycle::PendingReplicaDeletion { .. } => {
-                    self.waiting.remove(&life);
+                    self.waiting.remove(&replica);
                 }
             }
         }
@@ -76,8 +76,8 @@ impl Promises {
     /// A Region's own data is as old as its disk.
     pub(super) fn disk_replaced(&mut self, world: &World, at: usize) {
         let region = &world.sites[at].region;
-        self.kept.retain(|life| life.0 != *region);
-        self.waiting.retain(|life, _| life.0 != *region);
+        self.kept.retain(|replica| replica.0 != *region);
+        self.waiting.retain(|replica, _| replica.0 != *region);
         for record in world.sites[at].disk.regional.keys_after(None) {
             self.waiting.insert((region.clone(), record.key_id, record.created_at), Timestamp::default());
         }
@@ -107,10 +107,10 @@ impl Promises {
                 }
             }
         }
-        for (region, key_id, life) in &self.kept {
+        for (region, key_id, added_at) in &self.kept {
             let holder = state.key_set(key_id).and_then(|set| set.holders.get(region));
             let is_member = world.site(region).is_some_and(|at| world.takes_part(at));
-            if is_member && holder.is_none_or(|holder| holder.added_at != *life) {
+            if is_member && holder.is_none_or(|holder| holder.added_at != *added_at) {
                 return Err(format!("{key_id} is gone from {region} although its deletion was cancelled"));
             }
         }

@@ -64,9 +64,9 @@ fn region_with(attestation: Arc<AttestationVerifier>) -> (Service, Arc<Keyring>)
     );
     let config = ServiceConfig { attestation, ..ServiceConfig::new(region.clone()) };
     let ports = Ports {
-        control: Arc::new(Nobody),
+        control: Arc::new(Absent),
         regional,
-        peers: Arc::new(Nobody),
+        peers: Arc::new(Absent),
         clock: Arc::new(Still),
         entropy,
         workers: Arc::new(AtOnce),
@@ -181,9 +181,9 @@ impl RegionalLog for Memory {
 
 /// The other Regions and the control log, which do not respond.
 #[derive(Debug)]
-struct Nobody;
+struct Absent;
 
-impl ControlLog for Nobody {
+impl ControlLog for Absent {
     fn propose(&self, _: ControlBody) -> PortFuture<'_, Result<Committed, ControlLogError>> {
         Box::pin(async { Err(ControlLogError::NoMajority { sent: false }) })
     }
@@ -197,7 +197,7 @@ impl ControlLog for Nobody {
     }
 }
 
-impl Peers for Nobody {
+impl Peers for Absent {
     fn replica_report<'a>(
         &'a self,
         region: &'a RegionName,

@@ -41,7 +41,7 @@ pub enum Meant {
         unique_id: String,
     },
     /// No principal: no user or role of the directory has had the name since the text was written.
-    Nobody,
+    Unknown,
 }
 
 /// A user or role as an ARN names it.
@@ -104,13 +104,13 @@ impl IdentityState {
     /// Returns whom an ARN means in a text of this epoch.
     #[must_use]
     pub fn meant(&self, arn: &str, epoch: NameEpoch) -> Meant {
-        let Some(Name { id, path, session }) = Name::parse(arn) else { return Meant::Nobody };
+        let Some(Name { id, path, session }) = Name::parse(arn) else { return Meant::Unknown };
         let gone = self.former_of(&id, path.as_ref()).find(|former| former.deleted > epoch);
         if let Some(FormerPrincipal { unique_id, .. }) = gone.map(AsRef::as_ref) {
             let unique_id = session.map_or_else(|| unique_id.clone(), |session| format!("{unique_id}:{session}"));
             return Meant::Gone { unique_id };
         }
-        if self.has(&id, path.as_ref()) { Meant::Present } else { Meant::Nobody }
+        if self.has(&id, path.as_ref()) { Meant::Present } else { Meant::Unknown }
     }
 
     /// Returns whether an ARN names a user, a role or a session of a role that is not in the directory. Returns `false`
