@@ -88,7 +88,6 @@ impl PeerService {
     }
 }
 
-#[tonic::async_trait]
 impl Peer for PeerService {
     async fn append_entries(
         &self,

@@ -15,8 +15,8 @@ impl ServiceGenerator for Services {
             let (function, path) = (&method.name, format!("/{full_name}/{}", method.proto_name));
             let Signature { kind, client, server } = Signature::of(method);
             calls += &format!("pub fn {function}{client} {{ self.0.{kind}({path:?}, request) }}\n");
-            handlers += &format!("async fn {function}{server};\n");
-            routes += &format!("{path:?} => call.{kind}(it, |it, request| it.{function}(request)),\n");
+            handlers += &format!("fn {function}{server};\n");
+            routes += &format!("{path:?} => call.{kind}(it, |it, request| Box::pin(it.{function}(request))),\n");
         }
         *code += &format!(
             "pub mod {module}_client {{
@@ -32,11 +32,10 @@ impl ServiceGenerator for Services {
             pub mod {module}_server {{
                 use crate::rpc;
                 pub const SERVICE_NAME: &str = {full_name:?};
-                #[tonic::async_trait]
                 pub trait {name}: Send + Sync + 'static {{
                     {handlers}
                 }}
-                pub fn serve(it: std::sync::Arc<dyn {name}>) -> rpc::Service {{
+                pub fn serve(it: std::sync::Arc<impl {name}>) -> rpc::Service {{
                     rpc::Service::new(SERVICE_NAME, move |call| {{
                         let it = std::sync::Arc::clone(&it);
                         match call.path() {{
@@ -79,8 +78,10 @@ impl Signature {
                 (true, true) => "streaming",
             },
             client: format!("(&mut self, request: impl tonic::{sent}) -> rpc::Reply<'_, {returned}>"),
+            // Without `async_trait`: its lifetime bounds keep rustc from caching which types are `Send`.
             server: format!(
-                "(&self, request: tonic::Request<{received}>) -> tonic::Result<tonic::Response<{answered}>>"
+                "(&self, request: tonic::Request<{received}>) \
+                 -> impl Future<Output = tonic::Result<tonic::Response<{answered}>>> + Send"
             ),
         }
     }

@@ -87,7 +87,7 @@ impl Call {
         self.request.uri().path()
     }
 
-    pub(crate) fn unary<S: ?Sized + Send + Sync + 'static, Q: Message, A: Message>(
+    pub(crate) fn unary<S: Send + Sync + 'static, Q: Message, A: Message>(
         self,
         service: Arc<S>,
         method: Method<S, Q, A>,
@@ -102,7 +102,7 @@ impl Call {
         }))
     }
 
-    pub(crate) fn client_streaming<S: ?Sized + Send + Sync + 'static, Q: Message, A: Message>(
+    pub(crate) fn client_streaming<S: Send + Sync + 'static, Q: Message, A: Message>(
         self,
         service: Arc<S>,
         method: Method<S, Streaming<Q>, A>,
@@ -111,7 +111,7 @@ impl Call {
         Box::pin(async move { Ok(grpc.client_streaming(handler, self.request).await) })
     }
 
-    pub(crate) fn server_streaming<S: ?Sized + Send + Sync + 'static, Q: Message, A: Message>(
+    pub(crate) fn server_streaming<S: Send + Sync + 'static, Q: Message, A: Message>(
         self,
         service: Arc<S>,
         method: Method<S, Q, Messages<A>>,
@@ -120,7 +120,7 @@ impl Call {
         Box::pin(async move { Ok(grpc.server_streaming(handler, self.request).await) })
     }
 
-    pub(crate) fn streaming<S: ?Sized + Send + Sync + 'static, Q: Message, A: Message>(
+    pub(crate) fn streaming<S: Send + Sync + 'static, Q: Message, A: Message>(
         self,
         service: Arc<S>,
         method: Method<S, Streaming<Q>, Messages<A>>,
@@ -139,7 +139,7 @@ impl Call {
     }
 }
 
-fn bind<S: ?Sized + Send + Sync + 'static, Q: Send + 'static, A: 'static>(
+fn bind<S: Send + Sync + 'static, Q: Send + 'static, A: 'static>(
     service: Arc<S>,
     method: Method<S, Q, A>,
 ) -> Handler<Q, A> {

@@ -27,7 +27,6 @@ impl AccessService {
     }
 }
 
-#[tonic::async_trait]
 impl Access for AccessService {
     async fn explain_access(
         &self,

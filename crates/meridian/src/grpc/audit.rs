@@ -90,7 +90,6 @@ impl AuditService {
     }
 }
 
-#[tonic::async_trait]
 impl Audit for AuditService {
     async fn search_audit(&self, request: Request<pb::SearchAuditRequest>) -> Result<Response<Pages>, Status> {
         let shown = shown(request.get_ref().filter.as_ref(), request.get_ref().limit);

@@ -41,7 +41,6 @@ impl BackupService {
     }
 }
 
-#[tonic::async_trait]
 impl Backup for BackupService {
     async fn back_up_region(
         &self,

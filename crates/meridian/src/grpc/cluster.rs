@@ -61,7 +61,6 @@ impl ClusterService {
     }
 }
 
-#[tonic::async_trait]
 impl Cluster for ClusterService {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let handles = &self.handles;

@@ -208,7 +208,6 @@ impl DataPlane {
     }
 }
 
-#[tonic::async_trait]
 impl Kms for DataPlane {
     async fn encrypt(&self, request: Request<pb::EncryptRequest>) -> Result<Response<pb::EncryptResponse>, Status> {
         let shown = shown(

@@ -59,7 +59,6 @@ impl DrillsService {
     }
 }
 
-#[tonic::async_trait]
 impl Drills for DrillsService {
     async fn sign_report(
         &self,

@@ -79,7 +79,6 @@ impl MembersService {
     }
 }
 
-#[tonic::async_trait]
 impl Members for MembersService {
     async fn list_members(
         &self,

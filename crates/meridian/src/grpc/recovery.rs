@@ -33,7 +33,6 @@ impl RecoveryService {
     }
 }
 
-#[tonic::async_trait]
 impl Recovery for RecoveryService {
     async fn survey(&self, request: Request<pb::SurveyRequest>) -> Result<Response<pb::SurveyResponse>, Status> {
         let request = request.into_inner();

@@ -21,7 +21,6 @@ impl RegionKeysService {
     }
 }
 
-#[tonic::async_trait]
 impl RegionKeys for RegionKeysService {
     async fn describe_keks(
         &self,

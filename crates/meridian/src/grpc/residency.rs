@@ -93,7 +93,6 @@ impl ResidencyService {
     }
 }
 
-#[tonic::async_trait]
 impl Residency for ResidencyService {
     async fn get_rules(
         &self,

@@ -52,7 +52,6 @@ impl UpgradeService {
     }
 }
 
-#[tonic::async_trait]
 impl Upgrade for UpgradeService {
     async fn describe_upgrade(
         &self,

@@ -63,7 +63,6 @@ impl RolesService {
     }
 }
 
-#[tonic::async_trait]
 impl Roles for RolesService {
     async fn create_role(&self, request: Request<pb::CreateRoleRequest>) -> Result<Response<pb::Role>, Status> {
         let asked = request.get_ref();

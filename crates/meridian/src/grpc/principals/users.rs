@@ -70,7 +70,6 @@ impl IdentityService {
     }
 }
 
-#[tonic::async_trait]
 impl Identity for IdentityService {
     async fn create_user(&self, request: Request<pb::CreateUserRequest>) -> Result<Response<pb::User>, Status> {
         let asked = request.get_ref();
