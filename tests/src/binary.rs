@@ -33,18 +33,17 @@ pub(crate) fn profile_directory() -> PathBuf {
     directory.to_owned()
 }
 
-/// Returns whether the binary is newer than its inputs: the sources, manifests and build scripts of all crates, the
-/// protocol files and the lock file. Cargo's own list of inputs does not always exist, because `cargo test` builds the
-/// binary too.
+/// Returns whether the binary is newer than its inputs: the sources and manifests of all crates, and the lock file.
+/// Cargo's own list of inputs does not always exist, because `cargo test` builds the binary too.
 fn is_up_to_date(binary: &Path) -> bool {
     let Some(made) = modified(binary) else { return false };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let crates = std::fs::read_dir(root.join("crates")).expect("the crates can be listed");
     let of_crates = crates.flat_map(|one| {
         let one = one.expect("the crates can be listed").path();
-        [one.join("src"), one.join("Cargo.toml"), one.join("build.rs")]
+        [one.join("src"), one.join("Cargo.toml")]
     });
-    let shared = ["Cargo.toml", "Cargo.lock", "proto"].map(|name| root.join(name));
+    let shared = ["Cargo.toml", "Cargo.lock"].map(|name| root.join(name));
     of_crates.chain(shared).all(|path| newest(&path).is_none_or(|changed| changed <= made))
 }
 

@@ -1,34 +1,26 @@
-//! The modules that `build.rs` generates from `proto/`.
+//! The code that is generated from `proto/`. It is committed, so that a build needs no compiler for `.proto` files.
+//! `cargo test -p kms-proto --test generated_code` rewrites it.
 #![expect(missing_docs, clippy::all, reason = "generated code; the documentation is in the .proto files")]
+
+/// Encoded `FileDescriptorSet` of all services, for gRPC reflection.
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// The data plane and Promote.
 pub mod kms {
-    /// Version 1.
-    pub mod v1 {
-        tonic::include_proto!("meridian.kms.v1");
-    }
+    pub mod v1;
 }
 
 /// The API for operators.
 pub mod cluster {
-    /// Version 1.
-    pub mod v1 {
-        tonic::include_proto!("meridian.cluster.v1");
-    }
+    pub mod v1;
 }
 
 /// The protocol between Regions.
 pub mod peer {
-    /// Version 1.
-    pub mod v1 {
-        tonic::include_proto!("meridian.peer.v1");
-    }
+    pub mod v1;
 }
 
 /// The persisted formats.
 pub mod state {
-    /// Version 1.
-    pub mod v1 {
-        tonic::include_proto!("meridian.state.v1");
-    }
+    pub mod v1;
 }

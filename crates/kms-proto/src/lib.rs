@@ -10,10 +10,7 @@ mod generated;
 pub mod regional_codec;
 pub mod rpc;
 
-pub use generated::{cluster, kms, peer, state};
-
-/// Encoded `FileDescriptorSet` of all services, for gRPC reflection.
-pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/meridian_descriptor.bin"));
+pub use generated::{FILE_DESCRIPTOR_SET, cluster, kms, peer, state};
 
 /// Bytes or a message that do not have the expected format. Contains the names of format and field, never the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

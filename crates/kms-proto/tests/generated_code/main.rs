@@ -1,0 +1,75 @@
+//! Generates `src/generated` from `proto/`, without `protoc`. The test rewrites outdated files and then fails.
+#![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
+
+mod services;
+
+use prost::Message as _;
+use prost_build::{Config, Module};
+use std::io::Write as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const FILES: [&str; 16] = [
+    "kms/v1/kms",
+    "cluster/v1/cluster",
+    "cluster/v1/drills",
+    "cluster/v1/identity",
+    "cluster/v1/recovery",
+    "cluster/v1/region_keys",
+    "cluster/v1/roles",
+    "cluster/v1/residency",
+    "cluster/v1/access",
+    "cluster/v1/audit",
+    "cluster/v1/members",
+    "cluster/v1/backup",
+    "cluster/v1/upgrade",
+    "peer/v1/peer",
+    "state/v1/state",
+    "state/v1/backup",
+];
+const PACKAGES: [&str; 4] = ["cluster", "kms", "peer", "state"];
+const CRATE: &str = env!("CARGO_MANIFEST_DIR");
+
+#[test]
+fn the_generated_code_matches_the_proto_files() {
+    let mut rewritten = Vec::new();
+    for (name, content) in generate() {
+        let path = Path::new(CRATE).join("src/generated").join(&name);
+        if std::fs::read(&path).ok().as_ref() != Some(&content) {
+            std::fs::write(path, content).unwrap();
+            rewritten.push(name);
+        }
+    }
+    assert!(rewritten.is_empty(), "{rewritten:?} in src/generated were outdated and are rewritten; commit them");
+}
+
+/// Returns the name and the content of each file.
+fn generate() -> Vec<(String, Vec<u8>)> {
+    let root = Path::new(CRATE).join("../../proto");
+    let descriptors = protox::compile(FILES.map(|name| root.join(format!("meridian/{name}.proto"))), [&root]).unwrap();
+    let mut files = vec![("descriptors.bin".to_owned(), descriptors.encode_to_vec())];
+    let requests = descriptors.file.into_iter().map(|file| (Module::from_protobuf_package_name(file.package()), file));
+    let modules = Config::new()
+        .btree_map(["."])
+        .bytes([".meridian.peer"])
+        .service_generator(Box::new(services::Services))
+        .generate(requests.collect())
+        .unwrap();
+    for package in PACKAGES {
+        let code = &modules[&Module::from_parts(["meridian", package, "v1"])];
+        let command = "cargo test -p kms-proto --test generated_code";
+        let head = format!("//! Generated from `proto/meridian/{package}` by `{command}`. Do not edit.");
+        files.push((format!("{package}/v1.rs"), formatted(&format!("{head}\n\n{code}"))));
+    }
+    files
+}
+
+fn formatted(code: &str) -> Vec<u8> {
+    let mut rustfmt = Command::new("rustfmt");
+    rustfmt.args(["--edition", "2024"]).current_dir(CRATE).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut rustfmt = rustfmt.spawn().unwrap();
+    rustfmt.stdin.take().unwrap().write_all(code.as_bytes()).unwrap();
+    let output = rustfmt.wait_with_output().unwrap();
+    assert!(output.status.success(), "rustfmt refuses the generated code");
+    output.stdout
+}
