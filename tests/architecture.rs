@@ -71,7 +71,7 @@ const OWNERS: [(&str, &[&str]); 19] = [
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
     ("hyper", &["meridian", "meridian-tests"]),
     ("clap", &["meridian"]),
-    ("metrics", &["meridian"]),
+    ("prometheus", &["meridian"]),
     ("opentelemetry", &["meridian"]),
     ("toml", &["meridian"]),
     ("tonic", &["kms-control", "kms-proto", "meridian", "meridian-tests"]),

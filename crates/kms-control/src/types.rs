@@ -3,20 +3,19 @@
 
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::responder::Responder;
-use serde::{Deserialize, Serialize};
 use std::fmt;
 use tokio::sync::oneshot;
 
 /// A control command in its stored encoding.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct CommandBytes(pub(crate) Vec<u8>);
 
 /// A control outcome in its stored encoding; `None` for entries that are not commands.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct OutcomeBytes(pub(crate) Option<Vec<u8>>);
 
 /// A node in the membership. Addresses are configuration, so that a move needs no change of membership.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberNode {
     /// Region of the node.
     pub region: String,

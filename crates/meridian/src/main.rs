@@ -3,6 +3,7 @@
 // `json!` recurses for each member, and the status of a Region has many.
 #![recursion_limit = "256"]
 
+mod blocking;
 mod checkpoint_copy;
 mod cli;
 mod config;
@@ -13,6 +14,7 @@ mod grpc;
 mod hardening;
 mod listen;
 mod logging;
+mod metric;
 mod node;
 mod output;
 mod partition;

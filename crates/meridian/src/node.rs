@@ -34,6 +34,7 @@ pub(crate) mod traces;
 mod unacknowledged;
 mod workers;
 
+use crate::blocking;
 use crate::config::NodeConfig;
 use crate::exit::Failure;
 use crate::grpc;
@@ -93,7 +94,6 @@ pub(crate) async fn run(config: NodeConfig, reload: Reload, shutdown: Cancellati
 
 async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken) -> anyhow::Result<()> {
     let started = Instant::now();
-    let prometheus = metrics::install()?;
     // Listeners first: an address in use is reported before anything is written.
     let api_listener = bind("api_listen", config.api_listen).await?;
     let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
@@ -143,9 +143,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         }
         .boxed(),
     );
-    let recorder = prometheus.clone();
-    tasks.spawn(metrics::upkeep(metrics::UPKEEP_INTERVAL, move || recorder.run_upkeep(), stop.clone()).boxed());
-    tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), prometheus, stop.clone()).boxed());
+    tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), stop.clone()).boxed());
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
         tasks.spawn(parts.counted.clone().run(stop.clone()).boxed());
@@ -183,7 +181,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     }
     handles.control.shutdown().await;
     if let Some(traces) = handles.traces.clone() {
-        tokio::task::spawn_blocking(move || traces.stop()).await?;
+        blocking::spawn(move || traces.stop()).await?;
     }
     outcome
 }
@@ -296,7 +294,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
     let admission = Arc::new(Admission::new(config.limits.requests_max));
-    let (metrics, front_traces) = (metrics::RequestMetrics::new(), traces.clone());
+    let (metrics, front_traces) = (metrics::CallMetrics::of_api(), traces.clone());
     let api = Arc::new(api::Front { api, metrics, traces: front_traces, admission: Arc::clone(&admission) });
     let call_log = Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone()));
     let handles = Handles {
@@ -325,7 +323,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         partitions: Arc::new(PeerPartitions::new(config.partition)),
         tls,
         reload_faults: Default::default(),
-        calls: metrics::CallMetrics::new(),
+        calls: metrics::CallMetrics::of_grpc(),
     };
     Ok(Parts { store, entropy, clock: system_clock, role, handles, own_log, api, counted })
 }

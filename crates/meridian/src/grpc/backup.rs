@@ -4,6 +4,7 @@ mod making;
 mod restoring;
 
 use super::recording::Call;
+use crate::blocking;
 use crate::config::BackupRecipients;
 use crate::node::handles::Handles;
 use futures::FutureExt as _;
@@ -88,7 +89,7 @@ impl Backup for BackupService {
     ) -> Result<Response<pb::ConfirmBackupResponse>, Status> {
         let handles = Arc::clone(&self.handles);
         let confirm = async |request: pb::ConfirmBackupRequest| {
-            let confirmed = tokio::task::spawn_blocking(move || handles.backups.confirm(&request.confirmation)).await;
+            let confirmed = blocking::spawn(move || handles.backups.confirm(&request.confirmation)).await;
             match confirmed {
                 Ok(Ok(true)) => Ok(pb::ConfirmBackupResponse {}),
                 Ok(Ok(false)) => Err(Status::failed_precondition("this is not the last backup that was sent")),

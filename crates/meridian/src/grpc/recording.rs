@@ -68,7 +68,7 @@ impl Call {
     /// it, only the number of such requests.
     pub(super) fn refused(&self, handles: &Handles) -> Status {
         let error = KmsError::Throttled;
-        handles.calls.record(self.name, Some(kms_aws::ErrorRow::of_kms(&error).code), Duration::ZERO);
+        handles.calls.record(Some(self.name), Some(kms_aws::ErrorRow::of_kms(&error).code), Duration::ZERO);
         status::from_kms(&error)
     }
 
@@ -177,7 +177,7 @@ impl Recording {
         };
         let recorded = self.record.finish(ended).await;
         let code = if recorded.is_err() { Some(UNRECORDED) } else { code.as_deref() };
-        self.handles.calls.record(self.name, code, self.started.elapsed());
+        self.handles.calls.record(Some(self.name), code, self.started.elapsed());
         recorded.map_err(|error| unrecorded(&error))
     }
 }
@@ -185,7 +185,7 @@ impl Recording {
 impl Drop for Recording {
     fn drop(&mut self) {
         if !self.is_finished {
-            self.handles.calls.record(self.name, Some(CANCELLED), self.started.elapsed());
+            self.handles.calls.record(Some(self.name), Some(CANCELLED), self.started.elapsed());
         }
     }
 }

@@ -1,10 +1,12 @@
 //! Accepts a limited number of connections. When the limit is reached, a new connection replaces an unused one.
 
 use super::{Patience, Usage};
+use crate::metric;
 use futures::FutureExt as _;
+use prometheus::IntCounterVec;
 use std::future::Future;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
@@ -20,6 +22,15 @@ const SWEEP_MIN: usize = 64;
 
 /// A client counts as a stranger if it is not authenticated within this time. A TLS handshake takes two round trips.
 const INTRODUCTION: Duration = Duration::from_secs(1);
+
+static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "New connections closed at once because every place was in use";
+    metric::counters("meridian_connections_refused_total", help, &["listener"])
+});
+static DISPLACED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "Idle or unidentified connections closed for new ones because all places were taken";
+    metric::counters("meridian_connections_displaced_total", help, &["listener"])
+});
 
 /// One listener's name and limits.
 #[derive(Clone, Copy, Debug)]
@@ -69,16 +80,7 @@ pub(crate) async fn accept<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    metrics::describe_counter!(
-        "meridian_connections_refused_total",
-        "New connections closed at once because every place was in use"
-    );
-    metrics::describe_counter!(
-        "meridian_connections_displaced_total",
-        "Idle or unidentified connections closed for new ones because all places were taken"
-    );
-    let refused = metrics::counter!("meridian_connections_refused_total", "listener" => door.name);
-    let displaced = metrics::counter!("meridian_connections_displaced_total", "listener" => door.name);
+    let (refused, displaced) = (REFUSED.with_label_values(&[door.name]), DISPLACED.with_label_values(&[door.name]));
     let mut tasks = JoinSet::new();
     let mut open: Vec<Open> = Vec::new();
     let mut sweep_at = SWEEP_MIN;
@@ -104,16 +106,16 @@ where
             let Some(least_used) = least_used(&open) else {
                 // All connections are in use for requests of authenticated clients. The new client gets a closed
                 // connection and can retry.
-                refused.increment(1);
+                refused.inc();
                 continue;
             };
             open.swap_remove(least_used).close();
-            displaced.increment(1);
+            displaced.inc();
         } else if door.strangers < open.len()
             && let Some(stranger) = oldest_stranger(&open, door.strangers)
         {
             open.swap_remove(stranger).close();
-            displaced.increment(1);
+            displaced.inc();
         }
         if let Err(error) = tune(&socket) {
             tracing::debug!(%error, listener = door.name, "a connection ended at once");

@@ -2,7 +2,7 @@
 
 mod body;
 
-use super::metrics::RequestMetrics;
+use super::metrics::CallMetrics;
 use super::traces::Traces;
 use crate::config::Limits;
 use crate::listen::{self, Admission, Allowance, Bodies, Door, Guarded, HeaderNames, Patience, Proxies, Socket, Usage};
@@ -28,7 +28,7 @@ use tokio_util::sync::CancellationToken;
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) api: Api,
-    pub(crate) metrics: RequestMetrics,
+    pub(crate) metrics: CallMetrics,
     /// Absent when traces are off.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) admission: Arc<Admission>,
@@ -133,7 +133,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     } else {
         work(&client, kind, head, body).await
     };
-    api.metrics.record(&outcome, started.elapsed());
+    api.metrics.record(outcome.operation.map(ApiOperation::name), outcome.code, started.elapsed());
     names.spell(&mut response);
     response.map(Full::new)
 }

@@ -4,6 +4,7 @@
 use super::beat;
 use super::handles::Handles;
 use super::system::SystemClock;
+use crate::blocking;
 use kms_audit::ServiceEvent;
 use kms_control::{ControlStatus, PeerProbe};
 use kms_core::steady_clock::MemberClocks;
@@ -51,7 +52,7 @@ pub(crate) async fn run(
         }
         if clock.needs_saving() {
             let (saved, to) = (Arc::clone(&clock), Arc::clone(&store));
-            let saving = tokio::task::spawn_blocking(move || saved.save(to.as_ref()));
+            let saving = blocking::spawn(move || saved.save(to.as_ref()));
             if let Ok(Err(error)) = saving.await {
                 tracing::debug!(%error, "the steady clock's mark could not be written");
             }

@@ -12,6 +12,7 @@
 
 use super::region_keys::{self, KekFiles};
 use super::regional_writer::RegionalWriter;
+use crate::blocking;
 use crate::config::NodeConfig;
 use crate::signatures::RegionSigner;
 use anyhow::Context as _;
@@ -139,7 +140,7 @@ impl KekRotation {
     pub(crate) async fn begin(self: &Arc<Self>, at_once: bool) -> anyhow::Result<KekEpoch> {
         let _one_at_a_time = self.beginning.lock().await;
         let rotation = Arc::clone(self);
-        let kek = tokio::task::spawn_blocking(move || rotation.draw()).await??;
+        let kek = blocking::spawn(move || rotation.draw()).await??;
         let epoch = kek.epoch();
         self.unfinished.store(true, Ordering::Release);
         if at_once {
@@ -223,7 +224,7 @@ impl KekRotation {
         // before they are applied.
         self.submit(Vec::new()).await?;
         let rotation = Arc::clone(self);
-        tokio::task::spawn_blocking(move || {
+        blocking::spawn(move || {
             let _writing = rotation.own_keys.lock();
             let keks = rotation.keyring.keks();
             region_keys::rewrap_own_keys(&rotation.config, rotation.store.as_ref(), &keks, rotation.entropy.as_ref())
@@ -247,7 +248,7 @@ impl KekRotation {
         let (mut start, mut found) = (vec![MATERIAL_PREFIX], 0);
         while !shutdown.is_cancelled() {
             let rotation = Arc::clone(self);
-            let (rewrapped, next) = tokio::task::spawn_blocking(move || rotation.page(&start)).await??;
+            let (rewrapped, next) = blocking::spawn(move || rotation.page(&start)).await??;
             for chunk in rewrapped.chunks(MATERIALS_PER_COMMAND) {
                 self.submit(chunk.to_vec()).await?;
                 let count = u64::try_from(chunk.len()).unwrap_or(u64::MAX);

@@ -8,88 +8,12 @@ mod process;
 mod replication;
 mod uses;
 
-use super::beat;
 pub(crate) use calls::CallMetrics;
 use exposition::{Exposition, Kind};
 use gauge::{gauge, gauge_of_region};
 use kms_audit::{Day, LogState, WriterStatus};
-use kms_aws::{ApiOperation, Outcome};
 use kms_control::{ControlRole, ControlStatus};
 use kms_core::control::FormatLevel;
-use metrics::{Counter, Histogram};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use std::collections::HashMap;
-use std::time::Duration;
-use tokio_util::sync::CancellationToken;
-
-/// Seconds; from well below a symmetric request to a slow control-log commit.
-const LATENCY_BUCKETS: [f64; 14] =
-    [0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 5.0];
-
-/// Installs the process's recorder.
-///
-/// # Errors
-/// Fails when a recorder was installed before.
-pub(crate) fn install() -> anyhow::Result<PrometheusHandle> {
-    Ok(PrometheusBuilder::new()
-        .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &LATENCY_BUCKETS)?
-        .install_recorder()?)
-}
-
-/// Time between two rounds of [`upkeep`]; a busy node records some megabytes meanwhile.
-pub(crate) const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Sums up recorded times in each `interval` until shutdown. The recorder keeps every single one until then, also while
-/// nothing reads `/metrics`.
-pub(crate) async fn upkeep(interval: Duration, sum_up: impl Fn(), shutdown: CancellationToken) {
-    loop {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = beat::next(interval) => sum_up(),
-        }
-    }
-}
-
-/// Counters of requests, looked up once: recording a success takes no lock of the registry.
-pub(crate) struct RequestMetrics {
-    successes: HashMap<ApiOperation, (Counter, Histogram)>,
-}
-
-impl std::fmt::Debug for RequestMetrics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("RequestMetrics")
-    }
-}
-
-impl RequestMetrics {
-    /// Registers the counters of every operation; after [`install`].
-    pub(crate) fn new() -> Self {
-        metrics::describe_counter!("meridian_requests_total", "Requests by operation and outcome code");
-        metrics::describe_histogram!("meridian_request_seconds", "Time from the head of a request to its answer");
-        let handles = |operation: ApiOperation| {
-            let name = operation.name();
-            let counter = metrics::counter!("meridian_requests_total", "operation" => name, "outcome" => "Success");
-            (operation, (counter, metrics::histogram!("meridian_request_seconds", "operation" => name)))
-        };
-        Self { successes: ApiOperation::all().map(handles).collect() }
-    }
-
-    /// Records one answered request.
-    pub(crate) fn record(&self, outcome: &Outcome, elapsed: Duration) {
-        let handles = outcome.operation.and_then(|operation| self.successes.get(&operation));
-        if let Some((_, latency)) = handles {
-            latency.record(elapsed.as_secs_f64());
-        }
-        match (handles, outcome.code) {
-            (Some((count, _)), None) => count.increment(1),
-            (_, code) => {
-                let operation = outcome.operation.map_or("Unknown", ApiOperation::name);
-                let code = code.unwrap_or("Unknown");
-                metrics::counter!("meridian_requests_total", "operation" => operation, "outcome" => code).increment(1);
-            }
-        }
-    }
-}
 
 /// Sets the gauges from the node's state; called when metrics are read. Returns the series of single keys, which come
 /// and go, as text.
@@ -208,21 +132,4 @@ fn observe_audit(status: &WriterStatus) {
         "Groups of audit records written since the start; each is one sync",
         status.groups_total,
     );
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn recorded_times_are_summed_up_while_nothing_reads_them() {
-        let (shutdown, (counted, mut rounds)) = (CancellationToken::new(), tokio::sync::mpsc::unbounded_channel());
-        let sum_up = move || counted.send(()).unwrap();
-        let running = tokio::spawn(upkeep(Duration::from_millis(1), sum_up, shutdown.clone()));
-        for _ in 0..10 {
-            tokio::time::timeout(Duration::from_secs(10), rounds.recv()).await.unwrap().unwrap();
-        }
-        shutdown.cancel();
-        running.await.unwrap();
-    }
 }

@@ -4,11 +4,11 @@ use super::clock_watch::{self, Doubt};
 use super::handles::Handles;
 use super::metrics;
 use crate::listen::{self, Door, Guarded, OPERATIONS_CONNECTIONS_MAX, Patience};
+use crate::metric;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
-use metrics_exporter_prometheus::PrometheusHandle;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -22,17 +22,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(65);
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Serves the operations port until shutdown.
-pub(crate) async fn serve(
-    listener: TcpListener,
-    handles: Arc<Handles>,
-    prometheus: PrometheusHandle,
-    shutdown: CancellationToken,
-) {
+pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown: CancellationToken) {
     let patience = Patience { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
     let places = OPERATIONS_CONNECTIONS_MAX;
     let door = Door { name: "ops", places, strangers: places, patience };
     let connections = listen::accept(listener, door, &shutdown, |socket, _, usage| {
-        let (handles, prometheus) = (Arc::clone(&handles), prometheus.clone());
+        let handles = Arc::clone(&handles);
         async move {
             let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
             let mut server = listen::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
@@ -40,7 +35,7 @@ pub(crate) async fn serve(
             server.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
             let connection = listen::serve_http(&server, socket, None, move |request| {
                 let _in_use = usage.begin();
-                Box::pin(std::future::ready(answer(&handles, &prometheus, &request)))
+                Box::pin(std::future::ready(answer(&handles, &request)))
             });
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "an operations connection ended");
@@ -50,12 +45,12 @@ pub(crate) async fn serve(
     drop(connections.await);
 }
 
-fn answer(handles: &Handles, prometheus: &PrometheusHandle, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+fn answer(handles: &Handles, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     match (request.method(), request.uri().path()) {
         (&Method::GET, "/metrics") => {
             // Some series are gathered while others are set: both belong to one moment.
             let of_keys = metrics::observe(handles);
-            text(StatusCode::OK, prometheus.render() + &of_keys)
+            text(StatusCode::OK, metric::text() + &of_keys)
         }
         (&Method::GET, "/healthz") => text(StatusCode::OK, "ok\n".into()),
         (&Method::GET, "/readyz") => match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {

@@ -13,6 +13,7 @@ use super::kek_rotation::KekRotation;
 use super::reconciler;
 use super::region_keys;
 use super::registration::fingerprint_of;
+use crate::blocking;
 use crate::config::NodeConfig;
 use kms_core::control::{
     ControlBody, ControlOutcome, FormatLevel, RecoveryBody, RegionEntry, RegionRole, RegisterRegion,
@@ -148,7 +149,7 @@ impl RegionLine {
             return Ok(false);
         }
         let (config, bytes) = (self.config.clone(), kept.clone());
-        let opened = tokio::task::spawn_blocking(move || region_keys::open_kept_keys(&config, &bytes)).await??;
+        let opened = blocking::spawn(move || region_keys::open_kept_keys(&config, &bytes)).await??;
         // A witness has no sealing key in its line.
         let is_sealing_key =
             |key: &SealingKey| line.role == RegionRole::Witness || key.public().as_bytes() == line.sealing_public_key;
@@ -169,7 +170,7 @@ impl RegionLine {
         // Before the keys are used: after a crash, nothing here shows that the store was lost.
         self.report_loss(line).await;
         let (keks, signer) = (Arc::clone(&self.handles.keks), Arc::clone(&self.handles.signer));
-        tokio::task::spawn_blocking(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
+        blocking::spawn(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
         tracing::warn!(
             "this Region came with an empty store and has its own keys back: its multi-Region keys return; its \
              single-Region keys, aliases, grants and imported key material are gone unless there is a backup"
@@ -196,7 +197,7 @@ impl RegionLine {
         let (config, store, entropy) = (self.config.clone(), Arc::clone(&self.store), Arc::clone(&self.entropy));
         let (keks, old) = (self.handles.registration.keyring.keks(), present.clone());
         let renewed = move || region_keys::keep_keys(&config, store.as_ref(), &keks, &old, entropy.as_ref());
-        let Some(wrapped) = tokio::task::spawn_blocking(renewed).await?? else {
+        let Some(wrapped) = blocking::spawn(renewed).await?? else {
             self.kept = Some(present);
             return Ok(SETTLED_PAUSE);
         };

@@ -5,6 +5,7 @@
 //! shown in the Region's status until a later reload succeeds.
 
 use super::handles::Handles;
+use crate::blocking;
 use crate::config::{NodeConfig, load_principals, load_token_issuers};
 use crate::exit::with_causes;
 use crate::logging::LogFilter;
@@ -38,7 +39,7 @@ pub(crate) async fn run(reload: Reload, config: NodeConfig, handles: Arc<Handles
             request = requests.recv() => if request.is_none() { return },
         }
         let (former, source, node) = (config.clone(), Arc::clone(&source), Arc::clone(&handles));
-        let read = tokio::task::spawn_blocking(move || read_again(&source.0, &source.1, former, &node));
+        let read = blocking::spawn(move || read_again(&source.0, &source.1, former, &node));
         let faults = match read.await {
             Ok((read, faults)) => {
                 config = read;

@@ -15,6 +15,7 @@ use super::audit;
 use super::audit::store_trouble::store_directory;
 use super::handles::Handles;
 use super::region_keys::{self, KekFiles};
+use crate::blocking;
 use crate::config::NodeConfig;
 use crate::exit::{Failure, with_causes};
 use crate::files;
@@ -88,7 +89,7 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
 /// `outcome`, or why the node does not start again.
 pub(super) async fn after_end(outcome: anyhow::Result<()>, config: NodeConfig) -> anyhow::Result<()> {
     if outcome.is_err() && config.data_dir.join(MARKER).exists() {
-        return Err(tokio::task::spawn_blocking(move || end(&config)).await?);
+        return Err(blocking::spawn(move || end(&config)).await?);
     }
     outcome
 }

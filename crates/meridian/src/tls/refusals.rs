@@ -1,8 +1,11 @@
 //! What is logged of refused connections: one line per address and reason within a period. The rest is counted.
 
+use crate::metric;
 use parking_lot::Mutex;
+use prometheus::IntCounterVec;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::LazyLock;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -10,6 +13,11 @@ use tokio::time::Instant;
 const PERIOD: Duration = Duration::from_secs(600);
 /// Addresses and reasons that are remembered. Further ones are counted without a line.
 const KNOWN_MAX: usize = 1_024;
+
+static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
+    let help = "Refused TLS connections by listener and reason";
+    metric::counters("meridian_tls_refused_total", help, &["listener", "reason"])
+});
 
 /// The refused connections of one listener.
 #[derive(Debug)]
@@ -46,9 +54,8 @@ enum Line {
 
 impl Refusals {
     pub(super) fn new(listener: &'static str) -> Self {
-        metrics::describe_counter!("meridian_tls_refused_total", "Refused TLS connections by listener and reason");
         // The series exists before the first refusal, so that `rate()` sees that one too.
-        metrics::counter!("meridian_tls_refused_total", "listener" => listener, "reason" => "timeout").increment(0);
+        REFUSED.with_label_values(&[listener, "timeout"]).inc_by(0);
         let known = Known { seen: BTreeMap::new(), overflowed: None };
         Self { listener, known: Mutex::new(known) }
     }
@@ -56,7 +63,7 @@ impl Refusals {
     /// Counts a refusal, and logs it unless there was a line about the same address and reason lately.
     pub(super) fn add(&self, peer: IpAddr, reason: &'static str, error: &dyn std::error::Error) {
         let listener = self.listener;
-        metrics::counter!("meridian_tls_refused_total", "listener" => listener, "reason" => reason).increment(1);
+        REFUSED.with_label_values(&[listener, reason]).inc();
         let line = self.known.lock().add((peer, reason), Instant::now());
         match line {
             Line::Refusal { silent } => {

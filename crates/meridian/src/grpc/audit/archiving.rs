@@ -1,5 +1,6 @@
 //! Moving closed days of the log to a directory of this machine.
 
+use crate::blocking;
 use crate::grpc::recording::Recording;
 use crate::node::audit::RegionAudit;
 use kms_audit::{ArchiveError, Day, Elements, Member, SignedArchiveNote};
@@ -44,7 +45,7 @@ impl Move {
         shutdown: CancellationToken,
     ) {
         let progress = messages.clone();
-        let moved = tokio::task::spawn_blocking(move || {
+        let moved = blocking::spawn(move || {
             let continues = || !progress.is_closed() && !shutdown.is_cancelled();
             let copied = |day: Day| {
                 let message = pb::ArchiveAuditProgress { copied_day: day.to_string(), archived: None };

@@ -1,5 +1,6 @@
 //! Making a backup: the rows of one state, and each key's material, encrypted as they are read.
 
+use crate::blocking;
 use crate::grpc::recording::Recording;
 use crate::grpc::status;
 use crate::node::backups::SentBackup;
@@ -35,7 +36,7 @@ pub(super) async fn run(
     let (node, sender) = (Arc::clone(&handles), parts.clone());
     // Off the async threads: unwrapping and encrypting all keys takes seconds.
     let runtime = Handle::current();
-    let making = tokio::task::spawn_blocking(move || {
+    let making = blocking::spawn(move || {
         runtime.block_on(async {
             let mut file = File { handles: &node, parts: &sender, shutdown, data: Vec::new(), keys: 0, total: 0 };
             file.write(&recipient).await

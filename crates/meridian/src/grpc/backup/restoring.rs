@@ -1,5 +1,6 @@
 //! Keys that return from a backup.
 
+use crate::blocking;
 use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
@@ -32,7 +33,7 @@ pub(super) async fn restore(
 ) -> Result<pb::RestoreKeysResponse, Status> {
     // Off the async threads: opening the material of all keys takes a while.
     let runtime = Handle::current();
-    let restoring = tokio::task::spawn_blocking(move || {
+    let restoring = blocking::spawn(move || {
         runtime.block_on(async {
             let restore = handles.service.restore_from(terms(&handles, &request)?);
             let keys = keys(&request)?;

@@ -12,6 +12,7 @@ mod rotations;
 mod shared;
 
 use super::deleted_keys::{DeletedKey, deleted_keys};
+use crate::blocking;
 use crate::exit::Failure;
 use crate::node::beat;
 use crate::node::handles::Handles;
@@ -81,7 +82,7 @@ impl Events {
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let changes = Changes::new(self.store.as_ref(), self.recorded_to.clone());
         let (store, service) = (Arc::clone(&self.store), Arc::clone(&self.handles.service));
-        let keys = tokio::task::spawn_blocking(move || keys_to_compare(store.as_ref(), service.published())).await;
+        let keys = blocking::spawn(move || keys_to_compare(store.as_ref(), service.published())).await;
         let (mut waiting, mut changes) =
             match keys.map_err(anyhow::Error::from).flatten().and_then(|keys| Ok((keys, changes?))) {
                 Ok(both) => both,
@@ -144,7 +145,7 @@ impl Events {
             return;
         }
         let store = Arc::clone(&self.store);
-        let kept = tokio::task::spawn_blocking(move || {
+        let kept = blocking::spawn(move || {
             batches.into_iter().try_for_each(|(keyspace, batch)| store.write(keyspace, batch))?;
             store.barrier()
         });
@@ -340,7 +341,7 @@ impl Events {
             }
             Ok(false)
         };
-        tokio::task::spawn_blocking(search).await?
+        blocking::spawn(search).await?
     }
 }
 

@@ -1,6 +1,7 @@
 //! Looks up recorded events for CloudTrail's `LookupEvents`, off the async threads.
 
 use super::RegionAudit;
+use crate::blocking;
 use kms_audit::{HistoryPage, HistoryQuery, look_up};
 use kms_aws::{EventHistory, HistoryFault};
 use kms_service::PortFuture;
@@ -65,7 +66,7 @@ impl EventHistory for RecordedEvents {
             let place = tokio::time::timeout(self.patience, self.places.take(query.account)).await;
             let Ok(Some(place)) = place else { return Err(HistoryFault::Busy) };
             let (log, deadline) = (Arc::clone(&self.log), Instant::now() + self.patience);
-            let found = tokio::task::spawn_blocking(move || {
+            let found = blocking::spawn(move || {
                 let page = look_up(&log.files()?, &query, &|| Instant::now() < deadline);
                 drop(place);
                 page

@@ -1,52 +1,81 @@
-//! Counts gRPC calls and how long they take: those that leave an audit record.
+//! Counts the requests of the AWS API and the recorded gRPC calls, and measures how long they take.
 
-use metrics::{Counter, Histogram};
+use crate::metric;
+use kms_aws::ApiOperation;
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec};
 use std::time::Duration;
 
-/// Calls of the data plane, whose series exist from the start.
+/// Calls of the gRPC data plane.
 const DATA_PLANE: [&str; 5] = ["Decrypt", "Encrypt", "GenerateDataKey", "GenerateRandom", "ReEncrypt"];
+/// The label of a request that was refused before its operation was known.
+const UNKNOWN: &str = "Unknown";
 
-/// Counters of calls, each looked up once: recording a success takes no lock of the registry.
+/// The calls of one protocol by operation and outcome. A process can create it once for each protocol.
+#[derive(Debug)]
 pub(crate) struct CallMetrics {
-    successes: papaya::HashMap<&'static str, (Counter, Histogram)>,
-}
-
-impl std::fmt::Debug for CallMetrics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("CallMetrics")
-    }
+    outcomes: IntCounterVec,
+    latencies: HistogramVec,
+    /// The series of successes by operation. Finding them in their families would take a lock.
+    successes: papaya::HashMap<&'static str, (IntCounter, Histogram)>,
 }
 
 impl CallMetrics {
-    /// Registers the counters of the data plane; after [`super::install`].
-    pub(crate) fn new() -> Self {
-        metrics::describe_counter!("meridian_grpc_calls_total", "Recorded gRPC calls by operation and outcome code");
-        metrics::describe_histogram!("meridian_grpc_call_seconds", "Time from a recorded gRPC call to its answer");
-        let calls = Self { successes: papaya::HashMap::new() };
-        DATA_PLANE.into_iter().for_each(|operation| drop(calls.handles(operation)));
+    pub(crate) fn of_api() -> Self {
+        Self::new(
+            metric::counters(
+                "meridian_requests_total",
+                "Requests by operation and outcome code",
+                &["operation", "outcome"],
+            ),
+            metric::latencies(
+                "meridian_request_seconds",
+                "Time from the head of a request to its answer",
+                &["operation"],
+            ),
+            ApiOperation::all().map(ApiOperation::name),
+        )
+    }
+
+    pub(crate) fn of_grpc() -> Self {
+        Self::new(
+            metric::counters(
+                "meridian_grpc_calls_total",
+                "Recorded gRPC calls by operation and outcome code",
+                &["operation", "outcome"],
+            ),
+            metric::latencies(
+                "meridian_grpc_call_seconds",
+                "Time from a recorded gRPC call to its answer",
+                &["operation"],
+            ),
+            DATA_PLANE,
+        )
+    }
+
+    /// Creates the series of the `usual` operations at once, so that a rate includes their first call.
+    fn new(outcomes: IntCounterVec, latencies: HistogramVec, usual: impl IntoIterator<Item = &'static str>) -> Self {
+        let calls = Self { outcomes, latencies, successes: papaya::HashMap::new() };
+        for operation in usual {
+            calls.successes.pin().insert(operation, calls.series_of(operation));
+        }
         calls
     }
 
-    /// Counts one call; `code` is the error code of one that failed.
-    pub(crate) fn record(&self, operation: &'static str, code: Option<&str>, elapsed: Duration) {
-        let (successes, latency) = self.handles(operation);
-        latency.record(elapsed.as_secs_f64());
+    /// Counts one call. `code` is the error code of one that failed.
+    pub(crate) fn record(&self, operation: Option<&'static str>, code: Option<&str>, elapsed: Duration) {
+        let Some(operation) = operation else {
+            return self.outcomes.with_label_values(&[UNKNOWN, code.unwrap_or(UNKNOWN)]).inc();
+        };
+        let series = self.successes.pin();
+        let (successes, latency) = series.get_or_insert_with(operation, || self.series_of(operation));
+        latency.observe(elapsed.as_secs_f64());
         match code {
-            None => successes.increment(1),
-            Some(code) => {
-                let outcome = code.to_owned();
-                metrics::counter!("meridian_grpc_calls_total", "operation" => operation, "outcome" => outcome)
-                    .increment(1);
-            }
+            None => successes.inc(),
+            Some(code) => self.outcomes.with_label_values(&[operation, code]).inc(),
         }
     }
 
-    fn handles(&self, operation: &'static str) -> (Counter, Histogram) {
-        let new = || {
-            let labels = [("operation", operation), ("outcome", "Success")];
-            let counter = metrics::counter!("meridian_grpc_calls_total", &labels);
-            (counter, metrics::histogram!("meridian_grpc_call_seconds", "operation" => operation))
-        };
-        self.successes.pin().get_or_insert_with(operation, new).clone()
+    fn series_of(&self, operation: &str) -> (IntCounter, Histogram) {
+        (self.outcomes.with_label_values(&[operation, "Success"]), self.latencies.with_label_values(&[operation]))
     }
 }

@@ -1,4 +1,4 @@
-//! Series that come and go with keys, in Prometheus' text form: the recorder of the process never forgets a series.
+//! Series that come and go with keys, in Prometheus' text form: the registry of the process never forgets a series.
 
 use std::fmt::{Display, Write as _};
 

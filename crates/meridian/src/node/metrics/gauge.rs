@@ -1,15 +1,25 @@
 //! Gauges, each named, explained and set in one place.
 
+use crate::metric;
+use parking_lot::Mutex;
+use prometheus::GaugeVec;
+use std::collections::BTreeMap;
+
 /// Sets a gauge. `help` explains it in the answer to a scrape.
 pub(super) fn gauge(name: &'static str, help: &'static str, value: impl Value) {
-    metrics::describe_gauge!(name, help);
-    metrics::gauge!(name).set(value.into_f64());
+    set(name, help, &[], &[], value.into_f64());
 }
 
 /// Sets the gauge of one Region.
 pub(super) fn gauge_of_region(name: &'static str, help: &'static str, region: &str, value: impl Value) {
-    metrics::describe_gauge!(name, help);
-    metrics::gauge!(name, "region" => region.to_owned()).set(value.into_f64());
+    set(name, help, &["region"], &[region], value.into_f64());
+}
+
+/// Sets the gauge that has these values of its labels. The first call for a name registers the family.
+pub(super) fn set(name: &'static str, help: &'static str, labels: &[&str], values: &[&str], value: f64) {
+    static FAMILIES: Mutex<BTreeMap<&str, GaugeVec>> = Mutex::new(BTreeMap::new());
+    let mut families = FAMILIES.lock();
+    families.entry(name).or_insert_with(|| metric::gauges(name, help, labels)).with_label_values(values).set(value);
 }
 
 /// A value as Prometheus has it, which knows floats only.

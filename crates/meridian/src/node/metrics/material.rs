@@ -1,7 +1,7 @@
 //! Gauges of what ends with time, and of what may not be here.
 
 use super::super::handles::Handles;
-use super::gauge::{Value as _, gauge};
+use super::gauge::{self, Value as _, gauge};
 
 /// Sets the gauges from the states.
 pub(super) fn observe(node: &Handles) {
@@ -16,14 +16,15 @@ pub(super) fn observe(node: &Handles) {
         next_expiry.map_or(f64::INFINITY, |at| at.millis().saturating_sub(now.millis()).into_f64() / 1000.0),
     );
     let seconds = i64::try_from(now.millis() / 1000).unwrap_or(i64::MAX);
-    metrics::describe_gauge!(
-        "meridian_certificate_expires_seconds",
-        "Seconds until a certificate that the node uses ends: api, that of the AWS KMS API; cluster, the node's own \
-         towards peers and operators; authority, that of the cluster"
-    );
     for end in node.tls.certificate_ends() {
-        let left = end.ends_at.saturating_sub(seconds);
-        metrics::gauge!("meridian_certificate_expires_seconds", "certificate" => end.certificate).set(left as f64);
+        gauge::set(
+            "meridian_certificate_expires_seconds",
+            "Seconds until a certificate that the node uses ends: api, that of the AWS KMS API; cluster, the node's own \
+             towards peers and operators; authority, that of the cluster",
+            &["certificate"],
+            &[end.certificate],
+            end.ends_at.saturating_sub(seconds) as f64,
+        );
     }
     gauge(
         "meridian_keys_behind",

@@ -4,6 +4,7 @@
 //! signs the present log from there on. A log that was changed while the store stayed is another matter: the store
 //! remembers what this log was signed with, and the Region does not start on a log that lacks it.
 
+use crate::blocking;
 use crate::exit::Failure;
 use crate::node::handles::Handles;
 use kms_audit::{Head, RecordHash, ServiceEvent};
@@ -114,7 +115,7 @@ impl OwnLog {
             self.signed.remove(oldest);
         }
         let (store, row) = (Arc::clone(&self.store), encode(self.beginning, &self.signed));
-        tokio::task::spawn_blocking(move || write(store.as_ref(), &row)).await?
+        blocking::spawn(move || write(store.as_ref(), &row)).await?
     }
 
     /// Declares that the log which the control log has checkpoints of is gone, if it is. What fails is tried again at
@@ -163,7 +164,7 @@ impl OwnLog {
 
     async fn is_in_log(&self, handles: &Handles, wanted: AuditHead) -> anyhow::Result<bool> {
         let files = handles.audit.files()?;
-        let found = tokio::task::spawn_blocking(move || files.record(wanted.sequence)).await??;
+        let found = blocking::spawn(move || files.record(wanted.sequence)).await??;
         Ok(found.is_some_and(|found| *found.hash.as_bytes() == wanted.hash))
     }
 

@@ -5,6 +5,7 @@
 //! that it names.
 
 use super::Events;
+use crate::blocking;
 use futures::future::join_all;
 use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Search, ServiceEvent};
 use kms_core::control::JournalEntry;
@@ -95,13 +96,12 @@ impl Events {
         let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
         let files = self.handles.audit.files()?;
         let search = move || Search::new(files, filter).map(|found| Ok(found?.event.event_id)).collect();
-        tokio::task::spawn_blocking(search).await?
+        blocking::spawn(search).await?
     }
 
     async fn note(&self, index: u64) -> anyhow::Result<()> {
         let store = Arc::clone(&self.store);
-        let noted =
-            tokio::task::spawn_blocking(move || store.put_durably(Keyspace::Node, RECORDED_KEY, &index.to_be_bytes()));
+        let noted = blocking::spawn(move || store.put_durably(Keyspace::Node, RECORDED_KEY, &index.to_be_bytes()));
         Ok(noted.await??)
     }
 }
