@@ -4,7 +4,7 @@
 //! string or the line, nor control the terminal of a reader.
 
 use crate::calendar::push_event_time;
-use kms_types::Timestamp;
+use kms_types::{Timestamp, ascii};
 use uuid::Uuid;
 
 /// Marks the end of a truncated text.
@@ -170,11 +170,10 @@ impl JsonLine {
 /// Appends each byte as two lower-case hex digits.
 pub(crate) fn push_hex(out: &mut String, bytes: &[u8]) {
     for part in bytes.chunks(32) {
-        let mut digits = [[0; 2]; 32];
-        for (pair, byte) in digits.iter_mut().zip(part) {
-            *pair = [byte >> 4, byte & 15].map(|nibble| nibble + if nibble < 10 { b'0' } else { b'a' - 10 });
-        }
-        out.push_str(str::from_utf8(digits.get(..part.len()).unwrap_or_default().as_flattened()).unwrap_or_default());
+        let mut padded = [0; 32];
+        padded.iter_mut().zip(part).for_each(|(place, byte)| *place = *byte);
+        let digits = ascii::hex_digits(&padded);
+        out.push_str(str::from_utf8(digits.get(..part.len() * 2).unwrap_or_default()).unwrap_or_default());
     }
 }
 
@@ -197,9 +196,7 @@ pub(crate) fn push_number(out: &mut String, value: u64) {
 /// Appends text. Escapes the characters that JSON requires and those that control terminals or editors. Stops before
 /// the first character that would exceed `bytes_max` as written, and returns whether it did.
 fn push_escaped(out: &mut String, value: &str, bytes_max: usize) -> bool {
-    // Nearly all text is plain, and a loop without branches is fast.
-    let plain = value.bytes().fold(true, |plain, b| plain & (0x20..0x7f).contains(&b) & (b != b'"') & (b != b'\\'));
-    if plain && value.len() <= bytes_max {
+    if value.len() <= bytes_max && ascii::is_plain(value) {
         out.push_str(value);
         return false;
     }

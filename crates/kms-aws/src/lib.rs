@@ -10,6 +10,7 @@ mod cloudtrail;
 mod cloudwatch;
 mod error;
 mod handler;
+mod header_text;
 mod json;
 mod next_token;
 mod operations;

@@ -16,6 +16,7 @@ pub(crate) use signing_key::SigningKeys;
 pub(crate) use time::AmzDate;
 
 use crate::Principals;
+use crate::header_text::header_text;
 use crate::principals::Entry;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{AUTHORIZATION, HOST};
@@ -154,7 +155,7 @@ pub(crate) fn is_signed_for(parts: &Parts, service: &str) -> bool {
         let scope = text.strip_suffix(TERMINATOR).and_then(|scope| scope.strip_suffix('/'));
         scope.and_then(|scope| scope.rsplit('/').next()) == Some(service)
     };
-    let authorization = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let authorization = parts.headers.get(AUTHORIZATION).and_then(header_text).unwrap_or_default();
     let query = parts.uri.query().unwrap_or_default();
     authorization.split([',', ' ']).any(names)
         || form_urlencoded::parse(query.as_bytes()).any(|(name, value)| name == "X-Amz-Credential" && names(&value))
@@ -207,8 +208,8 @@ impl Verifier {
         let head = [ALGORITHM, "\n", stamp, "\n", date, "/", region, "/", self.service, "/", TERMINATOR, "\n"];
         let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
         head.iter().for_each(|part| to_sign.extend_from_slice(part.as_bytes()));
-        to_sign.extend_from_slice(&canonical::hex(canonical.as_ref()));
-        let expected = canonical::hex(key.sign(&to_sign).as_ref());
+        to_sign.extend_from_slice(&canonical);
+        let expected = canonical::hex(key.sign(&to_sign).as_ref()).ok_or(SignatureFault::Mismatch)?;
         if verify_slices_are_equal(&expected, presented.signature.as_bytes()).is_ok() {
             Ok(Arc::clone(&entry.principal.identity))
         } else {

@@ -1,6 +1,7 @@
 //! Request IDs.
 
 use std::fmt;
+use uuid::fmt::Hyphenated;
 use uuid::{Builder, Uuid};
 
 /// The ID of one request. Callers receive it as a UUID in `X-Amzn-Requestid`.
@@ -27,6 +28,14 @@ impl RequestId {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 16] {
         self.0.as_bytes()
+    }
+
+    /// Returns the 36 ASCII characters that callers receive.
+    #[must_use]
+    pub fn text(&self) -> [u8; Hyphenated::LENGTH] {
+        let mut text = [0; Hyphenated::LENGTH];
+        self.0.hyphenated().encode_lower(&mut text);
+        text
     }
 
     /// Returns the ID of the audit record of this request (AWS `CloudTrailEventId`): a UUID of version 8 (RFC 9562

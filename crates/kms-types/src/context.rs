@@ -48,7 +48,10 @@ impl EncryptionContext {
 
 impl FromIterator<(String, String)> for EncryptionContext {
     fn from_iter<I: IntoIterator<Item = (String, String)>>(pairs: I) -> Self {
-        Self(pairs.into_iter().collect())
+        // `collect` would first copy the few pairs into a vector and sort it.
+        let mut context = BTreeMap::new();
+        context.extend(pairs);
+        Self(context)
     }
 }
 

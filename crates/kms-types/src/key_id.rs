@@ -77,13 +77,10 @@ fn is_key_id(text: &[u8; 36]) -> bool {
 }
 
 fn hex_digits(random: &[u8; 16]) -> [u8; 32] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut out = [0; 32];
-    for (pair, byte) in out.chunks_exact_mut(2).zip(random) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
-    }
-    out
+    let mut padded = [0; 32];
+    padded[..16].copy_from_slice(random);
+    let digits = crate::ascii::hex_digits(&padded);
+    std::array::from_fn(|at| digits[at])
 }
 
 impl fmt::Display for KeyId {

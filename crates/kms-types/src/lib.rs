@@ -21,6 +21,7 @@ mod principal;
 mod region;
 mod time;
 
+pub mod ascii;
 pub mod limits;
 
 pub use algorithm::{

@@ -44,14 +44,8 @@ impl fmt::Debug for KeyMaterialId {
 
 /// Writes 64 lower-case hex digits.
 pub(crate) fn write_hex(bytes: &[u8; 32], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut text = [0; 64];
-    for (pair, byte) in text.chunks_exact_mut(2).zip(bytes) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
-    }
     // All digits are ASCII.
-    f.write_str(str::from_utf8(&text).unwrap_or_default())
+    f.write_str(str::from_utf8(&crate::ascii::hex_digits(bytes)).unwrap_or_default())
 }
 
 /// Reads 64 lower-case hex digits.

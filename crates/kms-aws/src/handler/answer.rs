@@ -94,7 +94,7 @@ pub(super) fn respond(answered: Answered, protocol: Protocol, mut outcome: Outco
     if protocol == Protocol::CloudWatch(CloudWatchProtocol::Cbor) {
         headers.insert(HeaderName::from_static("smithy-protocol"), HeaderValue::from_static("rpc-v2-cbor"));
     }
-    if let Ok(request_id) = HeaderValue::try_from(outcome.request_id.to_string()) {
+    if let Ok(request_id) = HeaderValue::from_bytes(&outcome.request_id.text()) {
         headers.insert(const { HeaderName::from_static("x-amzn-requestid") }, request_id);
     }
     (response, outcome)

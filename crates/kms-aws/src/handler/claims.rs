@@ -1,6 +1,7 @@
 //! What the audit record of a request takes from the request and its response. Before authentication these are claims.
 
 use super::protocol::{AwsService, TARGET};
+use crate::header_text::header_text;
 use crate::json::shown_of_answer;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, HeaderName, USER_AGENT};
@@ -21,7 +22,7 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
 
 /// Stores user agent and host of a request.
 pub(super) fn note_client(record: &mut CallRecord, parts: &Parts) {
-    let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
+    let user_agent = parts.headers.get(USER_AGENT).and_then(header_text);
     record.origin.user_agent = user_agent.map(Arc::from);
     if record.origin.tls.is_some() {
         // HTTP/2 has the host in the pseudo-header `:authority`.
@@ -44,7 +45,7 @@ pub(super) fn note_action(record: &mut CallRecord, service: AwsService, name: &s
 }
 
 fn text<'a>(parts: &'a Parts, header: &HeaderName) -> &'a str {
-    parts.headers.get(header).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    parts.headers.get(header).and_then(header_text).unwrap_or_default()
 }
 
 /// Returns the recorded algorithms of a request that leaves them to their default.

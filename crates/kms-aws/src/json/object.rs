@@ -4,7 +4,8 @@ use super::blob_codec;
 use base64::Engine as _;
 use bytes::Bytes;
 use kms_service::Delivered;
-use kms_types::Timestamp;
+use kms_service::operations::encrypt::Secret;
+use kms_types::{Timestamp, ascii};
 use zeroize::Zeroizing;
 
 /// Returns the length of the base64 form of this many bytes.
@@ -30,7 +31,7 @@ pub(crate) fn object(capacity: usize, write: impl FnOnce(&mut Object<'_>)) -> Ve
 
 /// Writes one object that contains a secret. The bytes are wiped when the last reference is dropped.
 pub(crate) fn secret_object(capacity: usize, write: impl FnOnce(&mut Object<'_>)) -> Bytes {
-    Bytes::from_owner(Zeroizing::new(object(capacity, write)))
+    Bytes::from_owner(Secret(Zeroizing::new(object(capacity, write))))
 }
 
 /// An object being written. Omits absent members, like AWS KMS.
@@ -144,11 +145,10 @@ impl Object<'_> {
 fn write_text(buffer: &mut Vec<u8>, text: &str) {
     let is_escaped = |byte: u8| (byte == b'"') | (byte == b'\\') | (byte < 0x20);
     buffer.push(b'"');
-    // Nearly all text is plain, and a loop without branches is fast.
-    if text.bytes().fold(false, |any, byte| any | is_escaped(byte)) {
-        text.bytes().for_each(|byte| if is_escaped(byte) { write_escape(buffer, byte) } else { buffer.push(byte) });
-    } else {
+    if ascii::is_plain(text) {
         buffer.extend_from_slice(text.as_bytes());
+    } else {
+        text.bytes().for_each(|byte| if is_escaped(byte) { write_escape(buffer, byte) } else { buffer.push(byte) });
     }
     buffer.push(b'"');
 }

@@ -2,22 +2,24 @@
 
 use super::presented::Presented;
 use super::query::Query;
-use aws_lc_rs::digest::{Digest, SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use http::header::HOST;
 use http::request::Parts;
+use kms_types::ascii::hex_digits;
 
 /// Length of the canonical request of an SDK without a session token.
 const TYPICAL_BYTES: usize = 512;
 
-/// Returns the hash of the canonical request (AWS SigV4, "Create a canonical request"): method, path, query, signed
+/// Returns the hex hash of the canonical request (AWS SigV4, "Create a canonical request"): method, path, query, signed
 /// headers, and the hash of the received body. The body hash in the request's headers is not used.
 ///
 /// Returns `None` if the list of signed headers is not lower-case, sorted and without repetition, as SigV4 requires.
-pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, body: &[u8]) -> Option<Digest> {
+pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, body: &[u8]) -> Option<[u8; 64]> {
     let mut request = Vec::with_capacity(TYPICAL_BYTES);
     // The accepted paths have letters, digits and slashes only, so they are their own canonical form.
-    for part in [parts.method.as_str(), "\n", parts.uri.path(), "\n", &query.canonical("X-Amz-Signature"), "\n"] {
-        request.extend_from_slice(part.as_bytes());
+    for line in [parts.method.as_str(), parts.uri.path(), &query.canonical("X-Amz-Signature")] {
+        request.extend_from_slice(line.as_bytes());
+        request.push(b'\n');
     }
     let mut before = "";
     for name in presented.signed_headers.split(';') {
@@ -33,8 +35,8 @@ pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, 
     request.push(b'\n');
     request.extend_from_slice(presented.signed_headers.as_bytes());
     request.push(b'\n');
-    request.extend_from_slice(&hex(digest(&SHA256, body).as_ref()));
-    Some(digest(&SHA256, &request))
+    request.extend_from_slice(&hex(digest(&SHA256, body).as_ref())?);
+    hex(digest(&SHA256, &request).as_ref())
 }
 
 /// Appends all values of a header, joined by commas.
@@ -72,13 +74,7 @@ fn push_trimmed(request: &mut Vec<u8>, value: &[u8]) {
     }
 }
 
-/// Returns the 64 lower-case hex digits of a SHA-256 hash or HMAC.
-pub(super) fn hex(digest: &[u8]) -> [u8; 64] {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let mut out = [0; 64];
-    for (pair, byte) in out.chunks_exact_mut(2).zip(digest) {
-        pair[0] = DIGITS[usize::from(byte >> 4)];
-        pair[1] = DIGITS[usize::from(byte & 15)];
-    }
-    out
+/// Returns the 64 lower-case hex digits of a SHA-256 hash or HMAC; `None` for a digest of another length.
+pub(super) fn hex(digest: &[u8]) -> Option<[u8; 64]> {
+    Some(hex_digits(digest.try_into().ok()?))
 }

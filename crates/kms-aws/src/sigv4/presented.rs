@@ -3,6 +3,7 @@
 use super::SignatureFault;
 use super::query::Query;
 use super::time::AmzDate;
+use crate::header_text::header_text;
 use http::header::{AUTHORIZATION, DATE, HeaderMap, HeaderName};
 use http::request::Parts;
 use std::borrow::Cow;
@@ -50,7 +51,7 @@ impl<'a> SessionToken<'a> {
         match (values.next(), values.next(), query.contains(TOKEN_PARAMETER)) {
             (None, _, false) => Self::Absent,
             (None, _, true) => query.only(TOKEN_PARAMETER).map_or(Self::Unreadable, Self::Query),
-            (Some(value), None, false) => value.to_str().map_or(Self::Unreadable, Self::Header),
+            (Some(value), None, false) => header_text(value).map_or(Self::Unreadable, Self::Header),
             (Some(_), _, _) => Self::Unreadable,
         }
     }
@@ -234,7 +235,7 @@ fn header_date(headers: &HeaderMap) -> Option<(HeaderName, &str)> {
     let name = if headers.contains_key(X_AMZ_DATE) { X_AMZ_DATE } else { DATE };
     let mut values = headers.get_all(&name).iter();
     let (value, None) = (values.next()?, values.next()) else { return None };
-    Some((name, value.to_str().ok()?.trim()))
+    Some((name, header_text(value)?.trim()))
 }
 
 fn parse_date(value: &str) -> Result<AmzDate, SignatureFault> {

@@ -35,6 +35,22 @@ pub struct EncryptResponse {
 #[derive(Clone, Default)]
 pub struct Secret(pub Zeroizing<Vec<u8>>);
 
+impl Drop for Secret {
+    fn drop(&mut self) {
+        // `Zeroizing` would write each byte twice and singly, which takes longer than encrypting it.
+        let mut bytes = std::mem::take(&mut *self.0);
+        bytes.clear();
+        bytes.resize(bytes.capacity(), 0);
+        zeroize::optimization_barrier(bytes.as_slice());
+    }
+}
+
+impl AsRef<[u8]> for Secret {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
 impl std::fmt::Debug for Secret {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Secret({} bytes)", self.0.len())

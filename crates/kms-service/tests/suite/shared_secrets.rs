@@ -50,7 +50,7 @@ async fn decapsulation_returns_the_encapsulated_secret() {
         assert_eq!(made.encapsulation_algorithm, EncapsulationAlgorithm::MlKem);
         let blob = made.shared_secret_ciphertext_blob;
         let opened = service.decapsulate(admin(decapsulate(&key_id, &blob, false))).await.unwrap();
-        assert_eq!((opened.shared_secret.0, opened.key_id), (made.shared_secret.0, made.key_id));
+        assert_eq!((&opened.shared_secret.0, opened.key_id), (&made.shared_secret.0, made.key_id));
         let again = service.encapsulate(admin(encapsulate(&key_id, false))).await.unwrap();
         assert_ne!(again.shared_secret_ciphertext_blob, blob);
     }
