@@ -20,4 +20,4 @@ pub use last_use::LastUse;
 pub use outcome::{RegionalApplied, RegionalChange, RegionalOutcome, RegionalRefusal};
 pub use record::{AliasRecord, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
 pub use restore::{Restoration, RestoreKey};
-pub use state::RegionalState;
+pub use state::{RegionalLoader, RegionalState};

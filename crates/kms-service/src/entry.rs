@@ -16,8 +16,7 @@ use crate::{KmsError, ReplicaAccess};
 /// A key resource of this Region with all data that requests need. It is immutable. Each change publishes a new one.
 #[derive(Debug)]
 pub struct KeyEntry {
-    partition: Partition,
-    region: RegionName,
+    home: Arc<Home>,
     /// Formatted at the first use, which many keys of a large Region never have.
     arn_text: OnceLock<Arc<str>>,
     /// Independent properties.
@@ -32,6 +31,13 @@ pub struct KeyEntry {
     pub(crate) live: Arc<Live>,
 }
 
+/// The place of a Region's keys in their ARNs. All entries share it.
+#[derive(Debug)]
+pub(crate) struct Home {
+    pub(crate) partition: Partition,
+    pub(crate) region: RegionName,
+}
+
 /// The part of a key that changes too often to publish a new entry each time. All entries of the key share it.
 #[derive(Debug, Default)]
 pub(crate) struct Live {
@@ -44,22 +50,21 @@ impl KeyEntry {
     /// Joins regional record and key set. `policy` is the compiled policy of the record.
     #[must_use]
     pub(crate) fn new(
-        partition: Partition,
-        region: &RegionName,
+        home: Arc<Home>,
         record: Arc<KeyRecord>,
         set: Option<Arc<KeySet>>,
         policy: Arc<PolicyDocument>,
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        Self { partition, region: region.clone(), arn_text: OnceLock::new(), record, set, policy, aliases, live }
+        Self { home, arn_text: OnceLock::new(), record, set, policy, aliases, live }
     }
 
     /// Returns the key's ARN in this Region.
     #[must_use]
     pub fn arn(&self) -> KeyArn {
         let KeyRecord { account, key_id, .. } = *self.record;
-        KeyArn { partition: self.partition, region: self.region.clone(), account, key_id }
+        KeyArn { partition: self.home.partition, region: self.home.region.clone(), account, key_id }
     }
 
     /// Returns the ARN as text.
@@ -93,7 +98,7 @@ impl KeyEntry {
     /// Returns whether this Region is the primary of a multi-Region key.
     #[must_use]
     pub fn is_primary(&self) -> bool {
-        self.set.as_ref().is_some_and(|set| set.primary == self.region)
+        self.set.as_ref().is_some_and(|set| set.primary == self.home.region)
     }
 
     /// Returns the schedule of automatic rotation, `None` if it is off.

@@ -4,7 +4,7 @@
 use crate::{Caller, KeyEntry, KmsError, RequestId, Service, UseClass};
 use kms_core::regional::{LastUse, RegionalBody};
 use kms_types::{KmsOperation, Timestamp};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, fence};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering, fence};
 use std::time::Duration;
 
 /// Most keys in one command, which limits the size of a batch of the regional log.
@@ -28,7 +28,7 @@ pub(crate) struct Use {
 #[derive(Debug, Default)]
 pub(crate) struct LastUseCell {
     /// Odd while a use is being written.
-    sequence: AtomicU64,
+    sequence: AtomicU32,
     /// Milliseconds since the Unix epoch above one byte for the operation; zero for a key that was never used.
     at_and_operation: AtomicU64,
     request_id: [AtomicU64; 2],

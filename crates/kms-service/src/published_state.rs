@@ -4,11 +4,11 @@
 //! writers, listings and schedulers take. Only rows that are on stable storage change them.
 
 use crate::compiled_policies::CompiledPolicies;
-use crate::entry::Live;
+use crate::entry::{Home, Live};
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry};
 use kms_core::control::{ControlChange, ControlState};
-use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
+use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
 use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName};
 use parking_lot::RwLock;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ use std::sync::Arc;
 /// The published state of one Region.
 #[derive(Debug)]
 pub struct PublishedState {
-    partition: Partition,
-    region: RegionName,
+    home: Arc<Home>,
     entries: papaya::HashMap<KeyId, Arc<KeyEntry>>,
     aliases: papaya::HashMap<(AccountId, AliasName), KeyId>,
     /// Keys with an unsaved use.
@@ -41,8 +40,7 @@ impl PublishedState {
     #[must_use]
     pub fn new(partition: Partition, region: RegionName) -> Self {
         Self {
-            partition,
-            region,
+            home: Arc::new(Home { partition, region }),
             entries: papaya::HashMap::new(),
             aliases: papaya::HashMap::new(),
             unsaved_uses: papaya::HashMap::new(),
@@ -55,7 +53,7 @@ impl PublishedState {
     /// Returns the Region.
     #[must_use]
     pub fn region(&self) -> &RegionName {
-        &self.region
+        &self.home.region
     }
 
     /// Returns a key of this Region. Takes no lock.
@@ -81,8 +79,9 @@ impl PublishedState {
         let mut states = self.states.write();
         states.regional = regional.clone();
         self.entries.pin().reserve(regional.key_count());
-        for record in regional.keys_after(None) {
-            self.replace(&mut states, Arc::clone(record), None);
+        for (record, last_use) in regional.keys_with_last_uses() {
+            let live = Self::live(regional, &record.key_id, last_use);
+            self.replace(&mut states, Arc::clone(record), None, live);
         }
         for alias in regional.aliases() {
             self.aliases.pin().insert((alias.account, alias.name.clone()), alias.target);
@@ -218,37 +217,40 @@ impl PublishedState {
     }
 
     /// Creates the part of a new key that all its entries share.
-    fn live(states: &States, key_id: &KeyId) -> Arc<Live> {
+    fn live(regional: &RegionalState, key_id: &KeyId, last_use: Option<&LastUse>) -> Arc<Live> {
         let live = Live::default();
-        states.regional.grants_of(key_id, None).for_each(|grant| live.grants.insert(grant));
-        if let Some(last_use) = states.regional.last_use(key_id) {
+        regional.grants_of(key_id, None).for_each(|grant| live.grants.insert(grant));
+        if let Some(last_use) = last_use {
             live.last_use.restore(last_use);
         }
         Arc::new(live)
     }
 
     fn publish(&self, states: &mut States, key_id: &KeyId) {
-        match states.regional.key(key_id).cloned() {
-            Some(record) => self.replace(states, record, self.key(key_id)),
-            None => {
-                self.entries.pin().remove(key_id);
-            }
-        }
+        let Some(record) = states.regional.key(key_id).cloned() else {
+            self.entries.pin().remove(key_id);
+            return;
+        };
+        let before = self.key(key_id);
+        let live = match &before {
+            Some(entry) => Arc::clone(&entry.live),
+            None => Self::live(&states.regional, key_id, states.regional.last_use(key_id)),
+        };
+        self.replace(states, record, before, live);
     }
 
-    /// Publishes the entry of a key. Reuses what is unchanged since the entry `before`.
-    fn replace(&self, states: &mut States, record: Arc<KeyRecord>, before: Option<Arc<KeyEntry>>) {
+    /// Publishes the entry of a key. Reuses the compiled policy of the entry `before` if it is unchanged.
+    fn replace(&self, states: &mut States, record: Arc<KeyRecord>, before: Option<Arc<KeyEntry>>, live: Arc<Live>) {
         let key_id = record.key_id;
         let set = states.control.key_set(&key_id).cloned();
         let is_same =
             |entry: &Arc<KeyEntry>| entry.policy.names() == record.policy_names && entry.record.policy == record.policy;
-        let live = before.as_ref().map_or_else(|| Self::live(states, &key_id), |entry| Arc::clone(&entry.live));
         let policy = match before.filter(is_same) {
             Some(entry) => Arc::clone(&entry.policy),
             None => states.policies.compiled(&record.policy, record.policy_names, &key_id),
         };
         let aliases = states.regional.aliases_of(&key_id).cloned().collect();
-        let entry = KeyEntry::new(self.partition, &self.region, record, set, policy, aliases, live);
+        let entry = KeyEntry::new(Arc::clone(&self.home), record, set, policy, aliases, live);
         self.entries.pin().insert(key_id, Arc::new(entry));
     }
 }

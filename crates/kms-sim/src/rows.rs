@@ -1,7 +1,7 @@
 //! Converts states to stored bytes and back with the real codec.
 
 use kms_core::control::{ControlChange, ControlState};
-use kms_core::regional::{RegionalChange, RegionalState};
+use kms_core::regional::{RegionalLoader, RegionalState};
 use kms_proto::control_codec::Row;
 use kms_proto::{control_codec, regional_codec};
 use std::collections::BTreeMap;
@@ -47,10 +47,9 @@ pub fn load_control(rows: &Rows) -> ControlState {
 /// Loads a regional state from its rows.
 #[must_use]
 pub fn load_regional(rows: &Rows) -> RegionalState {
-    let mut state = RegionalState::default();
+    let mut loader = RegionalLoader::default();
     for (key, value) in rows {
-        let change: RegionalChange = regional_codec::row_to_change(key, value).unwrap();
-        state.absorb(&change);
+        loader.add(regional_codec::row_to_change(key, value).unwrap());
     }
-    state
+    loader.finish()
 }

@@ -1,4 +1,8 @@
-//! The regional state, and how it is loaded from rows.
+//! The regional state, and how rows change it.
+
+mod loader;
+
+pub use loader::RegionalLoader;
 
 use super::deadlines::Deadlines;
 use super::grants::Grants;
@@ -55,6 +59,11 @@ impl RegionalState {
         use std::ops::Bound;
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(*id));
         self.keys.range((from, Bound::Unbounded)).map(|(_, rows)| &rows.record)
+    }
+
+    /// Returns all keys by ID, each with its last use.
+    pub fn keys_with_last_uses(&self) -> impl Iterator<Item = (&Arc<KeyRecord>, Option<&LastUse>)> {
+        self.keys.values().map(|rows| (&rows.record, rows.last_use.as_deref()))
     }
 
     /// Returns the IDs of the multi-Region keys, without reading the others.
@@ -203,16 +212,7 @@ impl RegionalState {
         self.policies.get_key_value(text).map_or_else(|| text.into(), |(known, _)| Arc::clone(known))
     }
 
-    /// Lets a row from the store share its key policy with the keys that were loaded before.
-    pub fn share_policy(&self, row: &mut RegionalChange) {
-        if let RegionalChange::PutKey(record) = row
-            && let Some(record) = Arc::get_mut(record)
-        {
-            record.policy = self.shared_policy(&record.policy);
-        }
-    }
-
-    /// Loads one row, from `apply` or from the store.
+    /// Applies one changed row.
     pub fn absorb(&mut self, change: &RegionalChange) {
         match change {
             RegionalChange::PutKey(record) => {
@@ -225,11 +225,7 @@ impl RegionalState {
                         self.unindex(&old);
                     }
                 }
-                self.deadlines.insert(record);
-                let of_account = self.key_counts.entry(record.account).or_default();
-                *of_account = of_account.saturating_add(1);
-                let with_policy = self.policies.entry(Arc::clone(&record.policy)).or_default();
-                *with_policy = with_policy.saturating_add(1);
+                self.index(record);
             }
             RegionalChange::DeleteKey(key_id) => {
                 if let Some(old) = self.keys.remove(key_id) {
@@ -272,11 +268,6 @@ impl RegionalState {
         }
     }
 
-    /// Frees the spare memory of a loaded state. Insertions in order leave the nodes of a B-tree half empty.
-    pub fn compact(&mut self) {
-        self.keys = std::mem::take(&mut self.keys).into_iter().collect();
-    }
-
     /// Returns every row of the state except wrapped material, which only the store has.
     pub fn rows(&self) -> impl Iterator<Item = RegionalChange> {
         let keys = self.keys_after(None).map(|k| RegionalChange::PutKey(Arc::clone(k)));
@@ -315,6 +306,15 @@ impl RegionalState {
         now: Timestamp,
     ) -> impl Iterator<Item = &'a Arc<KeyRecord>> {
         deadlines.iter().take_while(move |(due, _)| *due <= now).filter_map(|(_, key_id)| self.key(key_id))
+    }
+
+    /// Adds a record to everything that is derived from the keys.
+    fn index(&mut self, record: &KeyRecord) {
+        self.deadlines.insert(record);
+        let of_account = self.key_counts.entry(record.account).or_default();
+        *of_account = of_account.saturating_add(1);
+        let with_policy = self.policies.entry(Arc::clone(&record.policy)).or_default();
+        *with_policy = with_policy.saturating_add(1);
     }
 
     /// Removes a former record from everything that is derived from the keys.

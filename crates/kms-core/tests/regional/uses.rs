@@ -1,7 +1,7 @@
 //! The last use of keys, and the counts for quotas.
 
 use super::*;
-use kms_core::regional::LastUse;
+use kms_core::regional::{LastUse, RegionalLoader};
 
 fn used(n: u8, millis: u64) -> (KeyId, LastUse) {
     let operation = KmsOperation::Decrypt;
@@ -86,4 +86,29 @@ fn a_stored_use_without_its_key_is_damage() {
     let (key_id, last_use) = used(7, 1);
     region.state.absorb(&RegionalChange::PutLastUse(key_id, last_use.into()));
     assert_eq!(region.state.check_invariants(), Err("a last use has no key"));
+}
+
+fn loaded(rows: impl Iterator<Item = RegionalChange>) -> RegionalState {
+    let mut loader = RegionalLoader::default();
+    rows.for_each(|row| loader.add(row));
+    loader.finish()
+}
+
+#[test]
+fn the_loader_gives_each_last_use_to_its_key() {
+    let mut region = Region::with_keys(5);
+    region.does(RegionalBody::RecordUse(vec![used(2, 20), used(3, 30), used(5, 50)]));
+    assert_eq!(loaded(region.state.rows()), region.state);
+}
+
+#[test]
+fn the_loader_finds_a_use_without_its_key_before_between_and_after_the_keys() {
+    let mut region = Region::with_keys(3);
+    region.does(RegionalBody::RecordUse(vec![used(1, 10), used(2, 20), used(3, 30)]));
+    for lost in 1..=3 {
+        let is_lost =
+            |row: &RegionalChange| matches!(row, RegionalChange::PutKey(record) if record.key_id == key(lost));
+        let state = loaded(region.state.rows().filter(|row| !is_lost(row)));
+        assert_eq!(state.check_invariants(), Err("a last use has no key"), "{lost}");
+    }
 }

@@ -1,7 +1,7 @@
 //! Loads the regional state from the store when a node starts.
 
 use crate::exit::Failure;
-use kms_core::regional::RegionalState;
+use kms_core::regional::{RegionalLoader, RegionalState};
 use kms_proto::regional_codec::{STATE_PREFIXES, row_to_change};
 use kms_store::{Keyspace, Row, Store, StoreError, scan_prefix};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -17,20 +17,18 @@ const PARTS_AHEAD: usize = 4;
 /// # Errors
 /// Fails when a row cannot be read, or the rows contradict each other.
 pub(super) fn load(store: &dyn Store) -> anyhow::Result<RegionalState> {
-    let mut state = RegionalState::default();
+    let mut loader = RegionalLoader::default();
     thread::scope(|scope| {
         let (sender, parts) = sync_channel(PARTS_AHEAD);
         thread::Builder::new().name("regional-reader".into()).spawn_scoped(scope, move || read(store, &sender))?;
         for part in parts {
             for (key, value) in &part? {
-                let mut row = row_to_change(key, value)?;
-                state.share_policy(&mut row);
-                state.absorb(&row);
+                loader.add(row_to_change(key, value)?);
             }
         }
         anyhow::Ok(())
     })?;
-    state.compact();
+    let state = loader.finish();
     state.check_invariants().map_err(|broken| Failure::damaged(format!("the regional state is damaged: {broken}")))?;
     Ok(state)
 }
