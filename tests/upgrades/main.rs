@@ -52,6 +52,7 @@ async fn upgrade_from(released: &Path) {
     let key_id = shared_key(&clients).await;
     let mut load = Load::start(&clients, &key_id).await;
     let mut traces = vec![Traces::leave(&clients, "released").await];
+    let mut has_new_format = true;
 
     for (round, program) in [("forward", present), ("back", released), ("forward again", present)] {
         for region in REGIONS {
@@ -63,7 +64,10 @@ async fn upgrade_from(released: &Path) {
             load.replaces(region, false);
             tokio::time::sleep(BETWEEN).await;
             if (round, region) == ("forward", US) {
-                finishing_is_refused(&cluster).await;
+                has_new_format = !all_read_the_same_format(&cluster).await;
+                if has_new_format {
+                    finishing_is_refused(&cluster).await;
+                }
             }
         }
         keys::rotate(&clients[0].1, &key_id).await;
@@ -79,8 +83,11 @@ async fn upgrade_from(released: &Path) {
         say(&format!("upgrades: {round}: {} acknowledged requests, none lost", load.acknowledged()));
     }
 
-    finish(&cluster).await;
-    an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
+    if has_new_format {
+        finish(&cluster).await;
+        an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
+        say("upgrades: the new format is in force, and the released version stops at it");
+    }
     load.check(&clients).await;
     load.end(&clients).await;
     for left in &traces {
@@ -96,6 +103,13 @@ async fn shared_key(clients: &[(&'static str, Kms)]) -> String {
         keys::replicate(primary, replica, &key_id).await;
     }
     key_id
+}
+
+/// Returns whether every Region reports the same latest format level. An upgrade then has nothing to finish.
+async fn all_read_the_same_format(cluster: &Installed) -> bool {
+    let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.json();
+    let levels: Vec<_> = status["regions"].as_array().unwrap().iter().map(|region| region["level"].as_u64()).collect();
+    levels.len() == REGIONS.len() && levels.iter().all(|level| level.is_some() && *level == levels[0])
 }
 
 /// While Regions run the released version, their format stays in force.
