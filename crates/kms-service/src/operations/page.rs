@@ -20,9 +20,11 @@ pub(crate) struct Limits {
 impl Limits {
     /// For ListKeys, ListKeyPolicies and ListKeyRotations.
     pub(crate) const KEYS: Self = Self { max: 1000, default: 100 };
+    /// For ListAliases.
     pub(crate) const ALIASES: Self = Self { max: 100, default: 50 };
     /// For ListGrants and ListRetirableGrants.
     pub(crate) const GRANTS: Self = Self { max: 100, default: 50 };
+    /// For ListResourceTags.
     pub(crate) const TAGS: Self = Self { max: 50, default: 50 };
 
     /// Returns the page size for a request.

@@ -5,8 +5,8 @@ use crate::regional::RegionalChange;
 use kms_types::KeyId;
 use std::sync::Arc;
 
-/// Builds a [`RegionalState`] from the rows of a store. It needs no search for each key, and leaves no node of the tree of
-/// keys half empty, as insertions in order would.
+/// Builds a [`RegionalState`] from the rows of a store. It builds the tree of keys at once, because single insertions
+/// need a search each and leave the tree's nodes half empty.
 #[derive(Debug, Default)]
 pub struct RegionalLoader {
     /// Everything but the keys.
