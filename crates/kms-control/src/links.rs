@@ -158,10 +158,10 @@ impl Link {
 
     /// Creates a link to an address.
     #[cfg(test)]
-    pub(crate) fn to(address: &'static str) -> Self {
+    pub(crate) fn to(address: &str) -> Self {
         let region = RegionName::parse("eu-west-1").unwrap();
         let role = kms_core::control::RegionRole::Full;
-        let channel = tonic::transport::Endpoint::from_static(address).connect_lazy();
+        let channel = tonic::transport::Endpoint::from_shared(address.to_owned()).unwrap().connect_lazy();
         Self {
             member: Member { node_id: 2, region, address: address.to_owned(), role },
             client: PeerClient::new(channel.clone()),

@@ -3,6 +3,7 @@
 mod append;
 mod common_log;
 mod given_up;
+mod heartbeats;
 mod snapshots;
 
 use crate::config::ControlConfig;
@@ -13,6 +14,7 @@ use crate::types::{MemberNode, TypeConfig, Vote};
 use crate::wire;
 use common_log::CommonLog;
 use futures::{Stream, StreamExt};
+use heartbeats::Heartbeats;
 use kms_proto::FormatError;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -23,6 +25,7 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,6 +59,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             given_up: self.given_up.clone(),
             common: self.common.clone(),
             call_deadline: self.call_deadline,
+            heartbeats: Heartbeats::default(),
         }
     }
 }
@@ -69,6 +73,7 @@ pub(crate) struct PeerNetwork {
     given_up: GivenUp,
     common: CommonLog,
     call_deadline: Duration,
+    heartbeats: Heartbeats,
 }
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -132,9 +137,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 let answers = given_up::confirm(self.given_up.clone(), self.target, input).map(Ok);
                 return Ok(Box::pin(answers) as BoxStream<'s, _>);
             }
-            let is_known = |request: &_| self.common.covers(self.target, request);
-            let answers = append::stream_append(&self.link()?, input, self.call_deadline, is_known).await;
-            let answers = answers.map_err(|error| self.failed(RPCTypes::AppendEntries, error))?;
+            let link = self.link()?;
+            let mut input = input.peekable();
+            // openraft passes a heartbeat as a stream of one request.
+            let is_single = input.size_hint() == (1, Some(1));
+            let heartbeat = Pin::new(&mut input).next_if(|request| request.entries.is_empty());
+            let answers = if is_single && let Some(heartbeat) = heartbeat.await {
+                futures::stream::iter([self.heartbeats.send(&link, heartbeat, self.call_deadline).await]).left_stream()
+            } else {
+                let (common, target) = (self.common.clone(), self.target);
+                let is_known = move |request: &_| common.covers(target, request);
+                let answers = append::stream_append(&link, input, self.call_deadline, is_known).await;
+                answers.map_err(|error| self.failed(RPCTypes::AppendEntries, error))?.right_stream()
+            };
             let this = &*self;
             let answers = answers.map(move |answer| {
                 if matches!(answer, Ok(Err(_))) {

@@ -4,6 +4,7 @@
 use crate::links::{CallError, Link, within};
 use crate::types::{LogId, TypeConfig};
 use crate::wire;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use kms_proto::peer::v1 as pb;
 use openraft::OptionalSend;
@@ -64,7 +65,7 @@ impl Unanswered {
     }
 }
 
-type Answer = Result<StreamAppendResult<TypeConfig>, CallError>;
+pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, CallError>;
 
 /// Sends `input` to a peer. The answers come in the order of the requests and end with the first failure.
 ///
@@ -95,52 +96,68 @@ where
     if let Some(last) = is_known(&first) {
         return Ok(known(Some(last)).chain(answers_of(None, deadline)));
     }
-    let unanswered = Arc::new(Unanswered::default());
-    let (sent, to_node_id) = (Arc::clone(&unanswered), link.member.node_id);
-    let requests = futures::stream::iter([first]).chain(input).map(move |request| {
-        let request = wire::append_to_pb(request, to_node_id);
-        sent.add(request.encoded_len(), deadline);
-        request
-    });
-    let mut client = link.client();
-    let answers = within(deadline, client.append_entries(requests)).await?;
-    Ok(known(None).chain(answers_of(Some(Call { answers, unanswered, replaced: link.replaced.clone() }), deadline)))
+    let call = Call::open(link, futures::stream::iter([first]).chain(input).boxed(), deadline).await?;
+    Ok(known(None).chain(answers_of(Some(call), deadline)))
 }
 
 /// An open stream to a peer.
-struct Call {
+#[derive(Debug)]
+pub(super) struct Call {
     answers: Streaming<pb::AppendEntriesResponse>,
     unanswered: Arc<Unanswered>,
     replaced: CancellationToken,
+}
+
+impl Call {
+    /// Opens a stream of requests.
+    ///
+    /// # Errors
+    /// [`CallError`] when the stream cannot be opened within `deadline`.
+    pub(super) async fn open(
+        link: &Link,
+        requests: BoxStream<'static, AppendEntriesRequest<TypeConfig>>,
+        deadline: Duration,
+    ) -> Result<Self, CallError> {
+        let unanswered = Arc::new(Unanswered::default());
+        let (sent, to_node_id) = (Arc::clone(&unanswered), link.member.node_id);
+        let requests = requests.map(move |request| {
+            let request = wire::append_to_pb(request, to_node_id);
+            sent.add(request.encoded_len(), deadline);
+            request
+        });
+        let mut client = link.client();
+        let answers = within(deadline, client.append_entries(requests)).await?;
+        Ok(Self { answers, unanswered, replaced: link.replaced.clone() })
+    }
+
+    /// Waits for an answer; `None` when the peer has answered everything and the input has ended.
+    pub(super) async fn next_answer(&mut self, deadline: Duration) -> Option<Answer> {
+        let Self { answers, unanswered, replaced } = self;
+        let message = tokio::select! {
+            message = answers.message() => message,
+            () = unanswered.overdue() => return Some(Err(CallError::Deadline(deadline))),
+            () = replaced.cancelled() => return Some(Err(CallError::Unreachable("the link is no longer relayed".into()))),
+        };
+        match message {
+            Ok(Some(answer)) => {
+                unanswered.remove_oldest();
+                Some(wire::appended_from_pb(answer).map_err(|error| CallError::Refused(error.to_string())))
+            }
+            Ok(None) => None,
+            Err(status) => Some(Err(CallError::from_status(&status))),
+        }
+    }
 }
 
 /// Returns the answers of an open call, or an empty stream.
 fn answers_of(call: Option<Call>, deadline: Duration) -> impl Stream<Item = Answer> + Send {
     let answers = futures::stream::unfold(call, move |call| async move {
         let mut call = call?;
-        let answer = next_answer(&mut call, deadline).await?;
+        let answer = call.next_answer(deadline).await?;
         let call = matches!(answer, Ok(Ok(_))).then_some(call);
         Some((answer, call))
     });
     answers.fuse()
-}
-
-/// Waits for an answer; `None` when the peer has answered everything and the input has ended.
-async fn next_answer(call: &mut Call, deadline: Duration) -> Option<Answer> {
-    let Call { answers, unanswered, replaced } = call;
-    let message = tokio::select! {
-        message = answers.message() => message,
-        () = unanswered.overdue() => return Some(Err(CallError::Deadline(deadline))),
-        () = replaced.cancelled() => return Some(Err(CallError::Unreachable("the link is no longer relayed".into()))),
-    };
-    match message {
-        Ok(Some(answer)) => {
-            unanswered.remove_oldest();
-            Some(wire::appended_from_pb(answer).map_err(|error| CallError::Refused(error.to_string())))
-        }
-        Ok(None) => None,
-        Err(status) => Some(Err(CallError::from_status(&status))),
-    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 /// A cluster counts as idle when its members have agreed on the same last entry for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
-/// Probes of an idle cluster are this many times further apart. A member counts as connected for longer than that.
+/// Probes of an idle cluster are about this many times further apart. A member counts as connected for longer.
 const IDLE_FACTOR: u32 = 3;
 
 /// The latest answer of every member that has been asked.
@@ -33,6 +33,8 @@ pub(super) struct ProbeBoard {
     unsettled: watch::Sender<Option<Instant>>,
     /// Notified after each probe, answered or not.
     pub(super) updated: Notify,
+    /// Notifies all waiters of each heartbeat that this node sends or accepts.
+    pub(super) heartbeat: Notify,
 }
 
 impl ProbeBoard {
@@ -53,6 +55,17 @@ impl ProbeBoard {
     pub(super) async fn until_busy(&self) {
         let mut unsettled = self.unsettled.subscribe();
         while self.is_idle() && unsettled.changed().await.is_ok() {}
+    }
+
+    /// Waits for the first heartbeat within `margin` of a time, or for the end of that margin. An idle node then wakes once
+    /// for heartbeats and probes.
+    async fn heartbeat_around(&self, time: Instant, margin: Duration) {
+        let heartbeat = async {
+            while Instant::now() + margin < time {
+                self.heartbeat.notified().await;
+            }
+        };
+        tokio::time::timeout_at(time + margin, heartbeat).await.unwrap_or_default();
     }
 
     fn update(&self, member: &Member, change: impl FnOnce(&mut PeerProbe)) {
@@ -120,9 +133,11 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
     let (mut was_reachable, mut last_index, mut due) = (None, None, Instant::now());
     loop {
         if inner.probes.is_idle() {
-            due += inner.config.probe_interval() * (IDLE_FACTOR - 1);
-            // A new entry ends the wait.
-            drop(tokio::time::timeout_at(due, applied.changed()).await);
+            let interval = inner.config.probe_interval();
+            tokio::select! {
+                () = inner.probes.heartbeat_around(due + interval * (IDLE_FACTOR - 1), interval / 2) => {}
+                _new_entry = applied.changed() => {}
+            }
         } else {
             tokio::time::sleep_until(due).await;
         }

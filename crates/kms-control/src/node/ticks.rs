@@ -33,6 +33,7 @@ async fn follow(inner: &Inner) -> Infallible {
     loop {
         let is_silent = timeout(lease, inner.leader_accepted.notified()).await.is_err();
         inner.raft.runtime_config().tick(is_silent);
+        inner.probes.heartbeat.notify_waiters();
     }
 }
 
@@ -42,6 +43,7 @@ async fn lead(inner: &Inner) -> Infallible {
         let mut due = Instant::now();
         while inner.probes.is_idle() {
             inner.raft.runtime_config().tick(false);
+            inner.probes.heartbeat.notify_waiters();
             // A read barrier sends a heartbeat to every member. openraft's trigger for one would log a line each time.
             if let Ok(Ok(_index)) = timeout_at(due + heartbeat, inner.read_index_here()).await {
                 due += inner.config.idle_heartbeat(due.elapsed());

@@ -25,7 +25,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection with unacknowledged data ends after this time, even if TCP would continue to retransmit.
 const TCP_USER_TIMEOUT_MS: u32 = 3_000;
 /// Time between HTTP/2 pings, also on an idle connection, so that a silent Region is noticed.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Longest wait for the answer to a ping. It must be long, because pings wait behind entries of the control log on a slow
 /// link. Each call has a deadline of its own, which notices a silent Region sooner.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(15);

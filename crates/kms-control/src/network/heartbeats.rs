@@ -1,0 +1,59 @@
+//! Heartbeats to a peer on one open stream. openraft makes a call for each, and a new stream takes several messages in
+//! both directions. That would be most of the work of an idle cluster.
+
+use super::append::{Answer, Call};
+use crate::links::{CallError, Link};
+use crate::types::TypeConfig;
+use futures::channel::mpsc;
+use futures::{FutureExt as _, StreamExt as _};
+use openraft::raft::AppendEntriesRequest;
+use std::time::Duration;
+
+type Heartbeat = AppendEntriesRequest<TypeConfig>;
+
+/// The stream of the last heartbeat, if the peer has accepted it.
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats(Option<Open>);
+
+/// A stream on which every request has had its answer.
+#[derive(Debug)]
+struct Open {
+    requests: mpsc::Sender<Heartbeat>,
+    call: Call,
+}
+
+impl Heartbeats {
+    /// Sends a heartbeat and returns its answer. Any other outcome than success closes the stream, and so does dropping
+    /// the future. A late answer therefore never counts for a later heartbeat, which would break read barriers.
+    pub(super) async fn send(&mut self, link: &Link, heartbeat: Heartbeat, deadline: Duration) -> Answer {
+        let closed = || CallError::Unreachable("the peer has closed the stream".into());
+        let mut open = match self.0.take().and_then(|open| open.unless_ended(deadline)) {
+            Some(mut open) => {
+                open.requests.try_send(heartbeat).map_err(|_gone| closed())?;
+                open
+            }
+            None => {
+                let (requests, later) = mpsc::channel(1);
+                let call = Call::open(link, futures::stream::iter([heartbeat]).chain(later).boxed(), deadline).await?;
+                Open { requests, call }
+            }
+        };
+        // The call's own deadline begins only when the connection takes the request.
+        let answer = tokio::time::timeout(deadline, open.call.next_answer(deadline)).await;
+        let answer = answer.map_err(|_elapsed| CallError::Deadline(deadline))?.ok_or_else(closed)?;
+        if matches!(answer, Ok(Ok(_))) {
+            self.0 = Some(open);
+        }
+        answer
+    }
+}
+
+impl Open {
+    /// Returns the stream unless it has ended since the last answer, for example because the peer has restarted.
+    fn unless_ended(mut self, deadline: Duration) -> Option<Self> {
+        self.call.next_answer(deadline).now_or_never().is_none().then_some(self)
+    }
+}
+
+#[cfg(test)]
+mod tests;
