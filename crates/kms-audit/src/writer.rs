@@ -5,6 +5,7 @@ mod closed_days;
 mod day_file;
 mod engine;
 mod error;
+mod gathering;
 mod head_note;
 mod journal;
 mod opening;
@@ -33,12 +34,6 @@ use std::time::{Duration, Instant};
 const QUEUE_RECORDS_MAX: usize = 4096;
 /// Most bytes that are written at once. The rest waits for the next sync.
 const GROUP_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Pause after a group, for each record beyond [`PROMPT_RECORDS`]; see [`pause_after`].
-const PAUSE_PER_RECORD: Duration = Duration::from_micros(60);
-/// Longest pause after a group.
-const PAUSE_MAX: Duration = Duration::from_micros(400);
-/// Largest group after which the writer does not pause.
-const PROMPT_RECORDS: usize = 2;
 
 /// Called when a record is on stable storage, or cannot be written. Runs on the writer's thread, so it must not block.
 /// If that thread panics, the callback is dropped without a call.
@@ -163,10 +158,16 @@ impl AuditLog {
             return answer(Err(error));
         }
         let time = record.time();
-        self.shared.count_waiting();
+        let waiting = self.shared.count_waiting();
         let pending = Pending { record, priority, answer, shared: Arc::clone(&self.shared) };
         match queue.try_send(pending) {
-            Ok(()) => {}
+            Ok(()) => {
+                if self.shared.gathering.is_completed_by(waiting)
+                    && let Some(writer) = &self.thread
+                {
+                    writer.thread().unpark();
+                }
+            }
             Err(TrySendError::Full(pending)) => match self.unrecordable {
                 Unrecordable::Refuse => pending.answer(Err(AuditError::Busy)),
                 Unrecordable::DangerGoOn => {
@@ -260,10 +261,8 @@ fn run(waiting: &Receiver<Pending>, mut engine: Engine, shared: &Shared, interva
         shared.set_busy(true);
         match first {
             Ok(first) => {
-                let group = gather(first, waiting);
-                let pause = pause_after(group.len());
-                engine.write(group);
-                thread::sleep(pause);
+                engine.write(gather(first, waiting));
+                shared.gathering.wait(|| shared.waiting());
             }
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return engine.stop(),
@@ -276,14 +275,6 @@ fn run(waiting: &Receiver<Pending>, mut engine: Engine, shared: &Shared, interva
     }
 }
 
-/// Returns how long the writer lets records collect after a group. A sync takes more processor time than a request, so
-/// concurrent callers should share it. The callers that were just answered need about this long for their next requests.
-/// One or two callers never wait.
-fn pause_after(records: usize) -> Duration {
-    let further = u32::try_from(records.saturating_sub(PROMPT_RECORDS)).unwrap_or(u32::MAX);
-    PAUSE_PER_RECORD.saturating_mul(further).min(PAUSE_MAX)
-}
-
 /// Takes the waiting records, up to the limits of a group.
 fn gather(first: Pending, waiting: &Receiver<Pending>) -> Vec<Pending> {
     let mut bytes = first.record.body().len();
@@ -294,16 +285,4 @@ fn gather(first: Pending, waiting: &Receiver<Pending>) -> Vec<Pending> {
         group.push(next);
     }
     group
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_writer_pauses_only_for_concurrent_callers_and_never_for_long() {
-        assert_eq!([1, 2].map(pause_after), [Duration::ZERO; 2]);
-        assert!(pause_after(3) > Duration::ZERO && pause_after(3) < pause_after(4));
-        assert_eq!(pause_after(QUEUE_RECORDS_MAX), PAUSE_MAX);
-    }
 }

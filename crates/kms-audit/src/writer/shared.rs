@@ -2,6 +2,7 @@
 //! status.
 
 use super::closed_days::Closing;
+use super::gathering::Gathering;
 use super::head_note::Unrecorded;
 use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Priority};
@@ -72,6 +73,7 @@ pub(super) struct Shared {
     origin: Instant,
     journal_allowed: AtomicBool,
     status: Mutex<Inner>,
+    pub(super) gathering: Gathering,
     /// Which days are closed.
     pub(super) closing: Arc<Closing>,
 }
@@ -102,6 +104,7 @@ impl Shared {
             origin: Instant::now(),
             journal_allowed: AtomicBool::new(false),
             status: Mutex::new(Inner { status, overflow: None }),
+            gathering: Gathering::default(),
             closing: Arc::default(),
         }
     }
@@ -123,8 +126,7 @@ impl Shared {
     }
 
     pub(super) fn status(&self) -> WriterStatus {
-        let waiting = self.waiting.load(Ordering::Relaxed);
-        WriterStatus { waiting, ..self.lock().status }
+        WriterStatus { waiting: self.waiting(), ..self.lock().status }
     }
 
     pub(super) fn publish(&self, trouble: Option<&Trouble>, head: Head, unrecorded: Option<Unrecorded>) {
@@ -158,8 +160,13 @@ impl Shared {
         self.lock().status.records_total += u64::try_from(count).unwrap_or_default();
     }
 
-    pub(super) fn count_waiting(&self) {
-        self.waiting.fetch_add(1, Ordering::Relaxed);
+    /// Counts a waiting record, and returns how many wait with it.
+    pub(super) fn count_waiting(&self) -> u64 {
+        self.waiting.fetch_add(1, Ordering::SeqCst) + 1
+    }
+
+    pub(super) fn waiting(&self) -> u64 {
+        self.waiting.load(Ordering::SeqCst)
     }
 
     pub(super) fn count_answered(&self) {
