@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 17] = [
+const OURS: [(&str, &[&str]); 18] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -17,6 +17,7 @@ const OURS: [(&str, &[&str]); 17] = [
     ("kms-web-identity", &["kms-types"]),
     ("kms-core", &["kms-types"]),
     ("kms-store", &[]),
+    ("kms-http", &[]),
     ("kms-audit", &["kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
@@ -35,6 +36,7 @@ const OURS: [(&str, &[&str]); 17] = [
             "kms-core",
             "kms-crypto",
             "kms-figures",
+            "kms-http",
             "kms-policy",
             "kms-proto",
             "kms-service",
@@ -69,7 +71,7 @@ const OWNERS: [(&str, &[&str]); 19] = [
     ("rustls-webpki", &["kms-attestation"]),
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
-    ("hyper", &["meridian", "meridian-tests"]),
+    ("hyper", &["kms-http", "meridian", "meridian-tests"]),
     ("clap", &["meridian"]),
     ("prometheus", &["meridian"]),
     ("opentelemetry", &["meridian"]),

@@ -1,9 +1,9 @@
 //! Times and days as CloudTrail writes them, in UTC.
 
 use jiff::civil::Date;
-use jiff::tz::TimeZone;
+use jiff::tz::{Offset, TimeZone};
 use kms_types::Timestamp;
-use std::fmt::{self, Write as _};
+use std::fmt;
 
 /// A day in UTC: the unit of a log file.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -13,7 +13,7 @@ impl Day {
     /// Returns the day of an instant.
     #[must_use]
     pub fn of(time: Timestamp) -> Self {
-        Self(TimeZone::UTC.to_datetime(instant(time)).date())
+        Self(Offset::UTC.to_datetime(instant(time)).date())
     }
 
     /// Reads `YYYY-MM-DD`; `None` for any other text.
@@ -37,8 +37,10 @@ impl Day {
     }
 
     /// Appends `YYYY-MM-DD`.
-    pub(crate) fn push_to(self, out: &mut String) {
-        let _infallible = write!(out, "{}", self.0);
+    pub(crate) fn push_to(self, out: &mut Vec<u8>) {
+        let ([a, b], [c, d]) = (two_digits(self.0.year() / 100), two_digits(self.0.year() % 100));
+        let ([e, f], [g, h]) = (two_digits(self.0.month()), two_digits(self.0.day()));
+        out.extend_from_slice(&[a, b, c, d, b'-', e, f, b'-', g, h]);
     }
 }
 
@@ -55,8 +57,17 @@ impl fmt::Debug for Day {
 }
 
 /// Appends the form of `eventTime`: `2022-08-10T22:38:27Z`.
-pub(crate) fn push_event_time(out: &mut String, time: Timestamp) {
-    let _infallible = write!(out, "{:.0}", instant(time));
+pub(crate) fn push_event_time(out: &mut Vec<u8>, time: Timestamp) {
+    let time = Offset::UTC.to_datetime(instant(time));
+    Day(time.date()).push_to(out);
+    let [[a, b], [c, d], [e, f]] = [time.hour(), time.minute(), time.second()].map(two_digits);
+    out.extend_from_slice(&[b'T', a, b, b':', c, d, b':', e, f, b'Z']);
+}
+
+/// Returns the digits of a number below 100. Every record has two dates, and `Display` takes five times as long.
+fn two_digits(number: impl TryInto<u8>) -> [u8; 2] {
+    let number = number.try_into().unwrap_or_default();
+    [b'0' + number / 10, b'0' + number % 10]
 }
 
 /// Formats a time as CloudTrail does among parameters and elements: `Aug 10, 2022, 10:38:27 PM`.
@@ -75,9 +86,9 @@ mod tests {
     use super::*;
 
     fn event_time(millis: u64) -> String {
-        let mut out = String::new();
+        let mut out = Vec::new();
         push_event_time(&mut out, Timestamp::from_millis(millis));
-        out
+        String::from_utf8(out).unwrap()
     }
 
     #[test]
@@ -87,6 +98,13 @@ mod tests {
         assert_eq!(element_time(Timestamp::from_millis(0)), "Jan 1, 1970, 12:00:00 AM");
         assert_eq!(element_time(Timestamp::from_millis(43_200_000)), "Jan 1, 1970, 12:00:00 PM");
         assert_eq!(event_time(u64::MAX), "9999-12-30T22:00:00Z");
+    }
+
+    #[test]
+    fn event_times_are_those_of_the_library() {
+        for millis in (0..250_000_000_000_000).step_by(9_876_543_211) {
+            assert_eq!(event_time(millis), format!("{:.0}", instant(Timestamp::from_millis(millis))));
+        }
     }
 
     #[test]

@@ -188,22 +188,22 @@ impl Chain {
     }
 
     /// Appends a record with its chain members and end of line. Returns the new head.
-    pub(crate) fn seal(&self, head: &Head, day: Day, body: &str, out: &mut String) -> Head {
+    pub(crate) fn seal(&self, head: &Head, day: Day, body: &[u8], out: &mut Vec<u8>) -> Head {
         let start = out.len();
         let sequence = head.sequence.saturating_add(1);
-        out.push_str(body);
-        out.push_str(DAY);
+        out.extend_from_slice(body);
+        out.extend_from_slice(DAY.as_bytes());
         day.push_to(out);
-        out.push_str(SEQUENCE);
+        out.extend_from_slice(SEQUENCE.as_bytes());
         push_number(out, sequence);
-        out.push_str(PREVIOUS);
+        out.extend_from_slice(PREVIOUS.as_bytes());
         push_hex(out, &head.hash.0);
-        out.push_str(END_OF_PREVIOUS);
-        let hash = self.hash(&head.hash, out.as_bytes().get(start..).unwrap_or_default());
-        out.push_str(HASH);
+        out.extend_from_slice(END_OF_PREVIOUS.as_bytes());
+        let hash = self.hash(&head.hash, out.get(start..).unwrap_or_default());
+        out.extend_from_slice(HASH.as_bytes());
         push_hex(out, &hash.0);
-        out.push_str(END);
-        out.push('\n');
+        out.extend_from_slice(END.as_bytes());
+        out.push(b'\n');
         Head { sequence, hash }
     }
 

@@ -91,16 +91,16 @@ impl Identity<'_> {
         match self {
             Self::Root { arn, account, access_key_id } => {
                 line.word("type", "Root");
-                line.word("principalId", account.as_str());
+                line.account("principalId", account);
                 line.word("arn", arn);
-                line.word("accountId", account.as_str());
+                line.account("accountId", account);
                 named(line, "accessKeyId", *access_key_id);
             }
             Self::User(user) => {
                 line.word("type", "IAMUser");
                 line.text("principalId", user.principal_id, NAME_BYTES_MAX);
                 line.text("arn", user.arn, NAME_BYTES_MAX);
-                line.word("accountId", user.account.as_str());
+                line.account("accountId", &user.account);
                 named(line, "accessKeyId", user.access_key_id);
                 line.text("userName", user.user_name, NAME_BYTES_MAX);
             }
@@ -117,7 +117,7 @@ impl Identity<'_> {
             }
             Self::Service { account, invoked_by } => {
                 if let Some(account) = account {
-                    line.word("accountId", account.as_str());
+                    line.account("accountId", account);
                 }
                 line.text("invokedBy", invoked_by, NAME_BYTES_MAX);
             }
@@ -137,14 +137,14 @@ impl RoleIdentity<'_> {
         line.word("type", "AssumedRole");
         line.text("principalId", self.principal_id, NAME_BYTES_MAX);
         line.text("arn", self.arn, NAME_BYTES_MAX);
-        line.word("accountId", self.account.as_str());
+        line.account("accountId", &self.account);
         named(line, "accessKeyId", self.access_key_id);
         line.open("sessionContext");
         line.open("sessionIssuer");
         line.word("type", "Role");
         line.text("principalId", self.role_id, NAME_BYTES_MAX);
         line.text("arn", self.role_arn, NAME_BYTES_MAX);
-        line.word("accountId", self.account.as_str());
+        line.account("accountId", &self.account);
         line.text("userName", self.role_name, NAME_BYTES_MAX);
         line.close();
         line.open("attributes");

@@ -4,51 +4,56 @@
 //! string or the line, nor control the terminal of a reader.
 
 use crate::calendar::push_event_time;
-use kms_types::{Timestamp, ascii};
+use kms_types::{AccountId, Timestamp, ascii};
 use uuid::Uuid;
 
 /// Marks the end of a truncated text.
-const CUT: char = '…';
+const CUT: &str = "…";
 
-/// A JSON object being written. The caller closes every object that it opens.
+/// A JSON object being written. The caller closes every object that it opens. Methods with a name are inlined, so that a
+/// constant name needs no call of `memcpy`.
 #[derive(Debug)]
 pub(crate) struct JsonLine {
-    text: String,
+    /// UTF-8. As a `String`, it would be checked again for each number and ID.
+    text: Vec<u8>,
     cut_values: u64,
 }
 
 impl JsonLine {
     /// Creates a line with an open object.
     pub(crate) fn open_line() -> Self {
-        let mut text = String::with_capacity(1536);
-        text.push('{');
+        let mut text = Vec::with_capacity(1536);
+        text.push(b'{');
         Self { text, cut_values: 0 }
     }
 
+    #[inline(always)]
     pub(crate) fn open(&mut self, name: &str) {
         self.name(name);
-        self.text.push('{');
+        self.text.push(b'{');
     }
 
     pub(crate) fn open_item(&mut self) {
         self.comma();
-        self.text.push('{');
+        self.text.push(b'{');
     }
 
     pub(crate) fn close(&mut self) {
-        self.text.push('}');
+        self.text.push(b'}');
     }
 
+    #[inline(always)]
     pub(crate) fn open_list(&mut self, name: &str) {
         self.name(name);
-        self.text.push('[');
+        self.text.push(b'[');
     }
 
     pub(crate) fn close_list(&mut self) {
-        self.text.push(']');
+        self.text.push(b']');
     }
 
     /// Writes a text, truncated to `bytes_max` bytes as written.
+    #[inline(always)]
     pub(crate) fn text(&mut self, name: &str, value: &str, bytes_max: usize) {
         self.name(name);
         self.quoted(value, bytes_max);
@@ -64,52 +69,66 @@ impl JsonLine {
     pub(crate) fn pair(&mut self, name: &str, value: &str, bytes_max: usize) {
         self.comma();
         self.quoted(name, bytes_max);
-        self.text.push(':');
+        self.text.push(b':');
         self.quoted(value, bytes_max);
     }
 
     /// Writes a constant text, which needs neither escapes nor a limit.
+    #[inline(always)]
     pub(crate) fn word(&mut self, name: &str, value: &str) {
         self.name(name);
-        self.text.push('"');
-        self.text.push_str(value);
-        self.text.push('"');
+        self.text.push(b'"');
+        self.text.extend_from_slice(value.as_bytes());
+        self.text.push(b'"');
     }
 
+    #[inline(always)]
+    pub(crate) fn account(&mut self, name: &str, value: &AccountId) {
+        self.name(name);
+        self.text.push(b'"');
+        self.text.extend_from_slice(value.as_bytes());
+        self.text.push(b'"');
+    }
+
+    #[inline(always)]
     pub(crate) fn uuid(&mut self, name: &str, value: &Uuid) {
         self.name(name);
-        self.text.push('"');
-        self.text.push_str(value.hyphenated().encode_lower(&mut Uuid::encode_buffer()));
-        self.text.push('"');
+        self.text.push(b'"');
+        self.text.extend_from_slice(value.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
+        self.text.push(b'"');
     }
 
+    #[inline(always)]
     pub(crate) fn event_time(&mut self, name: &str, value: Timestamp) {
         self.name(name);
-        self.text.push('"');
+        self.text.push(b'"');
         push_event_time(&mut self.text, value);
-        self.text.push('"');
+        self.text.push(b'"');
     }
 
     pub(crate) fn hex(&mut self, name: &str, value: &[u8]) {
         self.name(name);
-        self.text.push('"');
+        self.text.push(b'"');
         push_hex(&mut self.text, value);
-        self.text.push('"');
+        self.text.push(b'"');
     }
 
+    #[inline(always)]
     pub(crate) fn number(&mut self, name: &str, value: u64) {
         self.name(name);
         push_number(&mut self.text, value);
     }
 
+    #[inline(always)]
     pub(crate) fn flag(&mut self, name: &str, value: bool) {
         self.name(name);
-        self.text.push_str(if value { "true" } else { "false" });
+        self.text.extend_from_slice(if value { b"true".as_slice() } else { b"false" });
     }
 
+    #[inline(always)]
     pub(crate) fn null(&mut self, name: &str) {
         self.name(name);
-        self.text.push_str("null");
+        self.text.extend_from_slice(b"null");
     }
 
     /// Counts an omitted value.
@@ -128,7 +147,7 @@ impl JsonLine {
     }
 
     /// Returns the text written since an earlier [`JsonLine::length`].
-    pub(crate) fn since(&self, length: usize) -> &str {
+    pub(crate) fn since(&self, length: usize) -> &[u8] {
         self.text.get(length..).unwrap_or_default()
     }
 
@@ -138,66 +157,60 @@ impl JsonLine {
         self.cut_values = cut_values;
     }
 
-    pub(crate) fn into_text(self) -> String {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
         self.text
     }
 
-    #[inline]
-    fn name(&mut self, name: &str) {
-        self.comma();
-        self.text.push('"');
-        self.text.push_str(name);
-        self.text.push_str("\":");
+    pub(crate) fn into_text(self) -> String {
+        String::from_utf8(self.text).unwrap_or_default()
     }
 
-    #[inline]
+    #[inline(always)]
+    fn name(&mut self, name: &str) {
+        self.text.reserve(name.len() + 4);
+        self.comma();
+        self.text.push(b'"');
+        self.text.extend_from_slice(name.as_bytes());
+        self.text.extend_from_slice(b"\":");
+    }
+
+    #[inline(always)]
     fn comma(&mut self) {
-        if !matches!(self.text.as_bytes().last(), Some(b'{' | b'[')) {
-            self.text.push(',');
+        if !matches!(self.text.last(), Some(b'{' | b'[')) {
+            self.text.push(b',');
         }
     }
 
     fn quoted(&mut self, value: &str, bytes_max: usize) {
-        self.text.push('"');
+        self.text.push(b'"');
         if push_escaped(&mut self.text, value, bytes_max) {
-            self.text.push(CUT);
+            self.text.extend_from_slice(CUT.as_bytes());
             self.cut_values += 1;
         }
-        self.text.push('"');
+        self.text.push(b'"');
     }
 }
 
 /// Appends each byte as two lower-case hex digits.
-pub(crate) fn push_hex(out: &mut String, bytes: &[u8]) {
+pub(crate) fn push_hex(out: &mut Vec<u8>, bytes: &[u8]) {
     for part in bytes.chunks(32) {
         let mut padded = [0; 32];
         padded.iter_mut().zip(part).for_each(|(place, byte)| *place = *byte);
         let digits = ascii::hex_digits(&padded);
-        out.push_str(str::from_utf8(digits.get(..part.len() * 2).unwrap_or_default()).unwrap_or_default());
+        out.extend_from_slice(digits.get(..part.len() * 2).unwrap_or_default());
     }
 }
 
 /// Appends a decimal number.
-pub(crate) fn push_number(out: &mut String, value: u64) {
-    let mut digits = [0; 20];
-    let mut rest = value;
-    let mut from = digits.len();
-    for place in digits.iter_mut().rev() {
-        *place = b'0' + u8::try_from(rest % 10).unwrap_or_default();
-        rest /= 10;
-        from -= 1;
-        if rest == 0 {
-            break;
-        }
-    }
-    out.push_str(str::from_utf8(digits.get(from..).unwrap_or_default()).unwrap_or_default());
+pub(crate) fn push_number(out: &mut Vec<u8>, value: u64) {
+    out.extend_from_slice(itoa::Buffer::new().format(value).as_bytes());
 }
 
 /// Appends text. Escapes the characters that JSON requires and those that control terminals or editors. Stops before
 /// the first character that would exceed `bytes_max` as written, and returns whether it did.
-fn push_escaped(out: &mut String, value: &str, bytes_max: usize) -> bool {
+fn push_escaped(out: &mut Vec<u8>, value: &str, bytes_max: usize) -> bool {
     if value.len() <= bytes_max && ascii::is_plain(value) {
-        out.push_str(value);
+        out.extend_from_slice(value.as_bytes());
         return false;
     }
     let end = out.len().saturating_add(bytes_max);
@@ -207,16 +220,16 @@ fn push_escaped(out: &mut String, value: &str, bytes_max: usize) -> bool {
         let escape = escape(c);
         let added = escape.as_ref().map_or(c.len_utf8(), |e| e.as_str().len());
         if out.len() + run.len() + added > end {
-            out.push_str(run);
+            out.extend_from_slice(run.as_bytes());
             return true;
         }
         if let Some(escape) = escape {
-            out.push_str(run);
-            out.push_str(escape.as_str());
+            out.extend_from_slice(run.as_bytes());
+            out.extend_from_slice(escape.as_str().as_bytes());
             plain_from = at + c.len_utf8();
         }
     }
-    out.push_str(value.get(plain_from..).unwrap_or_default());
+    out.extend_from_slice(value.get(plain_from..).unwrap_or_default().as_bytes());
     false
 }
 
@@ -323,13 +336,6 @@ mod tests {
             prop_assert!(!line.chars().any(char::is_control));
             let read: serde_json::Value = serde_json::from_str(&line).unwrap();
             prop_assert_eq!(read["v"].as_str(), Some(value.as_str()));
-        }
-
-        #[test]
-        fn numbers_can_be_parsed_again(value in any::<u64>()) {
-            let mut out = String::new();
-            push_number(&mut out, value);
-            prop_assert_eq!(out, value.to_string());
         }
     }
 }

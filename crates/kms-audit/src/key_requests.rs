@@ -6,6 +6,9 @@ use kms_types::Timestamp;
 use memchr::memmem::Finder;
 use std::io;
 
+/// The bytes between the values of `eventSource` and `eventName`.
+const NAME: &[u8] = br#"","eventName":""#;
+
 /// A successful request to KMS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRequest<'a> {
@@ -79,7 +82,6 @@ pub fn key_requests(
 /// read need no escapes.
 struct Members {
     source: Finder<'static>,
-    name: Finder<'static>,
     error: Finder<'static>,
     parameters: Finder<'static>,
     event_id: Finder<'static>,
@@ -91,7 +93,6 @@ impl Members {
     fn new() -> Self {
         Self {
             source: Finder::new(r#","eventSource":""#),
-            name: Finder::new(r#","eventName":""#),
             error: Finder::new(r#","errorCode":""#),
             parameters: Finder::new(r#","requestParameters":"#),
             event_id: Finder::new(r#","eventID":""#),
@@ -102,14 +103,16 @@ impl Members {
 
     /// Returns the record in a line if it is of a successful request to KMS.
     fn successful<'a>(&self, line: &'a [u8]) -> Option<KeyRequest<'a>> {
-        let (before, rest) = line.split_at_checked(self.parameters.find(line)?)?;
-        if self.error.find(before).is_some() || values(&self.source, before).next()? != EventSource::Kms.as_str() {
+        let from_source = line.get(self.source.find(line)? + self.source.needle().len()..)?;
+        let from_name = from_source.strip_prefix(EventSource::Kms.as_str().as_bytes())?.strip_prefix(NAME)?;
+        let (before, rest) = from_name.split_at_checked(self.parameters.find(from_name)?)?;
+        if self.error.find(before).is_some() {
             return None;
         }
         let after = rest.get(self.event_id.find_iter(rest).last()?..)?;
         Some(KeyRequest {
             time: Timestamp::from_millis(values(&self.time, after).next()?.parse().ok()?),
-            operation: values(&self.name, before).next()?,
+            operation: value(before)?,
             resources: values(&self.arn, after).collect(),
         })
     }
@@ -117,10 +120,12 @@ impl Members {
 
 /// Returns the word or number after each occurrence of a name.
 fn values<'a>(name: &Finder<'_>, part: &'a [u8]) -> impl Iterator<Item = &'a str> {
-    name.find_iter(part).filter_map(move |at| {
-        let value = part.get(at + name.needle().len()..)?;
-        str::from_utf8(value.get(..memchr::memchr2(b'"', b',', value)?)?).ok()
-    })
+    name.find_iter(part).filter_map(move |at| value(part.get(at + name.needle().len()..)?))
+}
+
+/// Returns the word or number at the start of a part.
+fn value(part: &[u8]) -> Option<&str> {
+    str::from_utf8(part.get(..memchr::memchr2(b'"', b',', part)?)?).ok()
 }
 
 #[cfg(test)]
@@ -155,7 +160,7 @@ mod tests {
             decision: None,
             control_log_index: Some(1),
         };
-        call.record(&RegionName::parse("eu-west-1").unwrap()).body().to_owned()
+        String::from_utf8(call.record(&RegionName::parse("eu-west-1").unwrap()).body().to_vec()).unwrap()
     }
 
     proptest! {

@@ -9,6 +9,7 @@ use crate::json::JsonLine;
 use crate::{Decision, Elements, EventSource, Identity, Uuid};
 use kms_types::{AccountId, RegionName, Timestamp};
 use sha2::{Digest as _, Sha256};
+use std::fmt;
 
 /// Longest record, in bytes, including its chain members and end of line.
 pub const RECORD_BYTES_MAX: usize = 192 * 1024;
@@ -28,11 +29,11 @@ const EVENT_VERSION: &str = "1.11";
 const MERIDIAN_VERSION: u64 = 1;
 
 /// A record that is ready for the chain.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Record {
     time: Timestamp,
     /// The line up to the end of the last member before `meridian.chain`.
-    body: String,
+    body: Vec<u8>,
 }
 
 impl Record {
@@ -48,8 +49,14 @@ impl Record {
     }
 
     /// Returns the line without its chain members.
-    pub(crate) fn body(&self) -> &str {
+    pub(crate) fn body(&self) -> &[u8] {
         &self.body
+    }
+}
+
+impl fmt::Debug for Record {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Record").field("time", &self.time).field("body", &String::from_utf8_lossy(&self.body)).finish()
     }
 }
 
@@ -117,7 +124,7 @@ impl Envelope<'_> {
         self.write_request(&mut line);
         self.write_context(&mut line, details);
         self.write_ours(&mut line, ours);
-        Record { time: self.time, body: line.into_text() }
+        Record { time: self.time, body: line.into_bytes() }
     }
 
     fn write_event(&self, line: &mut JsonLine, region: &RegionName) {
@@ -161,7 +168,7 @@ impl Envelope<'_> {
         line.word("eventType", event_type);
         line.flag("managementEvent", true);
         if let Some(recipient) = &self.recipient {
-            line.word("recipientAccountId", recipient.as_str());
+            line.account("recipientAccountId", recipient);
         }
         if self.event_type == EventType::ServiceEvent {
             line.open("serviceEventDetails");
@@ -222,7 +229,7 @@ fn write_resources(line: &mut JsonLine, resources: &[Resource<'_>]) {
     line.open_list("resources");
     for resource in resources.iter().take(RESOURCES_MAX) {
         line.open_item();
-        line.word("accountId", resource.account.as_str());
+        line.account("accountId", &resource.account);
         line.word("type", "AWS::KMS::Key");
         line.text("ARN", resource.arn, NAME_BYTES_MAX);
         line.close();

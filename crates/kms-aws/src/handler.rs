@@ -108,39 +108,41 @@ impl Api {
         }
     }
 
-    /// Returns the response to a request whose body has been read, and its outcome. Every failure is an AWS error. If the
-    /// future is dropped, the request is recorded as one that ended before its response.
+    /// Returns the response to a request whose body has been read, and its outcome. `kind` must be that of its head.
+    /// Every failure is an AWS error. If the future is dropped, the request is recorded as one that ended before its
+    /// response.
     pub fn handle(
         &self,
         request_id: RequestId,
+        kind: RequestKind,
         origin: Origin,
         request: Request<Bytes>,
     ) -> PortFuture<'_, (Response<Bytes>, Outcome)> {
         // The crate that polls an `async fn` compiles it. The box keeps all operations in this one.
-        Box::pin(self.answer(request_id, origin, request))
+        Box::pin(self.answer(request_id, kind, origin, request))
     }
 
     async fn answer(
         &self,
         request_id: RequestId,
+        kind: RequestKind,
         origin: Origin,
         request: Request<Bytes>,
     ) -> (Response<Bytes>, Outcome) {
         let started = Instant::now();
         let outcome = Outcome::of(request_id);
         let (parts, body) = request.into_parts();
-        let service = AwsService::of(&parts);
-        let protocol = service.protocol(&parts);
+        let RequestKind { service, protocol, .. } = kind;
         // This comes before the work, so that nothing is done that cannot be recorded.
         if let Err(error) = self.calls.check(Priority::Request) {
             return unrecorded(error, protocol, request_id, outcome, started);
         }
-        let record = self.record(request_id, service, &parts, origin);
+        let record = self.record(request_id, kind, &parts, origin);
         let mut request = InProgress { request_id, protocol, started, outcome, record };
         // The boxes keep the state of the other services out of requests to KMS.
         let answered = match service {
             AwsService::Kms => {
-                let answered = self.answer_kms(&parts, body, &mut request).await;
+                let answered = self.answer_kms(kind.operation, &parts, body, &mut request).await;
                 answered.map_err(|fault| Failure::of_json(&fault))
             }
             AwsService::CloudTrail => {
@@ -175,9 +177,8 @@ impl Api {
         error: WireError,
     ) -> (Response<Bytes>, Outcome) {
         let started = Instant::now();
-        let service = AwsService::of(parts);
-        let protocol = service.protocol(parts);
-        let mut record = self.record(request_id, service, parts, origin);
+        let kind @ RequestKind { protocol, .. } = RequestKind::of(parts);
+        let mut record = self.record(request_id, kind, parts, origin);
         record.claimed_access_key = claims::access_key(parts);
         let answered = Err(Failure::of_wire(error, protocol, request_id));
         let outcome = Outcome::of(request_id);
@@ -215,17 +216,26 @@ impl Api {
     }
 
     /// Begins the audit record of a request.
-    fn record(&self, request_id: RequestId, service: AwsService, parts: &Parts, origin: Origin) -> CallRecord {
-        let operation = claims::operation(service, parts);
+    fn record(&self, request_id: RequestId, kind: RequestKind, parts: &Parts, origin: Origin) -> CallRecord {
+        let operation = kind.operation.map_or_else(|| claims::operation(kind.service, parts), Into::into);
         let mut record = self.calls.begin(Priority::Request, request_id, operation, UNANSWERED);
         record.origin = origin;
         claims::note_client(&mut record, parts);
         record
     }
 
-    async fn answer_kms(&self, parts: &Parts, body: Bytes, request: &mut InProgress) -> Result<Bytes, Fault> {
+    async fn answer_kms(
+        &self,
+        operation: Option<KmsOperation>,
+        parts: &Parts,
+        body: Bytes,
+        request: &mut InProgress,
+    ) -> Result<Bytes, Fault> {
         let caller = self.admit(AwsService::Kms, parts, &body, request)?;
-        let operation = KmsOperation::parse(AwsService::Kms.requested(parts)?).ok_or(WireError::UnknownOperation)?;
+        let Some(operation) = operation else {
+            AwsService::Kms.requested(parts)?;
+            return Err(WireError::UnknownOperation.into());
+        };
         request.outcome.operation = Some(ApiOperation::Kms(operation));
         request.record.parameters = claims::defaults(operation);
         let answer = operations::run(operation, &self.service, caller, body, &mut request.record.parameters).await?;

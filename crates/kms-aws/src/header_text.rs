@@ -1,4 +1,4 @@
-//! Reads the value of a header as text.
+//! Reads and splits the value of a header as text.
 
 use http::HeaderValue;
 
@@ -8,9 +8,23 @@ pub(crate) fn header_text(value: &HeaderValue) -> Option<&str> {
     str::from_utf8(value.as_bytes()).ok().filter(|text| text.is_ascii())
 }
 
+/// Returns the same as [`str::split`] at an ASCII character, several times faster.
+pub(crate) fn split(text: &str, separator: u8) -> impl Iterator<Item = &str> {
+    let mut start = 0;
+    let ends = memchr::memchr_iter(separator, text.as_bytes()).chain([text.len()]);
+    ends.map(move |end| text.get(std::mem::replace(&mut start, end + 1)..end).unwrap_or_default())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_library_splits_into_the_same_parts() {
+        for text in ["", ";", "a", "a;;b;", ";é;ü"] {
+            assert!(split(text, b';').eq(text.split(';')), "{text}");
+        }
+    }
 
     #[test]
     fn the_library_accepts_the_same_values() {

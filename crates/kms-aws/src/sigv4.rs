@@ -16,7 +16,7 @@ pub(crate) use signing_key::SigningKeys;
 pub(crate) use time::AmzDate;
 
 use crate::Principals;
-use crate::header_text::header_text;
+use crate::header_text::{header_text, split};
 use crate::principals::Entry;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{AUTHORIZATION, HOST};
@@ -204,10 +204,12 @@ impl Verifier {
         } else {
             Arc::new(SigningKey::derive(secret, scope))
         };
-        let (stamp, date, region) = (presented.stamp.as_str(), presented.stamp.date(), self.region.as_str());
-        let head = [ALGORITHM, "\n", stamp, "\n", date, "/", region, "/", self.service, "/", TERMINATOR, "\n"];
         let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
-        head.iter().for_each(|part| to_sign.extend_from_slice(part.as_bytes()));
+        // `check_head` has compared the presented scope with this Region's.
+        for line in [ALGORITHM, presented.stamp.as_str(), presented.scope.without_access_key()] {
+            to_sign.extend_from_slice(line.as_bytes());
+            to_sign.push(b'\n');
+        }
         to_sign.extend_from_slice(&canonical);
         let expected = canonical::hex(key.sign(&to_sign).as_ref()).ok_or(SignatureFault::Mismatch)?;
         if verify_slices_are_equal(&expected, presented.signature.as_bytes()).is_ok() {
@@ -279,7 +281,7 @@ fn signer(principals: &Principals, presented: &Presented<'_>, now: Timestamp) ->
 /// Checks that the headers that determine a request are signed: host, date, operation and session.
 fn check_signed_headers(parts: &Parts, presented: &Presented<'_>) -> Result<(), SignatureFault> {
     let (mut host, mut date, mut target, mut token) = (false, false, false, false);
-    for name in presented.signed_headers.split(';') {
+    for name in split(&presented.signed_headers, b';') {
         host |= name == HOST.as_str();
         date |= presented.date_header.as_ref().is_some_and(|date| name == date.as_str());
         target |= name == X_AMZ_TARGET;

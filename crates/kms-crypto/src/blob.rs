@@ -42,10 +42,10 @@ impl BlobHeader {
     pub(crate) fn to_bytes(key_id: &KeyId, material_id: &KeyMaterialId) -> [u8; HEADER_BYTES] {
         let (form, digits) = pack(key_id);
         let mut out = [0; HEADER_BYTES];
-        let source = MAGIC.into_iter().chain([form]).chain(digits).chain(*material_id.as_bytes());
-        for (to, from) in out.iter_mut().zip(source) {
-            *to = from;
-        }
+        out[..4].copy_from_slice(&MAGIC);
+        out[4] = form;
+        out[5..21].copy_from_slice(&digits);
+        out[21..].copy_from_slice(material_id.as_bytes());
         out
     }
 
@@ -75,38 +75,15 @@ pub fn parse_header(blob: &[u8]) -> Result<BlobHeader, CryptoError> {
 
 /// Returns the kind of a key ID and its 32 hex digits as 16 bytes.
 fn pack(key_id: &KeyId) -> (u8, [u8; 16]) {
-    let (form, prefix) = if key_id.is_multi_region() { (MULTI_REGION, 4) } else { (SINGLE_REGION, 0) };
-    let mut digits = key_id.as_bytes().iter().skip(prefix).filter_map(|&c| match c {
-        b'0'..=b'9' => Some(c ^ b'0'),
-        b'a'..=b'f' => Some(c.wrapping_sub(b'a' - 10)),
-        // The hyphens of a UUID. A key ID has no other characters.
-        _ => None,
-    });
-    let mut out = [0; 16];
-    for byte in &mut out {
-        *byte = digits.next().unwrap_or(0) << 4 | digits.next().unwrap_or(0);
-    }
-    (form, out)
+    (if key_id.is_multi_region() { MULTI_REGION } else { SINGLE_REGION }, key_id.digits())
 }
 
 fn unpack(form: u8, digits: &[u8; 16]) -> Option<KeyId> {
-    if form == MULTI_REGION {
-        return Some(KeyId::multi_region(*digits));
+    match form {
+        SINGLE_REGION => Some(KeyId::from_uuid(*digits)),
+        MULTI_REGION => Some(KeyId::multi_region(*digits)),
+        _ => None,
     }
-    if form != SINGLE_REGION {
-        return None;
-    }
-    // `KeyId::single_region` would overwrite the UUID's version digits.
-    let mut text = String::with_capacity(36);
-    for (at, byte) in digits.iter().enumerate() {
-        if matches!(at, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        for nibble in [byte >> 4, byte & 15] {
-            text.push(char::from_digit(u32::from(nibble), 16)?);
-        }
-    }
-    KeyId::parse(&text).ok()
 }
 
 #[cfg(test)]

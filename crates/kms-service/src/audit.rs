@@ -85,7 +85,7 @@ impl Collected {
 }
 
 fn last_part(arn: &str) -> &str {
-    arn.rsplit('/').next().unwrap_or(arn)
+    memchr::memrchr(b'/', arn.as_bytes()).and_then(|at| arn.get(at + 1..)).unwrap_or(arn)
 }
 
 /// A decision in the form of records.

@@ -1,6 +1,6 @@
 //! Amazon Resource Names of keys and aliases, and the four ways in which a request names a key.
 
-use crate::{AccountId, AliasName, KeyId, Partition, RegionName};
+use crate::{AccountId, AliasName, KeyId, Partition, RegionName, ascii};
 use std::fmt;
 
 /// `arn:<partition>:kms:<region>:<account>:key/<key-id>`.
@@ -84,12 +84,12 @@ impl KeyRef {
     }
 
     fn parse_arn(value: &str) -> Option<Self> {
-        let (partition, rest) = value.strip_prefix("arn:")?.split_once([':'])?;
+        let (partition, rest) = ascii::split_once(value.strip_prefix("arn:")?, b':')?;
         let partition = Partition::parse(partition)?;
-        let (region, rest) = rest.strip_prefix("kms:")?.split_once([':'])?;
+        let (region, rest) = ascii::split_once(rest.strip_prefix("kms:")?, b':')?;
         let region = RegionName::parse(region).ok()?;
-        let (account, resource) = rest.split_once([':'])?;
-        let account = AccountId::parse(account).ok()?;
+        let (account, resource) = rest.split_at_checked(AccountId::LENGTH)?;
+        let (account, resource) = (AccountId::parse(account).ok()?, resource.strip_prefix(':')?);
         if let Some(id) = resource.strip_prefix("key/") {
             let key_id = KeyId::parse(id).ok()?;
             return Some(Self::Arn(KeyArn { partition, region, account, key_id }));

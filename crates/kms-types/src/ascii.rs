@@ -1,5 +1,5 @@
-//! Loops over the bytes of short texts, which every request needs several times. They work on blocks of fixed size and
-//! have no branches within a block, so that the compiler uses vector instructions.
+//! Loops over the bytes of short texts, which every request needs several times. Those over blocks of fixed size have
+//! no branches within a block, so that the compiler uses vector instructions.
 
 /// Returns the lower-case hex digits of a hash or an ID.
 #[must_use]
@@ -16,13 +16,22 @@ pub fn hex_digits(bytes: &[u8; 32]) -> [u8; 64] {
 /// for such a text.
 #[must_use]
 pub fn is_plain(text: &str) -> bool {
-    let is_plain = |block: &[u8; 16]| {
-        block.iter().fold(true, |plain, byte| plain & (b' '..=b'~').contains(byte) & (*byte != b'"') & (*byte != b'\\'))
-    };
-    let (blocks, rest) = text.as_bytes().as_chunks();
-    let mut last = [b' '; 16];
-    last[..rest.len()].copy_from_slice(rest);
-    blocks.iter().all(is_plain) && is_plain(&last)
+    let is_plain = |byte: &u8| (b' '..=b'~').contains(byte) & (*byte != b'"') & (*byte != b'\\');
+    let are_plain = |block: &[u8; 16]| block.iter().fold(true, |plain, byte| plain & is_plain(byte));
+    let bytes = text.as_bytes();
+    match bytes.last_chunk() {
+        // The last block overlaps the one before it.
+        Some(last) => bytes.as_chunks().0.iter().all(are_plain) && are_plain(last),
+        None => bytes.iter().all(is_plain),
+    }
+}
+
+/// Splits a text at the first occurrence of an ASCII character. For a short first part, this is several times faster than
+/// [`str::split_once`].
+#[must_use]
+pub fn split_once(text: &str, separator: u8) -> Option<(&str, &str)> {
+    let at = text.bytes().position(|byte| byte == separator)?;
+    Some((text.get(..at)?, text.get(at + 1..)?))
 }
 
 #[cfg(test)]
@@ -35,6 +44,13 @@ mod tests {
             let bytes = std::array::from_fn(|at| first.wrapping_add(u8::try_from(at).unwrap()));
             let expected: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             assert_eq!(hex_digits(&bytes), expected.as_bytes());
+        }
+    }
+
+    #[test]
+    fn texts_are_split_like_the_standard_library_splits_them() {
+        for text in ["", ":", "a", "a:", ":b", "a:b:c", "é:ü"] {
+            assert_eq!(split_once(text, b':'), text.split_once(':'), "{text}");
         }
     }
 

@@ -3,6 +3,9 @@
 use crate::{Invalid, Partition};
 use std::fmt;
 
+/// The groups of a UUID's hex digits: the position in the UUID, the position among the digits, and the length.
+const UUID_GROUPS: [(usize, usize, usize); 5] = [(0, 0, 8), (9, 8, 4), (14, 12, 4), (19, 16, 4), (24, 20, 12)];
+
 /// A key ID: a lower-case UUID for a single-Region key, `mrk-` and 32 lower-case hex digits for a multi-Region key.
 /// Both forms have 36 characters.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,12 +34,16 @@ impl KeyId {
     pub fn single_region(mut random: [u8; 16]) -> Self {
         random[6] = (random[6] & 0x0f) | 0x40;
         random[8] = (random[8] & 0x3f) | 0x80;
-        let digits = hex_digits(&random);
+        Self::from_uuid(random)
+    }
+
+    /// Makes the single-Region key ID whose hex digits are these bytes, whatever the UUID's version.
+    #[must_use]
+    pub fn from_uuid(bytes: [u8; 16]) -> Self {
+        let digits = hex_digits(&bytes);
         let mut id = [b'-'; 36];
-        let mut from = 0;
-        for (start, len) in [(0, 8), (9, 4), (14, 4), (19, 4), (24, 12)] {
-            id[start..start + len].copy_from_slice(&digits[from..from + len]);
-            from += len;
+        for (in_id, in_digits, len) in UUID_GROUPS {
+            id[in_id..in_id + len].copy_from_slice(&digits[in_digits..in_digits + len]);
         }
         Self(id)
     }
@@ -53,6 +60,22 @@ impl KeyId {
     #[must_use]
     pub fn is_multi_region(&self) -> bool {
         self.0.starts_with(b"mrk-")
+    }
+
+    /// Returns the 32 hex digits as bytes. [`Self::from_uuid`] or [`Self::multi_region`] makes the ID again from them.
+    #[must_use]
+    pub fn digits(&self) -> [u8; 16] {
+        let mut digits = [0; 32];
+        if self.is_multi_region() {
+            digits.copy_from_slice(&self.0[4..]);
+        } else {
+            for (in_id, in_digits, len) in UUID_GROUPS {
+                digits[in_digits..in_digits + len].copy_from_slice(&self.0[in_id..in_id + len]);
+            }
+        }
+        // Letters have the bit 0x40, and their low bits count from one.
+        let values = digits.map(|digit| (digit & 15) + (digit >> 6) * 9);
+        std::array::from_fn(|at| values[2 * at] << 4 | values[2 * at + 1])
     }
 
     /// Returns the ID as text.
@@ -97,15 +120,18 @@ impl fmt::Debug for KeyId {
 
 /// A 12-digit AWS account ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct AccountId([u8; 12]);
+pub struct AccountId([u8; Self::LENGTH]);
 
 impl AccountId {
+    /// Number of digits.
+    pub(crate) const LENGTH: usize = 12;
+
     /// Parses an account ID.
     ///
     /// # Errors
     /// [`Invalid`] unless the value is 12 decimal digits.
     pub fn parse(value: &str) -> Result<Self, Invalid> {
-        let bytes: [u8; 12] = value.as_bytes().try_into().map_err(|_invalid| Invalid("account ID"))?;
+        let bytes: [u8; Self::LENGTH] = value.as_bytes().try_into().map_err(|_invalid| Invalid("account ID"))?;
         if bytes.iter().all(u8::is_ascii_digit) { Ok(Self(bytes)) } else { Err(Invalid("account ID")) }
     }
 
@@ -120,6 +146,12 @@ impl AccountId {
     pub fn as_str(&self) -> &str {
         // The constructor admits digits only.
         str::from_utf8(&self.0).unwrap_or_default()
+    }
+
+    /// Returns the ASCII digits of the ID.
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8] {
+        &self.0
     }
 }
 

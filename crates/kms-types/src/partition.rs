@@ -48,7 +48,8 @@ impl Partition {
     /// Returns the partition that an ARN names.
     #[must_use]
     pub fn of_arn(arn: &str) -> Option<Self> {
-        arn.strip_prefix("arn:")?.split(':').next().and_then(Self::parse)
+        let rest = arn.strip_prefix("arn:")?;
+        Self::parse(crate::ascii::split_once(rest, b':').map_or(rest, |(name, _)| name))
     }
 
     /// Returns the partition in which AWS has Regions with names of this kind.

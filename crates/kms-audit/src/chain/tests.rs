@@ -15,10 +15,10 @@ fn day() -> Day {
 }
 
 fn sealed(chain: &Chain, head: &Head) -> (String, Head) {
-    let mut out = String::new();
-    let head = chain.seal(head, day(), BODY, &mut out);
-    assert_eq!(out.pop(), Some('\n'));
-    (out, head)
+    let mut out = Vec::new();
+    let head = chain.seal(head, day(), BODY.as_bytes(), &mut out);
+    assert_eq!(out.pop(), Some(b'\n'));
+    (String::from_utf8(out).unwrap(), head)
 }
 
 #[test]

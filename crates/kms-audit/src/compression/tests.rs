@@ -20,13 +20,13 @@ fn day() -> Day {
 /// Creates a day with this number of records. Returns its file too.
 fn written(records: usize) -> (MemoryVolume, Vec<u8>) {
     let chain = Chain::new(log());
-    let (mut head, mut text) = (chain.origin(), String::new());
+    let (mut head, mut text) = (chain.origin(), Vec::new());
     for _ in 0..records {
-        head = chain.seal(&head, day(), "{\"meridian\":{\"version\":1", &mut text);
+        head = chain.seal(&head, day(), b"{\"meridian\":{\"version\":1", &mut text);
     }
     let volume = MemoryVolume::new();
-    volume.put(PLAIN, text.as_bytes());
-    (volume, text.into_bytes())
+    volume.put(PLAIN, &text);
+    (volume, text)
 }
 
 fn compress(volume: &MemoryVolume) -> Result<(), NotCompressed> {

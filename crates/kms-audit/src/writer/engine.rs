@@ -40,7 +40,7 @@ pub(super) struct Engine {
     /// The content of the first record, until it is written.
     started: Option<Started>,
     shared: Arc<Shared>,
-    buffer: String,
+    buffer: Vec<u8>,
 }
 
 impl Engine {
@@ -65,7 +65,7 @@ impl Engine {
             unrecorded: opened.unrecorded,
             started: Some(opened.started),
             shared,
-            buffer: String::new(),
+            buffer: Vec::new(),
         };
         if let Err(error) = engine.catch_up() {
             engine.fail(&error);
@@ -133,7 +133,7 @@ impl Engine {
         self.open(day)?;
         self.buffer.clear();
         if self.missing_line_end {
-            self.buffer.push('\n');
+            self.buffer.push(b'\n');
         }
         let mut head = self.head;
         let mut heads = Vec::new();
@@ -142,13 +142,13 @@ impl Engine {
             heads.push(head);
         }
         let file = self.file.as_mut().ok_or(io::ErrorKind::NotFound)?;
-        match file.append(self.buffer.as_bytes(), &mut self.journal) {
+        match file.append(&self.buffer, &mut self.journal) {
             // Records need the space more than the journal does.
             Err(error) if is_full(&error) && self.journal.takes_space() => {
                 file.settle(&mut self.journal)?;
                 self.journal.release();
                 tracing::warn!("the disk is full; the audit log continues without its journal, which is slower");
-                file.append(self.buffer.as_bytes(), &mut self.journal)?;
+                file.append(&self.buffer, &mut self.journal)?;
             }
             appended => appended?,
         }

@@ -151,12 +151,10 @@ fn encode(log: &LogName, generation: u64, note: &HeadNote) -> Vec<u8> {
     line.number("unrecorded", count);
     line.number("firstMillis", first.millis());
     line.number("lastMillis", last.millis());
-    let mut text = line.into_text();
-    let check = check(&text);
-    text.push_str(CHECK);
-    push_hex(&mut text, &check);
-    text.push_str(END);
-    let mut bytes = text.into_bytes();
+    let text = line.into_text();
+    let mut bytes = [&text, CHECK].concat().into_bytes();
+    push_hex(&mut bytes, &check(&text));
+    bytes.extend_from_slice(END.as_bytes());
     bytes.resize(SLOT - 1, b' ');
     bytes.push(b'\n');
     bytes

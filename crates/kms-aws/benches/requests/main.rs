@@ -47,8 +47,7 @@ impl Bench {
     fn new(operation: &'static str, length: usize) -> Self {
         let (api, runtime) = (region::api(), tokio::runtime::Builder::new_current_thread().build().unwrap());
         let ask = |operation: &str, body: String| -> serde_json::Value {
-            let (answer, _outcome) =
-                runtime.block_on(api.handle(api.request_id(), Origin::default(), signed(operation, body)));
+            let (answer, _outcome) = runtime.block_on(handle(&api, signed(operation, body)));
             assert!(answer.status().is_success(), "{:?}", answer.body());
             serde_json::from_slice(answer.body()).unwrap()
         };
@@ -70,11 +69,16 @@ impl Bench {
     /// Makes the request several times, one after the other.
     fn run(&self, count: usize) {
         for _ in 0..count {
-            let handled = self.api.handle(self.api.request_id(), Origin::default(), self.request.clone());
+            let handled = handle(&self.api, self.request.clone());
             let (answer, _outcome) = self.runtime.block_on(handled);
             assert!(answer.status().is_success());
         }
     }
+}
+
+fn handle(api: &Api, request: Request<Bytes>) -> impl Future<Output = (http::Response<Bytes>, kms_aws::Outcome)> {
+    let (head, body) = request.into_parts();
+    api.handle(api.request_id(), kms_aws::RequestKind::of(&head), Origin::default(), Request::from_parts(head, body))
 }
 
 /// Prints a row for each request.

@@ -154,6 +154,9 @@ pub struct RequestKind {
     pub protocol: Protocol,
     /// Whether the answer needs only processors and the audit log of this Region, like cryptography and other reads.
     pub is_immediate: bool,
+    pub(super) service: AwsService,
+    /// The operation of KMS, if the request names exactly one.
+    pub(super) operation: Option<KmsOperation>,
 }
 
 impl RequestKind {
@@ -161,15 +164,15 @@ impl RequestKind {
     #[must_use]
     pub fn of(parts: &Parts) -> Self {
         let service = AwsService::of(parts);
+        let is_kms = service == AwsService::Kms;
+        let operation = is_kms.then(|| service.requested(parts).ok().and_then(KmsOperation::parse)).flatten();
         let is_immediate = match service {
-            AwsService::Kms => {
-                service.requested(parts).ok().and_then(KmsOperation::parse).is_none_or(KmsOperation::is_read_only)
-            }
+            AwsService::Kms => operation.is_none_or(KmsOperation::is_read_only),
             AwsService::Sts => true,
             // They read files of the audit log.
             AwsService::CloudTrail | AwsService::CloudWatch => false,
         };
-        Self { protocol: service.protocol(parts), is_immediate }
+        Self { protocol: service.protocol(parts), is_immediate, service, operation }
     }
 }
 

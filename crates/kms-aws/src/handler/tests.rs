@@ -39,8 +39,13 @@ impl Answer {
     }
 }
 
+fn handle(api: &Api, request: Request<Vec<u8>>) -> PortFuture<'_, (Response<Bytes>, Outcome)> {
+    let (head, body) = request.into_parts();
+    api.handle(api.request_id(), RequestKind::of(&head), Origin::default(), Request::from_parts(head, body.into()))
+}
+
 async fn send(api: &Api, request: Request<Vec<u8>>) -> Answer {
-    let (response, outcome) = api.handle(api.request_id(), Origin::default(), request.map(Bytes::from)).await;
+    let (response, outcome) = handle(api, request).await;
     let (parts, body) = response.into_parts();
     Answer { status: parts.status.as_u16(), headers: parts.headers, body, outcome }
 }
@@ -299,11 +304,7 @@ async fn every_request_has_one_record_and_fails_without_it() {
     let (refused, _outcome) =
         api.refuse(api.request_id(), &parts, Origin::default(), WireError::RequestEntityTooLarge).await;
     assert_eq!(refused.status().as_u16(), 413);
-    drop(api.handle(
-        api.request_id(),
-        Origin::default(),
-        Draft::new("TrentService.ListKeys", b"{}").sign().map(Bytes::from),
-    ));
+    drop(handle(&api, Draft::new("TrentService.ListKeys", b"{}").sign()));
     let lines = audit.lines.lock().unwrap().clone();
     let of = |line: usize, part: &str| assert!(lines[line].contains(part), "{part}: {}", lines[line]);
     assert_eq!(lines.len(), 5, "a request that was never begun has no record");

@@ -48,38 +48,52 @@ impl Object<'_> {
         buffer.push(b'}');
     }
 
-    fn name(&mut self, name: &str) {
+    fn comma(&mut self) {
         if !self.empty {
             self.buffer.push(b',');
         }
         self.empty = false;
-        write_text(self.buffer, name);
-        self.buffer.push(b':');
     }
 
-    pub(crate) fn text(&mut self, name: &str, value: &str) {
+    /// Writes the name of a member of the API model, which needs no escapes.
+    fn name(&mut self, name: &'static str) {
+        self.comma();
+        self.buffer.push(b'"');
+        self.buffer.extend_from_slice(name.as_bytes());
+        self.buffer.extend_from_slice(b"\":");
+    }
+
+    pub(crate) fn text(&mut self, name: &'static str, value: &str) {
         self.name(name);
         write_text(self.buffer, value);
     }
 
-    pub(crate) fn optional_text(&mut self, name: &str, value: Option<&str>) {
+    /// Writes a text whose name comes from a caller.
+    pub(crate) fn pair(&mut self, name: &str, value: &str) {
+        self.comma();
+        write_text(self.buffer, name);
+        self.buffer.push(b':');
+        write_text(self.buffer, value);
+    }
+
+    pub(crate) fn optional_text(&mut self, name: &'static str, value: Option<&str>) {
         if let Some(value) = value {
             self.text(name, value);
         }
     }
 
-    pub(crate) fn boolean(&mut self, name: &str, value: bool) {
+    pub(crate) fn boolean(&mut self, name: &'static str, value: bool) {
         self.name(name);
         self.buffer.extend_from_slice(if value { b"true" } else { b"false" });
     }
 
-    pub(crate) fn integer(&mut self, name: &str, value: u32) {
+    pub(crate) fn integer(&mut self, name: &'static str, value: u32) {
         self.name(name);
         self.buffer.extend_from_slice(value.to_string().as_bytes());
     }
 
     /// Writes seconds since the Unix epoch, with milliseconds if there are any.
-    pub(crate) fn timestamp(&mut self, name: &str, value: Timestamp) {
+    pub(crate) fn timestamp(&mut self, name: &'static str, value: Timestamp) {
         self.name(name);
         let (seconds, millis) = (value.millis() / 1000, value.millis() % 1000);
         let text = if millis == 0 { seconds.to_string() } else { format!("{seconds}.{millis:03}") };
@@ -87,14 +101,14 @@ impl Object<'_> {
     }
 
     /// Writes the secret of a response: as plaintext under `name`, or as `CiphertextForRecipient` without that member.
-    pub(crate) fn delivered(&mut self, name: &str, value: &Delivered) {
+    pub(crate) fn delivered(&mut self, name: &'static str, value: &Delivered) {
         match value {
             Delivered::Plaintext(secret) => self.blob(name, &secret.0),
             Delivered::ForRecipient(ciphertext) => self.blob("CiphertextForRecipient", ciphertext),
         }
     }
 
-    pub(crate) fn blob(&mut self, name: &str, value: &[u8]) {
+    pub(crate) fn blob(&mut self, name: &'static str, value: &[u8]) {
         self.name(name);
         self.buffer.push(b'"');
         let start = self.buffer.len();
@@ -106,7 +120,7 @@ impl Object<'_> {
         self.buffer.push(b'"');
     }
 
-    pub(crate) fn texts<'t>(&mut self, name: &str, values: impl IntoIterator<Item = &'t str>) {
+    pub(crate) fn texts<'t>(&mut self, name: &'static str, values: impl IntoIterator<Item = &'t str>) {
         self.name(name);
         self.buffer.push(b'[');
         for (index, value) in values.into_iter().enumerate() {
@@ -118,14 +132,14 @@ impl Object<'_> {
         self.buffer.push(b']');
     }
 
-    pub(crate) fn object(&mut self, name: &str, write: impl FnOnce(&mut Object<'_>)) {
+    pub(crate) fn object(&mut self, name: &'static str, write: impl FnOnce(&mut Object<'_>)) {
         self.name(name);
         Object::write(self.buffer, write);
     }
 
     pub(crate) fn objects<T>(
         &mut self,
-        name: &str,
+        name: &'static str,
         items: impl IntoIterator<Item = T>,
         write: impl Fn(&mut Object<'_>, T),
     ) {
@@ -181,11 +195,11 @@ mod tests {
             o.blob("Blob", &[0xff, 0, 1, 2]);
             o.texts("Texts", ["a", "b"]);
             o.objects("Objects", [1, 2], |o, n| o.integer("N", n));
-            o.object("Object", |_| {});
+            o.object("Object", |o| o.pair("a\"", "b"));
         });
         let expected = serde_json::json!({
             "Text": "a\"b\\c\nd\u{1}\u{1f}é𝄞/", "Yes": true, "Count": 7, "Blob": "/wABAg==", "Texts": ["a", "b"],
-            "Objects": [{"N": 1}, {"N": 2}], "Object": {},
+            "Objects": [{"N": 1}, {"N": 2}], "Object": {"a\"": "b"},
         });
         assert_eq!(serde_json::from_slice::<serde_json::Value>(&written).unwrap(), expected);
     }

@@ -46,7 +46,7 @@ fn write_constraints(object: &mut Object<'_>, constraints: &GrantConstraints) {
     object.object("Constraints", |object| {
         for (name, context) in [("EncryptionContextSubset", subset), ("EncryptionContextEquals", equals)] {
             if let Some(context) = context {
-                object.object(name, |o| context.iter().for_each(|(key, value)| o.text(key, value)));
+                object.object(name, |o| context.iter().for_each(|(key, value)| o.pair(key, value)));
             }
         }
         object.optional_text("SourceArn", source);

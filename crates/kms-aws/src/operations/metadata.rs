@@ -9,7 +9,7 @@ use kms_types::{ExpirationModel, KeyArn, KeyState, RegionName};
 /// Expected length of a written `KeyMetadata` without its description, in bytes.
 pub(super) const CAPACITY: usize = 1024;
 
-pub(super) fn write(object: &mut Object<'_>, name: &str, key: &KeyMetadata) {
+pub(super) fn write(object: &mut Object<'_>, name: &'static str, key: &KeyMetadata) {
     object.object(name, |o| {
         o.text("AWSAccountId", key.account.as_str());
         o.text("KeyId", key.arn.key_id.as_str());

@@ -2,6 +2,7 @@
 
 use super::presented::Presented;
 use super::query::Query;
+use crate::header_text::split;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::header::HOST;
 use http::request::Parts;
@@ -21,9 +22,12 @@ pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, 
         request.extend_from_slice(line.as_bytes());
         request.push(b'\n');
     }
+    if presented.signed_headers.bytes().fold(false, |found, c| found | c.is_ascii_uppercase()) {
+        return None;
+    }
     let mut before = "";
-    for name in presented.signed_headers.split(';') {
-        if name <= before || name.bytes().any(|c| c.is_ascii_uppercase()) {
+    for name in split(&presented.signed_headers, b';') {
+        if name <= before {
             return None;
         }
         before = name;

@@ -3,9 +3,10 @@
 use super::SignatureFault;
 use super::query::Query;
 use super::time::AmzDate;
-use crate::header_text::header_text;
+use crate::header_text::{header_text, split};
 use http::header::{AUTHORIZATION, DATE, HeaderMap, HeaderName};
 use http::request::Parts;
+use kms_types::ascii;
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -74,6 +75,11 @@ impl<'a> CredentialScope<'a> {
             "Credential must have exactly 5 slash-delimited elements, e.g. keyid/date/region/service/term, got \
              '{value}'"
         )))
+    }
+
+    /// Returns date, Region, service and terminator with the slashes between them.
+    pub(super) fn without_access_key(&self) -> &str {
+        self.text.get(self.slashes[0] + 1..).unwrap_or_default()
     }
 
     /// Returns access key, date, Region, service and terminator.
@@ -203,13 +209,13 @@ struct HeaderFields<'a> {
 impl<'a> HeaderFields<'a> {
     fn parse(value: &'a str) -> Result<Self, SignatureFault> {
         let mut fields = Self::default();
-        let (algorithm, pairs) = value.split_once(' ').unwrap_or((value, ""));
+        let (algorithm, pairs) = ascii::split_once(value, b' ').unwrap_or((value, ""));
         if algorithm != ALGORITHM {
             // Another scheme, such as Basic, has none of the parts. The error for another algorithm of AWS names it.
             return if algorithm.starts_with("AWS4-") { Err(unsupported(algorithm)) } else { Ok(fields) };
         }
-        for pair in pairs.split(',').map(str::trim).filter(|pair| !pair.is_empty()) {
-            let Some((name, field)) = pair.split_once('=') else {
+        for pair in split(pairs, b',').map(str::trim_ascii).filter(|pair| !pair.is_empty()) {
+            let Some((name, field)) = ascii::split_once(pair, b'=') else {
                 return Err(SignatureFault::Incomplete(format!(
                     "'{pair}' not a valid key=value pair (missing equal-sign) in Authorization header: '{value}'."
                 )));
@@ -232,10 +238,11 @@ impl<'a> HeaderFields<'a> {
 
 /// Returns the only value of `x-amz-date`, otherwise that of `date`.
 fn header_date(headers: &HeaderMap) -> Option<(HeaderName, &str)> {
-    let name = if headers.contains_key(X_AMZ_DATE) { X_AMZ_DATE } else { DATE };
-    let mut values = headers.get_all(&name).iter();
-    let (value, None) = (values.next()?, values.next()) else { return None };
-    Some((name, header_text(value)?.trim()))
+    let (name, value, more) = [X_AMZ_DATE, DATE].into_iter().find_map(|name| {
+        let mut values = headers.get_all(&name).iter();
+        Some((name, values.next()?, values.next()))
+    })?;
+    Some((name, header_text(value).filter(|_| more.is_none())?.trim_ascii()))
 }
 
 fn parse_date(value: &str) -> Result<AmzDate, SignatureFault> {

@@ -11,6 +11,9 @@ type Parameter<'a> = (Cow<'a, [u8]>, Cow<'a, [u8]>);
 
 impl<'a> Query<'a> {
     pub(super) fn parse(query: &'a str) -> Self {
+        if query.is_empty() {
+            return Self::default();
+        }
         let pairs = query.split('&').filter(|pair| !pair.is_empty());
         Self(
             pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).map(|(n, v)| (decode(n), decode(v))).collect(),

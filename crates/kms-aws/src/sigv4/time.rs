@@ -1,7 +1,7 @@
 //! Times in the form of SigV4: `YYYYMMDDTHHMMSSZ`, always UTC.
 
 use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use jiff::tz::Offset;
 use kms_types::Timestamp;
 use std::fmt;
 
@@ -86,7 +86,7 @@ fn number(digits: &[u8]) -> Option<i16> {
 
 /// Returns the seconds since the Unix epoch of a time in UTC; `None` before it.
 fn seconds(time: DateTime) -> Option<u64> {
-    u64::try_from(TimeZone::UTC.to_timestamp(time).ok()?.as_second()).ok()
+    u64::try_from(Offset::UTC.to_timestamp(time).ok()?.as_second()).ok()
 }
 
 fn instant(at: Timestamp) -> jiff::Timestamp {

@@ -7,7 +7,7 @@
 
 use super::scope;
 use super::supervisor::{ProcessState, Route};
-use crate::listen::{self, Door, Guarded, HeaderNames, Patience};
+use crate::listen::{self, Door, Guarded, Patience};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::header::{HOST, HeaderValue};
@@ -19,6 +19,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kms_aws::WireError;
+use kms_http::HeaderNames;
 use kms_service::RequestId;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -87,15 +88,16 @@ async fn accept_loop(listener: TcpListener, routes: Arc<Routes>) {
         let (routes, names) = (Arc::clone(&routes), names.clone());
         async move {
             let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
-            let connection = listen::serve_http(&listen::http_server(ANSWER_TIMEOUT), socket, None, move |request| {
-                let (routes, names, in_use) = (Arc::clone(&routes), names.clone(), usage.begin());
-                Box::pin(async move {
-                    let mut answer = routes.answer(request).await;
-                    names.spell(&mut answer);
-                    drop(in_use);
-                    answer.map(Full::new)
-                })
-            });
+            let connection =
+                kms_http::serve_http(&kms_http::http_server(ANSWER_TIMEOUT), socket, None, move |request| {
+                    let (routes, names, in_use) = (Arc::clone(&routes), names.clone(), usage.begin());
+                    Box::pin(async move {
+                        let mut answer = routes.answer(request).await;
+                        names.spell(&mut answer);
+                        drop(in_use);
+                        answer.map(Full::new)
+                    })
+                });
             // An error means that the client has disconnected, which is normal.
             drop(connection.await);
         }

@@ -7,6 +7,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kms_http::http_server;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -154,25 +155,6 @@ async fn a_new_connection_is_refused_immediately_if_all_others_are_in_use() {
     }
 }
 
-#[tokio::test]
-async fn names_of_headers_are_spelt_as_aws_spells_them() {
-    let names = HeaderNames::of_aws().await;
-    let (mut client, server) = tokio::io::duplex(4_096);
-    let service = service_fn(move |_: Request<Incoming>| {
-        let answer = Response::builder().header("content-type", "text/xml").header("x-amzn-requestid", "1");
-        let mut answer = answer.body(Full::new(Bytes::from_static(b"ok"))).unwrap();
-        names.spell(&mut answer);
-        std::future::ready(Ok::<_, Infallible>(answer))
-    });
-    client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").await.unwrap();
-    http_server(DEADLINE).serve_connection(TokioIo::new(server), service).await.unwrap();
-    let mut answer = String::new();
-    client.read_to_string(&mut answer).await.unwrap();
-    let mut found: Vec<&str> = answer.lines().filter_map(|line| Some(line.split_once(": ")?.0)).collect();
-    found.sort_unstable();
-    assert_eq!(found, ["Connection", "Content-Length", "Content-Type", "Date", "x-amzn-RequestId"], "{answer}");
-}
-
 #[test]
 fn connections_of_strangers_are_closed_before_those_of_authenticated_clients() {
     let patience = Patience { first: LONG, idle: LONG };
@@ -187,27 +169,6 @@ fn connections_of_strangers_are_closed_before_those_of_authenticated_clients() {
     assert!(stranger.rank().is_some(), "it only sends its body slowly");
     drop((waiting, request));
     assert!(stranger.rank().is_some());
-}
-
-#[tokio::test]
-async fn bodies_of_all_connections_share_a_limit_and_small_ones_always_fit() {
-    let bodies = Bodies::new(1 << 20, 1 << 20);
-    let read = async |room: &Allowance, bytes: usize, shared: bool| {
-        let mut held = Held::default();
-        let mut body = Full::new(Bytes::from(vec![7; bytes])).map_err(|never| match never {});
-        room.read(&mut body, &mut held, shared).await.map(|()| held)
-    };
-    let (one, other) = (bodies.connection(), bodies.connection());
-    assert_eq!(read(&one, (1 << 20) + 1, true).await.unwrap_err(), BodyError::TooLarge);
-    let mut most = read(&one, 1 << 20, true).await.unwrap();
-    assert_eq!(most.take().len(), 1 << 20);
-    assert_eq!(read(&other, 100_000, true).await.unwrap_err(), BodyError::NoRoom);
-    let small = read(&other, 20_000, true).await.unwrap();
-    assert_eq!(read(&other, 20_000, true).await.unwrap_err(), BodyError::NoRoom, "a second body exceeds its own share");
-    // The body was returned and still counts for the limit.
-    drop(most);
-    assert_eq!(read(&other, 20_000, false).await.unwrap_err(), BodyError::NoRoom, "not for strangers");
-    drop((small, read(&other, 100_000, true).await.unwrap()));
 }
 
 #[test]

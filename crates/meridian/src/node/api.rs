@@ -5,7 +5,7 @@ mod body;
 use super::metrics::CallMetrics;
 use super::traces::Traces;
 use crate::config::Limits;
-use crate::listen::{self, Admission, Allowance, Bodies, Door, Guarded, HeaderNames, Patience, Proxies, Socket, Usage};
+use crate::listen::{self, Admission, Door, Guarded, Patience, Proxies, Usage};
 use crate::tls::{ServerTls, TlsDoor};
 use bytes::Bytes;
 use futures::future::Either;
@@ -15,6 +15,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::server::graceful::GracefulShutdown;
 use kms_aws::{Api, ApiOperation, Outcome, RequestKind};
+use kms_http::{Allowance, Bodies, HeaderNames, Socket};
 use kms_service::{Origin, TlsConnection};
 use opentelemetry::trace::FutureExt as _;
 use rustls::ProtocolVersion;
@@ -96,9 +97,9 @@ async fn connection(
         None => (Box::new(socket), None),
     };
     let origin = Origin { source_ip: Some(source_ip), secure_transport: tls.is_some(), tls, user_agent: None };
-    let server = listen::http_server(client.limits.api_request_timeout);
+    let server = kms_http::http_server(client.limits.api_request_timeout);
     let client = Arc::new(Client { origin, ..client });
-    let connection = listen::serve_http(&server, socket, Some(watcher), move |request| {
+    let connection = kms_http::serve_http(&server, socket, Some(watcher), move |request| {
         Box::pin(answer(Arc::clone(&client), request))
     });
     connection.await.map_err(|error| anyhow::anyhow!("{error}"))
@@ -128,7 +129,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     let place = kind.is_immediate.then(|| api.admission.admit());
     let (mut response, outcome) = if matches!(place, Some(None)) {
         usage.pause(api.admission.resumption(tokio::time::Instant::now()));
-        listen::discard(body);
+        kms_http::discard(body);
         api.api.throttled(kind.protocol)
     } else {
         work(&client, kind, head, body).await
@@ -142,15 +143,14 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
 /// doesn't shorten the time for the answer.
 async fn work(client: &Client, kind: RequestKind, head: Parts, body: Incoming) -> (Response<Bytes>, Outcome) {
     let Client { api, limits, usage, room, origin, .. } = client;
-    let deadline = tokio::time::Instant::now() + limits.api_request_timeout;
     let request_id = api.api.request_id();
     let span = api.traces.as_ref().map(|traces| {
         let parent = head.headers.get("traceparent").and_then(|parent| parent.to_str().ok());
         traces.request(parent)
     });
-    let answer = match body::read(&api.api, &head, body, room, usage, deadline).await {
+    let answer = match body::read(&api.api, &head, body, room, usage, limits.api_request_timeout).await {
         Ok(mut body) => {
-            let handled = api.api.handle(request_id, origin.clone(), Request::from_parts(head, body.take()));
+            let handled = api.api.handle(request_id, kind, origin.clone(), Request::from_parts(head, body.take()));
             let handled = match &span {
                 Some(span) => Either::Left(handled.with_context(span.context().clone())),
                 None => Either::Right(handled),

@@ -30,10 +30,10 @@ pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown
         let handles = Arc::clone(&handles);
         async move {
             let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
-            let mut server = listen::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
+            let mut server = kms_http::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
             // `Guarded` has the deadline for heads.
             server.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
-            let connection = listen::serve_http(&server, socket, None, move |request| {
+            let connection = kms_http::serve_http(&server, socket, None, move |request| {
                 let _in_use = usage.begin();
                 Box::pin(std::future::ready(answer(&handles, &request)))
             });

@@ -5,7 +5,6 @@ use super::floor::Floor;
 use super::signature::Signer;
 use crate::config::NodeConfig;
 use crate::grpc;
-use crate::listen::{self, Socket};
 use crate::tls::{self, Credentials, ServerTls};
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -13,6 +12,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
+use kms_http::Socket;
 use kms_proto::kms::v1::{self as pb, kms_server};
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -92,7 +92,7 @@ impl Work {
             None => Box::new(socket),
         };
         let shared = Arc::new((self, Mutex::new(signer)));
-        let connection = listen::serve_http(&listen::plain_http_server(PATIENCE), socket, None, move |request| {
+        let connection = kms_http::serve_http(&kms_http::plain_http_server(PATIENCE), socket, None, move |request| {
             let shared = Arc::clone(&shared);
             Box::pin(async move { respond(shared.0.answer(&shared.1, request).await) })
         });

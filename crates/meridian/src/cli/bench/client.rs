@@ -2,7 +2,6 @@
 
 use super::signature::{Signer, amz_date};
 use crate::exit::Failure;
-use crate::listen::Socket;
 use crate::tls::{ClientTls, patient_channel};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
@@ -14,6 +13,7 @@ use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use kms_http::Socket;
 use kms_proto::kms::v1 as pb;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_types::{ClusterId, RegionName};

@@ -1,9 +1,11 @@
 //! Reading the body of a request as far as its answer needs it.
 
-use crate::listen::{Allowance, BodyError, Held, Usage, discard};
+use crate::listen::Usage;
+use futures::FutureExt as _;
 use http::request::Parts;
 use hyper::body::{Body as _, Incoming};
 use kms_aws::{Api, BodyUse, WireError};
+use kms_http::{Allowance, BodyError, Held, discard};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,7 +14,7 @@ const PROMPT_BYTES_MAX: u64 = 8 << 10;
 /// Longest wait for such a body before the head is checked.
 const PROMPT_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// Reads a body within `room` until `deadline`. Skips the body of an unknown caller, whose request is refused in any
+/// Reads a body within `room` and `timeout`. Skips the body of an unknown caller, whose request is refused in any
 /// case.
 pub(super) async fn read(
     api: &Api,
@@ -20,10 +22,10 @@ pub(super) async fn read(
     mut body: Incoming,
     room: &Allowance,
     usage: &Usage,
-    deadline: Instant,
+    timeout: Duration,
 ) -> Result<Held, WireError> {
     let mut held = Held::default();
-    let read = read_into(&mut held, api, head, &mut body, room, usage, deadline).await;
+    let read = read_into(&mut held, api, head, &mut body, room, usage, timeout).await;
     // The client may still be sending.
     discard(body);
     match read {
@@ -41,9 +43,15 @@ async fn read_into(
     body: &mut Incoming,
     room: &Allowance,
     usage: &Usage,
-    deadline: Instant,
+    timeout: Duration,
 ) -> Result<bool, WireError> {
-    if body.size_hint().upper().is_some_and(|bytes| bytes <= PROMPT_BYTES_MAX) {
+    let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= PROMPT_BYTES_MAX);
+    // Only a body that comes after its head needs a timer.
+    if is_small && let Some(read) = room.read(body, held, true).now_or_never() {
+        return read.map(|()| true).map_err(refusal);
+    }
+    let deadline = Instant::now() + timeout;
+    if is_small {
         let prompt = (Instant::now() + PROMPT_TIMEOUT).min(deadline);
         if let Ok(read) = tokio::time::timeout_at(prompt, room.read(body, held, true)).await {
             return read.map(|()| true).map_err(refusal);

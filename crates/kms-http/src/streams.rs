@@ -6,7 +6,7 @@ use std::time::Duration;
 /// Runs the streams of HTTP/2 connections, and resets those that take longer than this: responses that a client never
 /// reads must not stay in memory.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct StreamExecutor(pub(crate) Duration);
+pub struct StreamExecutor(pub(crate) Duration);
 
 impl<F> hyper::rt::Executor<F> for StreamExecutor
 where

@@ -1,6 +1,6 @@
 //! The HTTP server of all listeners. Sockets and handlers are trait objects, so that hyper is compiled once.
 
-use super::streams::StreamExecutor;
+use crate::StreamExecutor;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, NeverError};
@@ -28,10 +28,10 @@ const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// Time for sending a response over HTTP/2, in addition to that for the request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates an HTTP/1 and HTTP/2 server for [`super::Guarded`] connections. Requests must end within `request_timeout`.
-pub(crate) fn http_server(request_timeout: Duration) -> auto::Builder<StreamExecutor> {
+/// Creates an HTTP/1 and HTTP/2 server. Requests must end within `request_timeout`. The socket must limit the time
+/// for the head of a request.
+pub fn http_server(request_timeout: Duration) -> auto::Builder<StreamExecutor> {
     let mut server = plain_http_server(request_timeout);
-    // `Guarded` has the deadline for heads.
     server.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX).title_case_headers(true);
     server
         .http2()
@@ -45,12 +45,12 @@ pub(crate) fn http_server(request_timeout: Duration) -> auto::Builder<StreamExec
 }
 
 /// Creates a server with hyper's defaults. Requests must end within `request_timeout`.
-pub(crate) fn plain_http_server(request_timeout: Duration) -> auto::Builder<StreamExecutor> {
+pub fn plain_http_server(request_timeout: Duration) -> auto::Builder<StreamExecutor> {
     auto::Builder::new(StreamExecutor(request_timeout + ANSWER_TIMEOUT))
 }
 
 /// A connection, with or without TLS.
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
+pub trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Socket for S {}
 
@@ -71,7 +71,7 @@ impl hyper::service::Service<Request<Incoming>> for Handler {
 
 /// Returns a future that serves one connection until it ends. With `shutdown`, it also ends after the requests that are
 /// in progress when the listener shuts down.
-pub(crate) fn serve_http(
+pub fn serve_http(
     server: &auto::Builder<StreamExecutor>,
     socket: Box<dyn Socket>,
     shutdown: Option<Watcher>,

@@ -18,21 +18,21 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The memory for bodies of one listener.
 #[derive(Clone, Debug)]
-pub(crate) struct Bodies {
+pub struct Bodies {
     shared: Arc<Semaphore>,
     longest: usize,
 }
 
 /// The memory of one connection.
 #[derive(Clone, Debug)]
-pub(crate) struct Allowance {
+pub struct Allowance {
     own: Arc<Semaphore>,
     bodies: Bodies,
 }
 
 /// Why a body was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BodyError {
+pub enum BodyError {
     /// It is longer than the limit for one body.
     TooLarge,
     /// The bodies of other requests use all memory.
@@ -43,7 +43,7 @@ pub(crate) enum BodyError {
 
 /// A body in memory, and its share of the limit.
 #[derive(Debug, Default)]
-pub(crate) struct Held {
+pub struct Held {
     /// A body that arrived in one piece.
     first: Bytes,
     /// Any other.
@@ -53,12 +53,12 @@ pub(crate) struct Held {
 
 impl Bodies {
     /// Creates a limit of `all` bytes for all bodies together and `longest` bytes for each.
-    pub(crate) fn new(all: usize, longest: usize) -> Self {
+    pub fn new(all: usize, longest: usize) -> Self {
         Self { shared: Arc::new(Semaphore::new(all.min(Semaphore::MAX_PERMITS))), longest }
     }
 
     /// Returns the share of a new connection.
-    pub(crate) fn connection(&self) -> Allowance {
+    pub fn connection(&self) -> Allowance {
         Allowance { own: Arc::new(Semaphore::new(OWN_BYTES)), bodies: self.clone() }
     }
 }
@@ -69,7 +69,7 @@ impl Allowance {
     ///
     /// # Errors
     /// [`BodyError`].
-    pub(crate) async fn read<B>(&self, body: &mut B, held: &mut Held, shared: bool) -> Result<(), BodyError>
+    pub async fn read<B>(&self, body: &mut B, held: &mut Held, shared: bool) -> Result<(), BodyError>
     where
         B: Body<Data = Bytes> + Unpin,
     {
@@ -83,7 +83,7 @@ impl Allowance {
     ///
     /// # Errors
     /// [`BodyError::NoRoom`].
-    pub(crate) fn wait(&self, held: &mut Held, shared: bool) -> Result<(), BodyError> {
+    pub fn wait(&self, held: &mut Held, shared: bool) -> Result<(), BodyError> {
         held.room.push(self.take(WAITING_BYTES, shared)?);
         Ok(())
     }
@@ -125,16 +125,47 @@ impl Held {
     }
 
     /// Returns the body. It counts for the limit until `self` is dropped.
-    pub(crate) fn take(&mut self) -> Bytes {
+    pub fn take(&mut self) -> Bytes {
         if self.pieces.is_empty() { std::mem::take(&mut self.first) } else { std::mem::take(&mut self.pieces).freeze() }
     }
 }
 
 /// Reads and discards the rest of a body. Otherwise a client that is still sending would get a reset connection instead
 /// of its response.
-pub(crate) fn discard(mut body: Incoming) {
+pub fn discard(mut body: Incoming) {
     if !body.is_end_stream() {
         let reading = async move { while let Some(Ok(_)) = body.frame().await {} };
         drop(tokio::spawn(tokio::time::timeout(DISCARD_TIMEOUT, reading).map(drop).boxed()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use http_body_util::Full;
+
+    #[tokio::test]
+    async fn bodies_of_all_connections_share_a_limit_and_small_ones_always_fit() {
+        let bodies = Bodies::new(1 << 20, 1 << 20);
+        let read = async |room: &Allowance, bytes: usize, shared: bool| {
+            let mut held = Held::default();
+            let mut body = Full::new(Bytes::from(vec![7; bytes])).map_err(|never| match never {});
+            room.read(&mut body, &mut held, shared).await.map(|()| held)
+        };
+        let (one, other) = (bodies.connection(), bodies.connection());
+        assert_eq!(read(&one, (1 << 20) + 1, true).await.unwrap_err(), BodyError::TooLarge);
+        let mut most = read(&one, 1 << 20, true).await.unwrap();
+        assert_eq!(most.take().len(), 1 << 20);
+        assert_eq!(read(&other, 100_000, true).await.unwrap_err(), BodyError::NoRoom);
+        let small = read(&other, 20_000, true).await.unwrap();
+        assert_eq!(
+            read(&other, 20_000, true).await.unwrap_err(),
+            BodyError::NoRoom,
+            "a second body exceeds its own share"
+        );
+        // The body was returned and still counts for the limit.
+        drop(most);
+        assert_eq!(read(&other, 20_000, false).await.unwrap_err(), BodyError::NoRoom, "not for strangers");
+        drop((small, read(&other, 100_000, true).await.unwrap()));
     }
 }

@@ -1,0 +1,13 @@
+//! The HTTP server of all listeners, and its limits on request bodies.
+//!
+//! hyper is generic, so the crate that uses it compiles it. This crate is compiled for speed, unlike the binary.
+
+mod bodies;
+mod header_names;
+mod server;
+mod streams;
+
+pub use bodies::{Allowance, Bodies, BodyError, Held, discard};
+pub use header_names::HeaderNames;
+pub use server::{Socket, http_server, plain_http_server, serve_http};
+pub use streams::StreamExecutor;
