@@ -119,11 +119,11 @@ impl<'a> Access<'a> {
 
     /// Sets `kms:RequestAlias` if the request identifies its key by an alias: the alias name, also for an alias ARN.
     pub(crate) fn naming(self, key_id: &'a str) -> Self {
-        match key_id.rsplit(':').next() {
-            Some(name) if name.starts_with(kms_types::AliasName::PREFIX) => {
-                self.with(|request| request.request_alias(name))
-            }
-            Some(_) | None => self,
+        let name = memchr::memrchr(b':', key_id.as_bytes()).and_then(|at| key_id.get(at + 1..)).unwrap_or(key_id);
+        if name.starts_with(kms_types::AliasName::PREFIX) {
+            self.with(|request| request.request_alias(name))
+        } else {
+            self
         }
     }
 
@@ -141,8 +141,21 @@ impl<'a> Access<'a> {
     /// # Errors
     /// [`KmsError::AccessDenied`] with AWS's text; a key of another account gives the same error as a missing one.
     pub(crate) fn authorise(&self, resource: Resource<'_>) -> Result<(), KmsError> {
-        self.note(resource);
-        self.conclude(resource, &self.decide(resource))
+        let decision = match resource {
+            Resource::Key(entry) | Resource::Ciphertext(entry) => self.decide_on_key(&self.touch(entry)),
+            Resource::Alias(arn) => {
+                self.caller.details.touched(arn, self.caller.account());
+                self.decide(resource)
+            }
+            // Records name only existing keys and aliases of this Region.
+            Resource::Remote(_)
+            | Resource::Absent(_)
+            | Resource::New(_)
+            | Resource::Account
+            | Resource::Role(..)
+            | Resource::Principal(_) => self.decide(resource),
+        };
+        self.conclude(resource, &decision)
     }
 
     /// Decides whether the caller can retire a grant on a key, and records the decision.
@@ -150,9 +163,7 @@ impl<'a> Access<'a> {
     /// # Errors
     /// As [`Access::authorise`].
     pub(crate) fn authorise_retirement(&self, entry: &KeyEntry, grant: &GrantRecord) -> Result<(), KmsError> {
-        let resource = Resource::Key(entry);
-        self.note(resource);
-        self.conclude(resource, &self.decide_on_retirement(&entry.view(), &retirable(grant)))
+        self.conclude(Resource::Key(entry), &self.decide_on_retirement(&self.touch(entry), &retirable(grant)))
     }
 
     /// Decides without recording the decision.
@@ -242,20 +253,11 @@ impl<'a> Access<'a> {
         identity.names().map(str::to_owned).chain(account)
     }
 
-    /// Records the resource of a decision, if it exists.
-    fn note(&self, resource: Resource<'_>) {
-        match resource {
-            Resource::Key(entry) | Resource::Ciphertext(entry) => {
-                self.caller.details.touched(entry.arn_text(), entry.record.account);
-            }
-            Resource::Alias(arn) => self.caller.details.touched(arn, self.caller.account()),
-            Resource::Remote(_)
-            | Resource::Absent(_)
-            | Resource::New(_)
-            | Resource::Account
-            | Resource::Role(..)
-            | Resource::Principal(_) => {}
-        }
+    /// Records a key as a resource of the request, and returns it for the decision.
+    fn touch<'k>(&self, entry: &'k KeyEntry) -> KeyView<'k> {
+        let key = entry.view();
+        self.caller.details.touched(&key.arn, key.account);
+        key
     }
 
     fn conclude(&self, resource: Resource<'_>, decision: &Decision) -> Result<(), KmsError> {

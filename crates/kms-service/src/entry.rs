@@ -5,7 +5,7 @@ use kms_core::regional::KeyRecord;
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
 use kms_types::{AliasName, KeyArn, KeyMaterialId, KeyState, KmsOperation, NameEpoch, Partition, RegionName};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use crate::authorise::KeyView;
 use crate::key_grants::KeyGrants;
@@ -17,8 +17,6 @@ use crate::{KmsError, ReplicaAccess};
 #[derive(Debug)]
 pub struct KeyEntry {
     home: Arc<Home>,
-    /// Formatted at the first use, which many keys of a large Region never have.
-    arn_text: OnceLock<Arc<str>>,
     /// Independent properties.
     pub record: Arc<KeyRecord>,
     /// Shared properties of a multi-Region key.
@@ -36,6 +34,14 @@ pub struct KeyEntry {
 pub(crate) struct Home {
     pub(crate) partition: Partition,
     pub(crate) region: RegionName,
+    /// The text of an ARN up to its account.
+    arn_prefix: String,
+}
+
+impl Home {
+    pub(crate) fn new(partition: Partition, region: RegionName) -> Self {
+        Self { arn_prefix: format!("arn:{partition}:kms:{region}:"), partition, region }
+    }
 }
 
 /// The part of a key that changes too often to publish a new entry each time. All entries of the key share it.
@@ -57,7 +63,7 @@ impl KeyEntry {
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        Self { home, arn_text: OnceLock::new(), record, set, policy, aliases, live }
+        Self { home, record, set, policy, aliases, live }
     }
 
     /// Returns the key's ARN in this Region.
@@ -67,10 +73,13 @@ impl KeyEntry {
         KeyArn { partition: self.home.partition, region: self.home.region.clone(), account, key_id }
     }
 
-    /// Returns the ARN as text.
+    /// Returns the ARN as text. Storing it would add a seventh to the memory of a key.
     #[must_use]
-    pub fn arn_text(&self) -> &Arc<str> {
-        self.arn_text.get_or_init(|| self.arn().to_string().into())
+    pub fn arn_text(&self) -> Arc<str> {
+        let KeyRecord { account, key_id, .. } = &*self.record;
+        let text = [self.home.arn_prefix.as_bytes(), account.as_bytes(), b":key/", key_id.as_bytes()].concat();
+        // All parts are ASCII.
+        str::from_utf8(&text).unwrap_or_default().into()
     }
 
     /// Returns the material that this Region encrypts with: the newest that is activated and installed here. Imported

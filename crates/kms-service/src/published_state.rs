@@ -40,7 +40,7 @@ impl PublishedState {
     #[must_use]
     pub fn new(partition: Partition, region: RegionName) -> Self {
         Self {
-            home: Arc::new(Home { partition, region }),
+            home: Arc::new(Home::new(partition, region)),
             entries: papaya::HashMap::new(),
             aliases: papaya::HashMap::new(),
             unsaved_uses: papaya::HashMap::new(),

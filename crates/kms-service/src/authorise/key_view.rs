@@ -8,11 +8,12 @@ use crate::ports::ReplicaAccess;
 use kms_policy::{KeyFacts, KeyResource, MultiRegionKeyType, PolicyDocument};
 use kms_types::{AccountId, AliasName, KeyArn, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A key as decisions see it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct KeyView<'a> {
-    pub(crate) arn: &'a str,
+    pub(crate) arn: Arc<str>,
     pub(crate) account: AccountId,
     pub(crate) policy: &'a PolicyDocument,
     pub(crate) facts: KeyFacts,
@@ -26,8 +27,8 @@ pub(crate) struct KeyView<'a> {
 }
 
 impl<'a> KeyView<'a> {
-    pub(super) const fn resource(&'a self) -> KeyResource<'a> {
-        KeyResource { arn: self.arn, account: &self.account, policy: self.policy }
+    pub(super) fn resource(&'a self) -> KeyResource<'a> {
+        KeyResource { arn: &self.arn, account: &self.account, policy: self.policy }
     }
 
     /// Returns when the key was last used. For an unused key: when it was created, or when this Region began to record
@@ -42,7 +43,7 @@ impl<'a> KeyView<'a> {
 #[derive(Debug)]
 pub(crate) struct RemoteKey {
     pub(crate) arn: KeyArn,
-    arn_text: String,
+    arn_text: Arc<str>,
     facts: KeyFacts,
     policy: PolicyDocument,
     tags: BTreeMap<String, String>,
@@ -53,7 +54,7 @@ impl RemoteKey {
     /// Creates the view of a replica from its Region's description. `facts` can come from any related key.
     pub(crate) fn new(arn: KeyArn, facts: KeyFacts, replica: ReplicaAccess) -> Self {
         Self {
-            arn_text: arn.to_string(),
+            arn_text: arn.to_string().into(),
             facts: KeyFacts { multi_region: Some(MultiRegionKeyType::Replica), ..facts },
             arn,
             policy: entry::compile(&replica.policy, replica.policy_names),
@@ -64,7 +65,7 @@ impl RemoteKey {
 
     pub(super) fn view(&self) -> KeyView<'_> {
         KeyView {
-            arn: &self.arn_text,
+            arn: Arc::clone(&self.arn_text),
             account: self.arn.account,
             policy: &self.policy,
             facts: self.facts,

@@ -37,6 +37,6 @@ impl Service {
             self.resolve(&self.access(&caller, Action::CancelKeyDeletion), &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::CancelKeyDeletion)?;
         self.change_key(&entry, RegionalBody::CancelDeletion(entry.record.key_id)).await?;
-        Ok(CancelKeyDeletionResponse { key_id: Arc::clone(entry.arn_text()) })
+        Ok(CancelKeyDeletionResponse { key_id: entry.arn_text() })
     }
 }

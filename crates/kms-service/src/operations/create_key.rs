@@ -81,7 +81,7 @@ impl Service {
             self.create_single_region_key(&arn, kind, initial).await?;
         }
         let entry = self.published().key(&key_id).ok_or(KmsError::Internal)?;
-        caller.details.touched(entry.arn_text(), entry.record.account);
+        caller.details.touched(&entry.arn_text(), entry.record.account);
         Ok(CreateKeyResponse { key_metadata: KeyMetadata::of(&entry) })
     }
 

@@ -55,7 +55,7 @@ impl Service {
         }
         self.note_use(&entry, &caller, OPERATION);
         Ok(DecapsulateResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             shared_secret: Secret(secret),
             encapsulation_algorithm: algorithm,
         })

@@ -97,7 +97,7 @@ impl Service {
         self.note_use(&opened.entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, opened.material_id);
         Ok(DecryptResponse {
-            key_id: Arc::clone(opened.entry.arn_text()),
+            key_id: opened.entry.arn_text(),
             key_material_id: opened.material_id.filter(|_| attested.is_none()),
             plaintext: self.deliver(attested.as_ref(), opened.plaintext)?,
             encryption_algorithm: opened.algorithm,

@@ -50,7 +50,7 @@ impl Service {
         let deleted = request.key_material_id.or(current).and_then(|id| shown_id(&entry, id));
         let symmetric = entry.record.spec == KeySpec::SymmetricDefault;
         let shown = symmetric.then(|| deleted.map(|id| id.to_string()).unwrap_or_default());
-        Ok(DeleteImportedKeyMaterialResponse { key_id: Arc::clone(entry.arn_text()), key_material_id: shown })
+        Ok(DeleteImportedKeyMaterialResponse { key_id: entry.arn_text(), key_material_id: shown })
     }
 
     async fn delete_material(

@@ -61,7 +61,7 @@ impl Service {
         }
         self.note_use(&entry, &caller, OPERATION);
         Ok(DeriveSharedSecretResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             shared_secret: self.deliver(attested.as_ref(), Secret(secret))?,
             key_agreement_algorithm: algorithm,
             key_origin: entry.record.origin,

@@ -54,7 +54,7 @@ impl Service {
         let (shared_secret_ciphertext_blob, secret) = made;
         self.note_use(&entry, &caller, OPERATION);
         Ok(EncapsulateResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             shared_secret: Secret(secret),
             shared_secret_ciphertext_blob,
             encapsulation_algorithm: algorithm,

@@ -82,7 +82,7 @@ impl Service {
         let (ciphertext_blob, material) = self.seal_with(&entry, algorithm, context, &request.plaintext.0)?;
         self.note_use(&entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, material);
-        Ok(EncryptResponse { ciphertext_blob, key_id: Arc::clone(entry.arn_text()), encryption_algorithm: algorithm })
+        Ok(EncryptResponse { ciphertext_blob, key_id: entry.arn_text(), encryption_algorithm: algorithm })
     }
 
     /// Encrypts with a checked algorithm. For a symmetric key, also returns the ID of the material.

@@ -91,7 +91,7 @@ impl Service {
         Ok(GenerateDataKeyResponse {
             ciphertext_blob,
             plaintext: self.deliver(attested.as_ref(), plaintext)?,
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             key_material_id: Some(key_material_id).filter(|_| attested.is_none()),
         })
     }

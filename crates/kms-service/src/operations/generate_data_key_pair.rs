@@ -96,7 +96,7 @@ impl Service {
             private_key_ciphertext_blob,
             private_key_plaintext: self.deliver(attested.as_ref(), private)?,
             public_key: pair.public_key_der,
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             key_pair_spec: request.key_pair_spec,
             key_material_id,
         })

@@ -38,10 +38,6 @@ impl Service {
         let (ciphertext_blob, key_material_id) = self.seal_under(&entry, &request.encryption_context, &plaintext.0)?;
         self.note_use(&entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, Some(key_material_id));
-        Ok(GenerateDataKeyWithoutPlaintextResponse {
-            ciphertext_blob,
-            key_id: Arc::clone(entry.arn_text()),
-            key_material_id,
-        })
+        Ok(GenerateDataKeyWithoutPlaintextResponse { ciphertext_blob, key_id: entry.arn_text(), key_material_id })
     }
 }

@@ -52,6 +52,6 @@ impl Service {
         }
         let mac = self.mac_key(&entry)?.generate(&request.message.0);
         self.note_use(&entry, &caller, OPERATION);
-        Ok(GenerateMacResponse { mac, mac_algorithm: request.mac_algorithm, key_id: Arc::clone(entry.arn_text()) })
+        Ok(GenerateMacResponse { mac, mac_algorithm: request.mac_algorithm, key_id: entry.arn_text() })
     }
 }

@@ -43,7 +43,7 @@ impl Service {
         check_own_material(&entry)?;
         let schedule = entry.rotation().filter(|_| !entry.state().is_pending_deletion());
         Ok(GetKeyRotationStatusResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             key_rotation_enabled: schedule.is_some(),
             rotation_period_in_days: schedule.map(|s| s.period_days),
             next_rotation_date: schedule.map(|s| s.next_at),

@@ -59,7 +59,7 @@ impl Service {
         let keyring = Arc::clone(self.keyring());
         let drawn = self.on_worker(WorkKind::RsaKey, move || keyring.import_token(&parameters, spec)).await??;
         Ok(GetParametersForImportResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             import_token: drawn.token,
             public_key: drawn.public_key_der,
             parameters_valid_to: expires_at,

@@ -43,7 +43,7 @@ impl Service {
             return Err(KmsError::UnsupportedOperation(None));
         }
         Ok(GetPublicKeyResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             public_key: self.key_pair(&entry)?.public_key_der().to_vec(),
             key_spec: spec,
             key_usage: entry.record.usage,

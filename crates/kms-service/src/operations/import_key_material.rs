@@ -87,7 +87,7 @@ impl Service {
         imported.map_err(|refusal| import_refused(&entry, &material_id, &refusal))?;
         self.report_to_key_set(&entry.record.key_id).await;
         let key_material_id = shown_id(&entry, material_id);
-        Ok(ImportKeyMaterialResponse { key_id: Arc::clone(entry.arn_text()), key_material_id })
+        Ok(ImportKeyMaterialResponse { key_id: entry.arn_text(), key_material_id })
     }
 
     /// Opens the token, unwraps the bytes, and parses them as material of the key's spec.

@@ -38,7 +38,7 @@ impl Service {
         }
         let document = self.with_names(check_policy(&request.policy)?)?;
         if !bypass.unwrap_or_default() {
-            check_lockout(&access.with(|r| r.key(entry.facts())), entry.arn_text(), &document)?;
+            check_lockout(&access.with(|r| r.key(entry.facts())), &entry.arn_text(), &document)?;
         }
         entry.check_state(KmsOperation::PutKeyPolicy)?;
         let policy = PolicyDocument::text_to_store(&request.policy).to_owned();

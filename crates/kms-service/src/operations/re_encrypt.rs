@@ -77,8 +77,8 @@ impl Service {
         caller.details.used(Member::DESTINATION_KEY_MATERIAL_ID, destination_key_material_id);
         Ok(ReEncryptResponse {
             ciphertext_blob,
-            source_key_id: Arc::clone(source.entry.arn_text()),
-            key_id: Arc::clone(destination.arn_text()),
+            source_key_id: source.entry.arn_text(),
+            key_id: destination.arn_text(),
             source_encryption_algorithm: source.algorithm,
             destination_encryption_algorithm: algorithm,
             source_key_material_id: source.material_id,

@@ -52,7 +52,7 @@ impl Service {
             self.resolve(&self.access(&caller, Action::RotateKeyOnDemand), &request.key_id, Accept::KeyOnly).await?;
         let asked = Asked::RotateKeyOnDemand(request);
         if self.is_done_by_earlier_attempt(&caller, &asked).await? {
-            return Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(entry.arn_text()) });
+            return Ok(RotateKeyOnDemandResponse { key_id: entry.arn_text() });
         }
         entry.check_state(KmsOperation::RotateKeyOnDemand)?;
         check_symmetric(&entry)?;
@@ -64,7 +64,7 @@ impl Service {
             self.check_automatic_is_not_near(&entry)?;
             self.rotate(Some((&caller, &asked)), &entry, RotationType::OnDemand).await?;
         }
-        Ok(RotateKeyOnDemandResponse { key_id: Arc::clone(entry.arn_text()) })
+        Ok(RotateKeyOnDemandResponse { key_id: entry.arn_text() })
     }
 
     /// Makes waiting imported material current. For a multi-Region key every Region must have imported it.

@@ -50,7 +50,7 @@ impl Service {
         let body = ScheduleDeletion { key_id: entry.record.key_id, window_days, deletion_date };
         self.change_key(&entry, RegionalBody::ScheduleDeletion(body)).await?;
         Ok(ScheduleKeyDeletionResponse {
-            key_id: Arc::clone(entry.arn_text()),
+            key_id: entry.arn_text(),
             deletion_date,
             key_state: match deletion_date {
                 Some(_) => KeyState::PendingDeletion,

@@ -56,6 +56,6 @@ impl Service {
             .sign(algorithm, request.message_type, &request.message.0, self.entropy())
             .map_err(|_opaque| KmsError::Internal)?;
         self.note_use(&entry, &caller, OPERATION);
-        Ok(SignResponse { key_id: Arc::clone(entry.arn_text()), signature, signing_algorithm: algorithm })
+        Ok(SignResponse { key_id: entry.arn_text(), signature, signing_algorithm: algorithm })
     }
 }

@@ -55,6 +55,6 @@ impl Service {
             return Err(KmsError::DryRun);
         }
         self.note_use(&entry, &caller, OPERATION);
-        Ok(VerifyResponse { key_id: Arc::clone(entry.arn_text()), signing_algorithm: algorithm })
+        Ok(VerifyResponse { key_id: entry.arn_text(), signing_algorithm: algorithm })
     }
 }

@@ -50,6 +50,6 @@ impl Service {
             return Err(KmsError::DryRun);
         }
         self.note_use(&entry, &caller, OPERATION);
-        Ok(VerifyMacResponse { key_id: Arc::clone(entry.arn_text()), mac_algorithm: request.mac_algorithm })
+        Ok(VerifyMacResponse { key_id: entry.arn_text(), mac_algorithm: request.mac_algorithm })
     }
 }
