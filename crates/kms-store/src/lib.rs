@@ -23,4 +23,4 @@ mod unsynced;
 pub use error::{Corruption, StoreError};
 pub use memory_store::MemoryStore;
 pub use sled_store::{SledStore, StoreOptions};
-pub use store::{DurableCallback, Keyspace, Row, Store, WriteBatch, scan_prefix};
+pub use store::{DurableCallback, Keyspace, Row, Store, WriteBatch, scan_prefix, scan_range};

@@ -147,8 +147,17 @@ pub fn scan_prefix<'a>(
     keyspace: Keyspace,
     prefix: &[u8],
 ) -> impl Iterator<Item = Result<Row, StoreError>> + use<'a> {
-    let end = prefix_end(prefix);
-    let mut next_start = Some(prefix.to_vec());
+    scan_range(store, keyspace, prefix.to_vec(), prefix_end(prefix))
+}
+
+/// Reads the rows from `start` to just before `end` page by page, like [`scan_prefix`].
+pub fn scan_range(
+    store: &dyn Store,
+    keyspace: Keyspace,
+    start: Vec<u8>,
+    end: Option<Vec<u8>>,
+) -> impl Iterator<Item = Result<Row, StoreError>> {
+    let mut next_start = Some(start);
     let mut page = Vec::new().into_iter();
     std::iter::from_fn(move || {
         loop {
