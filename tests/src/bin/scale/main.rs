@@ -6,6 +6,7 @@
 )]
 
 mod control;
+mod latency;
 mod overload;
 mod region;
 mod requests;
@@ -24,11 +25,12 @@ async fn main() -> ExitCode {
         Some("absence") => control::absence(count(100_000)).await,
         Some("lost-disk") => control::lost_disk(count(400)).await,
         Some("overload") => overload::compare(count(4_000)).await,
+        Some("latency") => latency::compare().await,
         Some("changes") => control::changes().await,
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload [COUNT], or scale changes|idle"
+                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }

@@ -20,10 +20,12 @@ pub(crate) async fn compare(connections: usize) {
     let cluster = Cluster::start();
     let body = encrypt(&keys::create(&cluster.direct(US)).await);
     let requests = Requests::new(&cluster, US, "Encrypt", once(body));
-    for _ in 0..3 {
-        let (best, overloaded) = (rate(&requests, BEST_CONNECTIONS).await, rate(&requests, connections).await);
-        println!("{:.2} of the best throughput", overloaded / best);
+    let (mut best, mut overloaded) = (0.0, 0.0);
+    for _ in 0..5 {
+        best += rate(&requests, BEST_CONNECTIONS).await;
+        overloaded += rate(&requests, connections).await;
     }
+    println!("{:.2} of the best throughput", overloaded / best);
 }
 
 /// Prints the figures of one load, and returns the successful requests per second.

@@ -20,13 +20,15 @@ pub(crate) fn encrypt(key_id: &str) -> String {
     format!(r#"{{"KeyId":"{key_id}","Plaintext":"BwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwcHBwc="}}"#)
 }
 
-/// Prints the CPU time of the node for each of these requests.
-async fn cost(cluster: &Cluster, operation: &str, label: &str, bodies: impl Iterator<Item = String>) {
+/// Prints and returns the CPU time of the node for each of these requests, in microseconds.
+async fn cost(cluster: &Cluster, operation: &str, label: &str, bodies: impl Iterator<Item = String>) -> f64 {
     let requests = Requests::new(cluster, US, operation, bodies);
     let before = cpu_seconds(cluster, US).await;
     let count = requests.send(16).len();
     tokio::time::sleep(DEFERRED_WORK).await;
-    println!("{operation}, {label}: {:.1} µs", (cpu_seconds(cluster, US).await - before) * 1e6 / count as f64);
+    let micros = (cpu_seconds(cluster, US).await - before) * 1e6 / count as f64;
+    println!("{operation}, {label}: {micros:.1} µs");
+    micros
 }
 
 /// Waits until the node has finished the work that earlier requests or its start have left.
@@ -74,10 +76,12 @@ pub(crate) async fn keys(count: usize) {
         Requests::new(&cluster, US, "Encrypt", some.iter().map(|key_id| encrypt(key_id))).send(64);
     }
     settle(&cluster).await;
-    for _ in 0..3 {
-        cost(&cluster, "Encrypt", "one key", repeat_n(encrypt(&key_ids[0]), REQUESTS)).await;
-        cost(&cluster, "Encrypt", "random keys in the cache", any_key.by_ref().take(REQUESTS)).await;
+    let (mut one, mut many) = (0.0, 0.0);
+    for _ in 0..8 {
+        one += cost(&cluster, "Encrypt", "one key", repeat_n(encrypt(&key_ids[0]), REQUESTS)).await;
+        many += cost(&cluster, "Encrypt", "random keys in the cache", any_key.by_ref().take(REQUESTS)).await;
     }
+    println!("random keys take {:.2} times as long as one", many / one);
     println!("all keys used and in the cache: {:.0} MiB", memory_mib(&cluster, US).await);
     restart(&cluster).await;
 }

@@ -4,7 +4,7 @@ use meridian_tests::Cluster;
 use meridian_tests::sigv4::{self, Signer};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Signed requests to one Region.
 pub(crate) struct Requests {
@@ -30,17 +30,30 @@ impl Requests {
     pub(crate) fn send(&self, connections: usize) -> Vec<String> {
         std::thread::scope(|scope| {
             let shares = self.texts.chunks(self.texts.len().div_ceil(connections));
-            let threads: Vec<_> = shares.map(|share| scope.spawn(|| self.send_share(share))).collect();
+            let threads: Vec<_> =
+                shares.map(|share| scope.spawn(|| share.iter().map(self.connect()).collect::<Vec<_>>())).collect();
             threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
         })
     }
 
-    fn send_share(&self, texts: &[String]) -> Vec<String> {
+    /// Sends all requests on one connection, and returns how long each took.
+    pub(crate) fn times(&self) -> Vec<Duration> {
+        let mut exchange = self.connect();
+        let time = |text| {
+            let started = Instant::now();
+            exchange(text);
+            started.elapsed()
+        };
+        self.texts.iter().map(time).collect()
+    }
+
+    /// Opens a connection. Returns a function that sends a request on it and returns the body of the answer.
+    fn connect(&self) -> impl FnMut(&String) -> String {
         let socket = TcpStream::connect(&self.address).unwrap();
         socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-        let mut reader = BufReader::new(&socket);
-        let exchange = |text: &String| {
-            (&socket).write_all(text.as_bytes()).unwrap();
+        let mut reader = BufReader::new(socket);
+        move |text| {
+            reader.get_mut().write_all(text.as_bytes()).unwrap();
             let mut head = String::with_capacity(512);
             while reader.read_line(&mut head).unwrap() > "\r\n".len() {}
             let mut body = vec![0; body_length(&head)];
@@ -48,8 +61,7 @@ impl Requests {
             let body = String::from_utf8(body).unwrap();
             assert!(head.starts_with("HTTP/1.1 200"), "{body}");
             body
-        };
-        texts.iter().map(exchange).collect()
+        }
     }
 }
 
