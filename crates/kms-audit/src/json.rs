@@ -76,26 +76,17 @@ impl JsonLine {
     /// Writes a constant text, which needs neither escapes nor a limit.
     #[inline(always)]
     pub(crate) fn word(&mut self, name: &str, value: &str) {
-        self.name(name);
-        self.text.push(b'"');
-        self.text.extend_from_slice(value.as_bytes());
-        self.text.push(b'"');
+        self.unescaped(name, value.as_bytes());
     }
 
     #[inline(always)]
     pub(crate) fn account(&mut self, name: &str, value: &AccountId) {
-        self.name(name);
-        self.text.push(b'"');
-        self.text.extend_from_slice(value.as_bytes());
-        self.text.push(b'"');
+        self.unescaped(name, value.as_bytes());
     }
 
     #[inline(always)]
     pub(crate) fn uuid(&mut self, name: &str, value: &Uuid) {
-        self.name(name);
-        self.text.push(b'"');
-        self.text.extend_from_slice(value.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
-        self.text.push(b'"');
+        self.unescaped(name, value.hyphenated().encode_lower(&mut Uuid::encode_buffer()).as_bytes());
     }
 
     #[inline(always)]
@@ -163,6 +154,14 @@ impl JsonLine {
 
     pub(crate) fn into_text(self) -> String {
         String::from_utf8(self.text).unwrap_or_default()
+    }
+
+    #[inline(always)]
+    fn unescaped(&mut self, name: &str, value: &[u8]) {
+        self.name(name);
+        self.text.push(b'"');
+        self.text.extend_from_slice(value);
+        self.text.push(b'"');
     }
 
     #[inline(always)]
