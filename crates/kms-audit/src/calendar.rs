@@ -64,7 +64,7 @@ pub(crate) fn push_event_time(out: &mut Vec<u8>, time: Timestamp) {
     out.extend_from_slice(&[b'T', a, b, b':', c, d, b':', e, f, b'Z']);
 }
 
-/// Returns the digits of a number below 100. Every record has two dates, and `Display` takes five times as long.
+/// Returns the digits of a number below 100. Every record has two dates, and `Display` is slow.
 fn two_digits(number: impl TryInto<u8>) -> [u8; 2] {
     let number = number.try_into().unwrap_or_default();
     [b'0' + number / 10, b'0' + number % 10]

@@ -8,7 +8,7 @@ pub(crate) fn header_text(value: &HeaderValue) -> Option<&str> {
     str::from_utf8(value.as_bytes()).ok().filter(|text| text.is_ascii())
 }
 
-/// Returns the same as [`str::split`] at an ASCII character, several times faster.
+/// Splits at an ASCII character like [`str::split`], but with vector instructions.
 pub(crate) fn split(text: &str, separator: u8) -> impl Iterator<Item = &str> {
     let mut start = 0;
     let ends = memchr::memchr_iter(separator, text.as_bytes()).chain([text.len()]);

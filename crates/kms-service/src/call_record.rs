@@ -165,7 +165,7 @@ impl CallRecord {
     }
 }
 
-/// Returns the same as `to_string`, which takes ten times as long for IPv4.
+/// Formats an address. For IPv4, `to_string` would take over 1,000 instructions in every request.
 fn address_text(address: IpAddr) -> String {
     let IpAddr::V4(address) = address else { return address.to_string() };
     let mut text = String::with_capacity("255.255.255.255.".len());

@@ -26,8 +26,8 @@ pub fn is_plain(text: &str) -> bool {
     }
 }
 
-/// Splits a text at the first occurrence of an ASCII character. For a short first part, this is several times faster than
-/// [`str::split_once`].
+/// Splits a text at the first occurrence of an ASCII character. For a short first part, this needs fewer instructions
+/// than [`str::split_once`].
 #[must_use]
 pub fn split_once(text: &str, separator: u8) -> Option<(&str, &str)> {
     let at = text.bytes().position(|byte| byte == separator)?;

@@ -1,7 +1,7 @@
 //! Lets the records of concurrent callers share a sync, which takes more processor time than several requests.
 //!
 //! Callers that were just answered usually send their next request. The writer therefore waits until as many records are
-//! queued as there were recently, but only briefly. It never waits for one or two callers.
+//! queued as there were recently, but only briefly. It does not wait if there were at most two.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -27,7 +27,8 @@ pub(super) struct Gathering {
 }
 
 impl Gathering {
-    /// Records that this many records wait. Returns whether the caller must unpark the writer.
+    /// Updates the number of recent callers. Returns whether `waiting` completes the group; the caller must then unpark the
+    /// writer.
     pub(super) fn is_completed_by(&self, waiting: u64) -> bool {
         self.callers.fetch_max(waiting, Ordering::Relaxed);
         self.awaited.load(Ordering::SeqCst) == waiting

@@ -1,5 +1,5 @@
 //! Heartbeats to a peer on one open stream. openraft makes a call for each, and a new stream takes several messages in
-//! both directions. That would be most of the work of an idle cluster.
+//! both directions. Each of them wakes an idle node.
 
 use super::append::{Answer, Call};
 use crate::links::{CallError, Link};
@@ -24,7 +24,7 @@ struct Open {
 
 impl Heartbeats {
     /// Sends a heartbeat and returns its answer. Any other outcome than success closes the stream, and so does dropping
-    /// the future. A late answer therefore never counts for a later heartbeat, which would break read barriers.
+    /// the future. Read barriers rely on this: a late answer must not count for a later heartbeat.
     pub(super) async fn send(&mut self, link: &Link, heartbeat: Heartbeat, deadline: Duration) -> Answer {
         let closed = || CallError::Unreachable("the peer has closed the stream".into());
         let mut open = match self.0.take().and_then(|open| open.unless_ended(deadline)) {

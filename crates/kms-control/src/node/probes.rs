@@ -22,7 +22,8 @@ use tokio::time::Instant;
 
 /// A cluster counts as idle when its members have agreed on the same last entry for this long.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
-/// Probes of an idle cluster are about this many times further apart. A member counts as connected for longer.
+/// Probes of an idle cluster are about this many times further apart. The interval must stay shorter than the time for
+/// which a member counts as connected after its last probe.
 const IDLE_FACTOR: u32 = 3;
 
 /// The latest answer of every member that has been asked.
