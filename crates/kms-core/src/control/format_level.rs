@@ -27,8 +27,10 @@ impl FormatLevel {
     pub const SIGNING_KEYS: Self = Self(5);
     /// Adds changes of the members, and keys that return from backups.
     pub const MEMBERS: Self = Self(6);
+    /// Adds restores of single material versions, and removals that lose only the keys that an operator named.
+    pub const COPIES: Self = Self(7);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::MEMBERS;
+    pub const LATEST: Self = Self::COPIES;
 }
 
 impl FormatLevel {
@@ -54,6 +56,10 @@ impl FormatLevel {
             }
             Self::SIGNING_KEYS => "A Region's new signing key is accepted only after an operator has confirmed it.",
             Self::MEMBERS => "Regions can be added, replaced and removed, and keys can return from backups.",
+            Self::COPIES => {
+                "A restore adds missing key material to existing keys, and keys that were lost with a removed Region can \
+                 be restored."
+            }
             _ => "",
         }
     }
