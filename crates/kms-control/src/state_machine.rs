@@ -15,7 +15,7 @@ use crate::wire;
 use futures::{Stream, StreamExt};
 use kms_core::LogPosition;
 use kms_core::control::{Applied, ControlState};
-use kms_proto::control_codec::{change_to_row, decode_command, encode_outcome};
+use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
 use kms_store::{Keyspace, Store, WriteBatch};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, Snapshot};
@@ -262,7 +262,7 @@ fn apply_entry(current: &mut Current, entry: Entry) -> Result<Option<Applied>, C
     let applied = match entry.payload {
         EntryPayload::Blank => None,
         EntryPayload::Normal(bytes) => {
-            let command = decode_command(&bytes.0)
+            let command = decode_committed(&bytes.0)
                 .map_err(|source| ControlError::UnknownCommand { index: log_id.index, source })?;
             let position = LogPosition { term: log_id.leader_id.term, index: log_id.index };
             Some(Arc::make_mut(&mut current.state).apply(position, &command))

@@ -564,3 +564,15 @@ async fn an_idle_cluster_keeps_its_leader_and_replaces_a_failed_one() {
     cluster.heal();
     cluster.register(leader, 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_that_cannot_be_read_never_enters_the_log() {
+    let cluster = Cluster::start().await;
+    for index in 0..3 {
+        let unreadable = cluster.node(index).propose(ControlBody::RaiseFormat(FormatLevel(0))).await.unwrap();
+        let malformed = ControlOutcome::Refused(kms_core::control::Refusal::Malformed);
+        assert_eq!((unreadable.outcome, unreadable.index), (malformed, None));
+        let next = cluster.node(index).propose(ControlBody::RaiseFormat(FormatLevel::FIRST)).await.unwrap();
+        assert_eq!(next.outcome, ControlOutcome::Done);
+    }
+}

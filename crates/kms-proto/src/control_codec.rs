@@ -38,7 +38,7 @@ mod recovery;
 mod residency;
 
 pub use crate::format::Row;
-pub use command::{decode_command, encode_command};
+pub use command::{decode_command, decode_committed, encode_command, encode_readable};
 pub use drill::{DRILL_LABEL, DRILLS, DrillStatement, decode_drill_statement, encode_drill_statement};
 pub use outcome::{decode_outcome, encode_outcome};
 pub use residency::{ResidencyStatement, STATEMENT_LABEL, decode_statement, encode_statement};

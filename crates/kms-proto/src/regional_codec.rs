@@ -46,6 +46,7 @@ pub const STATE_PREFIXES: [u8; 6] =
     [KEY_PREFIX, ALIAS_PREFIX, GRANT_PREFIX, LAST_USE_PREFIX, RESTORATION_PREFIX, UNREPORTED_PREFIX];
 
 const ROW: Format = Format("regional row key");
+const READ_BACK: Format = Format("regional row");
 const ALIAS: Format = Format("alias");
 const MATERIAL: Format = Format("wrapped material");
 const RESTORATION: Format = Format("returned key");
@@ -89,6 +90,24 @@ pub fn change_to_row(change: &RegionalChange) -> Row {
         }
         RegionalChange::DeleteUnreported(key_id) => Row { key: of_key(UNREPORTED_PREFIX, key_id), value: None },
     }
+}
+
+/// Encodes changed rows for the store, after checking that a node gets them back at its next start.
+///
+/// # Errors
+/// The [`FormatError`] that would prevent that start.
+pub fn readable_rows(changes: &[RegionalChange]) -> Result<Vec<Row>, FormatError> {
+    let readable = |change: &RegionalChange| {
+        if let RegionalChange::PutKey(record) = change {
+            record.check_invariants().map_err(|broken| READ_BACK.error(broken))?;
+        }
+        let row = change_to_row(change);
+        match &row.value {
+            Some(value) if row_to_change(&row.key, value)? != *change => Err(READ_BACK.error("is read as another row")),
+            Some(_) | None => Ok(row),
+        }
+    };
+    changes.iter().map(readable).collect()
 }
 
 /// Decodes a stored row into the change that wrote it.

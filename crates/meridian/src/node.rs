@@ -2,6 +2,7 @@
 
 mod api;
 pub(crate) mod audit;
+pub(crate) mod backup_file;
 pub(crate) mod backups;
 mod beat;
 mod catch_up;

@@ -6,8 +6,8 @@
 use super::{ControlNode, Inner, LocalRefusal};
 use crate::links::CallError;
 use futures::future::BoxFuture;
-use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId};
-use kms_proto::control_codec::{decode_outcome, encode_command};
+use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId, Refusal};
+use kms_proto::control_codec::{decode_outcome, encode_readable};
 use kms_proto::peer::v1 as pb;
 use kms_service::{
     Committed, ControlLog, ControlLogError, KeyRoom, PeerError, Peers, PortFuture, ReplicaAccess, ReplicaReport,
@@ -94,7 +94,14 @@ impl Inner {
         let _permit = permit.map_err(|_closed| ControlLogError::Stopped)?;
         let clock = &self.ports.clock;
         let at = if body.needs_passed_date() { clock.earliest() } else { clock.now() };
-        let command = encode_command(&ControlCommand { proposal_id, region: self.config.region.clone(), at, body });
+        let command = ControlCommand { proposal_id, region: self.config.region.clone(), at, body };
+        let command = match encode_readable(&command) {
+            Ok(command) => command,
+            Err(error) => {
+                tracing::error!(%error, "a command is not proposed, because no Region could read it");
+                return Ok(Committed { outcome: ControlOutcome::Refused(Refusal::Malformed), index: None });
+            }
+        };
         let mut attempts = 0_u32;
         let committed = self.with_leader(until, |leader| {
             // An earlier attempt may have succeeded.

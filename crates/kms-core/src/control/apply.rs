@@ -375,7 +375,9 @@ fn count_on_demand(set: &mut KeySet, limit: u32) -> Result<(), Refusal> {
     Ok(())
 }
 
+/// Stores a key set. Refuses one that breaks its invariants, because no node could load its row again.
 fn put(set: KeySet) -> Step {
+    set.check_invariants().map_err(|_broken| Refusal::Malformed)?;
     let key_id = set.key_id;
     Ok((vec![ControlChange::PutKeySet(Arc::new(set))], vec![ControlEffect::Reconcile(key_id)]))
 }

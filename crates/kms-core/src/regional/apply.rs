@@ -14,6 +14,7 @@ use super::{
 use crate::state_matrix;
 use kms_types::{KeyId, KmsOperation, Origin, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 
 type Step = Result<Vec<RegionalChange>, RegionalRefusal>;
@@ -21,14 +22,28 @@ type Step = Result<Vec<RegionalChange>, RegionalRefusal>;
 impl RegionalState {
     /// Applies a command. Total and deterministic. A refusal changes nothing.
     pub fn apply(&mut self, command: &RegionalCommand) -> RegionalApplied {
+        let Ok((applied, ())) = self.apply_checked(command, |_| Ok::<(), Infallible>(()));
+        applied
+    }
+
+    /// Applies a command if `check` accepts the changed rows, and returns its result too.
+    ///
+    /// # Errors
+    /// The error of `check`. The state is unchanged then.
+    pub fn apply_checked<T, E>(
+        &mut self,
+        command: &RegionalCommand,
+        check: impl FnOnce(&[RegionalChange]) -> Result<T, E>,
+    ) -> Result<(RegionalApplied, T), E> {
         let (outcome, changes) = match self.decide(command) {
             Ok(decided) => decided,
             Err(refusal) => (RegionalOutcome::Refused(refusal), Vec::new()),
         };
+        let checked = check(&changes)?;
         for change in &changes {
             self.absorb(change);
         }
-        RegionalApplied { outcome, changes }
+        Ok((RegionalApplied { outcome, changes }, checked))
     }
 
     fn decide(&self, command: &RegionalCommand) -> Result<(RegionalOutcome, Vec<RegionalChange>), RegionalRefusal> {

@@ -30,11 +30,34 @@ pub fn encode_command(command: &ControlCommand) -> Vec<u8> {
     .encode_to_vec()
 }
 
-/// Decodes a command.
+/// Encodes a command for the log, after checking that a reader gets the same command back. An entry that cannot be read
+/// would stop every node.
+///
+/// # Errors
+/// The [`FormatError`] that a reader would get.
+pub fn encode_readable(command: &ControlCommand) -> Result<Vec<u8>, FormatError> {
+    let bytes = encode_command(command);
+    if decode_command(&bytes)? == *command { Ok(bytes) } else { Err(F.error("is read as another command")) }
+}
+
+/// Decodes a command that is not in the log yet. Accepts only what every version at the command's format level reads.
+///
+/// # Errors
+/// [`FormatError`] for bytes that [`encode_command`] would not write, and for a key set that breaks its invariants.
+pub fn decode_command(bytes: &[u8]) -> Result<ControlCommand, FormatError> {
+    let command = decode_committed(bytes)?;
+    if let ControlBody::RestoreKeySet(RestoreKeySet(set)) = &command.body {
+        key_set::check(set)?;
+    }
+    Ok(command)
+}
+
+/// Decodes an entry of the log. Earlier versions committed restored key sets that break their invariants, so these are
+/// read too, and `apply` refuses them.
 ///
 /// # Errors
 /// [`FormatError`] for bytes that [`encode_command`] would not write.
-pub fn decode_command(bytes: &[u8]) -> Result<ControlCommand, FormatError> {
+pub fn decode_committed(bytes: &[u8]) -> Result<ControlCommand, FormatError> {
     let message: pb::ControlCommand = F.message(bytes)?;
     F.version(message.format)?;
     let command = ControlCommand {

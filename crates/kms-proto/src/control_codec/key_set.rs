@@ -33,12 +33,18 @@ pub(super) fn message(set: &KeySet) -> pb::KeySet {
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<KeySet, FormatError> {
-    parse(F.message(bytes)?)
+    let set = parse(F.message(bytes)?)?;
+    check(&set)?;
+    Ok(set)
+}
+
+pub(super) fn check(set: &KeySet) -> Result<(), FormatError> {
+    set.check_invariants().map_err(|broken| F.error(broken))
 }
 
 pub(super) fn parse(m: pb::KeySet) -> Result<KeySet, FormatError> {
     F.version(m.format)?;
-    let set = KeySet {
+    Ok(KeySet {
         key_id: F.key_id(&m.key_id)?,
         account: F.account(&m.account)?,
         spec: F.spec(&m.spec)?,
@@ -51,9 +57,7 @@ pub(super) fn parse(m: pb::KeySet) -> Result<KeySet, FormatError> {
         rotation: m.rotation.map(parse_schedule),
         on_demand_rotations: m.on_demand_rotations,
         materials: m.materials.into_iter().map(parse_material).collect::<Result<_, _>>()?,
-    };
-    set.check_invariants().map_err(|broken| F.error(broken))?;
-    Ok(set)
+    })
 }
 
 fn holder(region: &RegionName, holder: &Holder) -> pb::Holder {

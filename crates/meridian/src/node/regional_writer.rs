@@ -191,10 +191,17 @@ impl Writer {
             let at = if body.needs_passed_date() { self.clock.earliest() } else { self.clock.now() };
             let command = RegionalCommand { at, body };
             let deleted = self.key_to_delete(&command);
-            let applied = self.state.apply(&command);
+            let (applied, changed_rows) = match self.state.apply_checked(&command, regional_codec::readable_rows) {
+                Ok(applied) => applied,
+                Err(error) => {
+                    tracing::error!(%error, "a change is refused, because this Region could not load it again");
+                    drop(reply.send(Err(RegionalLogError::Storage)));
+                    continue;
+                }
+            };
             let deleted = deleted.filter(|it| applied.changes.contains(&RegionalChange::DeleteKey(it.key_id)));
             let deleted = deleted.map(|it| it.row()).map(|(key, value)| Row { key, value: Some(value) });
-            for row in applied.changes.iter().map(regional_codec::change_to_row).chain(deleted) {
+            for row in changed_rows.into_iter().chain(deleted) {
                 bytes += row.key.len() + row.value.as_ref().map_or(0, Vec::len);
                 rows.push(row);
             }

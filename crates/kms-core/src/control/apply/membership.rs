@@ -170,7 +170,7 @@ impl ControlState {
         self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
         holder.added_at = at;
         let alone = set.holders.len() == 1 && set.primary == *region;
-        if !alone || !set.key_id.is_multi_region() || set.check_invariants().is_err() {
+        if !alone || !set.key_id.is_multi_region() {
             return Err(Refusal::Malformed);
         }
         put(set)

@@ -1,15 +1,13 @@
-//! Making a backup: the rows of one state, and each key's material, encrypted as they are read.
+//! Sends a backup to an operator while it is written.
 
 use crate::blocking;
 use crate::grpc::recording::Recording;
 use crate::grpc::status;
+use crate::node::backup_file::{BackupError, Snapshot};
 use crate::node::backups::SentBackup;
 use crate::node::handles::Handles;
-use crate::node::system::SystemEntropy;
-use kms_audit::{Elements, Member, Signer as _};
-use kms_core::backup::BackupOrigin;
-use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
-use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, encode_header, encode_key, signed_bytes};
+use kms_audit::{Elements, Member};
+use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,55 +69,24 @@ struct File<'a> {
 impl File<'_> {
     /// Sends everything but the last part, and returns that.
     async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
-        let (service, entropy) = (&self.handles.service, &SystemEntropy);
-        // Before the rows are read: what is destroyed afterwards is later than the backup.
-        let header = self.header(recipient);
-        let keys = service.keys_for_backup();
-        self.total = u64::try_from(keys.len()).unwrap_or(u64::MAX);
-        let (mut sealer, start) =
-            BackupSealer::begin(recipient, &encode_header(&header), entropy).map_err(|error| failed(&error))?;
-        self.data = start;
-        for mut key in keys {
+        let handles = self.handles;
+        let snapshot = Snapshot::take(handles, recipient);
+        let taken_at = snapshot.header.origin.taken_at;
+        self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
+        let sink = async |bytes: &[u8], keys| {
             if self.shutdown.is_cancelled() {
                 return Err(Status::unavailable("the Region shuts down"));
             }
-            let materials = service.material_for_backup(&mut key).await;
-            let Some(materials) = materials.map_err(|error| status::from_kms(&error))? else { continue };
-            for part in key.into_parts() {
-                let materials: &[KeyMaterial] = if part.part == 0 { &materials } else { &[] };
-                let record = sealer.seal(&encode_key(&part), materials, entropy).map_err(|error| failed(&error))?;
-                self.data.extend_from_slice(&record);
-            }
-            self.keys = self.keys.saturating_add(1);
+            // The latest bytes are held back, so that the end of the file is in the last part.
             self.send_full_parts().await?;
-        }
-        let digest = sealer.digest();
-        let signature = self.handles.signer.sign(&signed_bytes(&digest));
-        let signature = signature.map_err(|error| Status::internal(error.to_string()))?;
-        let end = BackupEnd { keys: self.keys, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
-        let end = sealer.finish(&encode_end(&end), entropy).map_err(|error| failed(&error))?;
-        self.data.extend_from_slice(&end);
-        let taken_at = header.origin.taken_at;
+            self.data.extend_from_slice(bytes);
+            self.keys = keys;
+            Ok(())
+        };
+        let digest = snapshot.write(handles, recipient, sink).await?;
         let data = std::mem::take(&mut self.data);
         let last = pb::BackupPart { confirmation: digest.to_vec(), taken_at_ms: taken_at.millis(), ..self.part(data) };
         Ok((SentBackup { confirmation: digest, taken_at }, last))
-    }
-
-    fn header(&self, recipient: &BackupRecipient) -> BackupHeader {
-        let handles = self.handles;
-        let head = handles.audit.status().head;
-        BackupHeader {
-            cluster_id: handles.cluster_id.clone(),
-            region: handles.service.region().clone(),
-            origin: BackupOrigin {
-                taken_at: handles.clock.now(),
-                store_since: handles.service.config().uses_tracked_since,
-            },
-            applied_index: handles.control.status().applied,
-            audit_sequence: head.sequence,
-            audit_hash: head.hash.to_string(),
-            recipient: recipient.fingerprint(),
-        }
     }
 
     async fn send_full_parts(&mut self) -> Result<(), Status> {
@@ -141,6 +108,11 @@ impl File<'_> {
     }
 }
 
-fn failed(error: &CryptoError) -> Status {
-    Status::internal(format!("the backup could not be encrypted: {error}"))
+impl From<BackupError> for Status {
+    fn from(error: BackupError) -> Self {
+        match &error {
+            BackupError::Material(error) => status::from_kms(error),
+            BackupError::Encryption(_) | BackupError::Signature(_) => Self::internal(error.to_string()),
+        }
+    }
 }
