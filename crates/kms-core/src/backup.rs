@@ -53,6 +53,13 @@ impl KeyBackup {
         regional.keys_after(None).map(one).collect()
     }
 
+    /// Returns a key resource and its key set as a backup has them, without aliases, grants and last use.
+    #[must_use]
+    pub fn of_resource(record: &Arc<KeyRecord>, set: Option<&KeySet>) -> Self {
+        let (record, set) = (Arc::clone(record), set.map(|set| Arc::new(without_boxes(set))));
+        Self { record, set, aliases: Vec::new(), last_use: None, grants: Vec::new(), part: 0, more: false }
+    }
+
     /// Divides a key into parts for the file, and removes sealed material, which no other Region could open.
     #[must_use]
     pub fn into_parts(mut self) -> Vec<Self> {

@@ -26,6 +26,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 
 pub mod backup;
+pub mod backup_folder;
 pub mod control;
 pub mod reconcile;
 pub mod regional;

@@ -1,5 +1,6 @@
 //! The regional state, which belongs to a single Region.
 
+mod amendment;
 mod apply;
 mod command;
 mod deadlines;
@@ -11,6 +12,7 @@ mod record;
 mod restore;
 mod state;
 
+pub use amendment::{Amend, Amendment, RowChange};
 pub use command::{
     CreateKey, CreateReplica, ExpectMaterial, ImportMaterial, InstallMaterial, NewMaterial, RegionalBody,
     RegionalCommand, RotateMaterial, ScheduleDeletion, SetAlias,

@@ -1,6 +1,8 @@
 //! Key resources of one Region: states, aliases, tags, rotation and deletion.
 #![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
+#[path = "regional/folder.rs"]
+mod folder;
 #[path = "regional/grants.rs"]
 mod grants;
 #[path = "regional/imports.rs"]

@@ -158,6 +158,11 @@ pub enum KmsError {
         "No majority of Regions confirmed the change in time, and it may still take effect. You can retry the request."
     )]
     OutcomeUnknown,
+    /// The Region accepts no new key material while it cannot back it up (`DependencyTimeoutException`).
+    #[error(
+        "This Region accepts no new keys or key material while it cannot write its backup folder. You can retry the request."
+    )]
+    NoBackup,
     /// This Region does not have the key's newer material yet (`KeyUnavailableException`).
     #[error(
         "The request was rejected because the key material is not available in this Region yet. You can retry the request."

@@ -106,6 +106,9 @@ pub enum RegionalLogError {
     /// The queue of changes is full. The caller can retry.
     #[error("too many changes are waiting to be written")]
     Busy,
+    /// The command adds key material, and the backup folder cannot be written. The caller can retry.
+    #[error("the backup folder of this Region cannot be written")]
+    NoBackup,
     /// The store has failed or the node is shutting down.
     #[error("the store of this Region has stopped")]
     Storage,

@@ -283,6 +283,7 @@ impl Service {
     pub(crate) async fn submit_for(&self, body: RegionalBody) -> Result<RegionalOutcome, KmsError> {
         self.regional().submit(body).await.map_err(|error| match error {
             RegionalLogError::Busy => KmsError::Throttled,
+            RegionalLogError::NoBackup => KmsError::NoBackup,
             RegionalLogError::Storage => KmsError::Internal,
         })
     }
@@ -294,6 +295,15 @@ impl Service {
         details: &AuditDetails,
         body: ControlBody,
     ) -> Result<Result<(), Refusal>, KmsError> {
+        self.admit(&body).await?;
         Ok(details.settled(self.control().propose(body).await?))
+    }
+
+    /// Fails for a command with new key material while the regional log refuses new material.
+    pub(crate) async fn admit(&self, body: &ControlBody) -> Result<(), KmsError> {
+        if body.adds_material() {
+            self.submit_for(RegionalBody::AdmitMaterial).await?;
+        }
+        Ok(())
     }
 }

@@ -115,6 +115,7 @@ impl Service {
         asked: Asked,
         body: ControlBody,
     ) -> Result<Result<Attempt<'a>, Refusal>, KmsError> {
+        self.admit(&body).await?;
         let id = ProposalId(self.random_id()?);
         let change =
             Change { principal: Arc::clone(caller.arn()), asked, id, body, since: Instant::now(), is_repeated: false };

@@ -145,6 +145,7 @@ fn some_errors_have_no_message_and_access_denied_has_a_capital_one() {
 fn temporary_and_internal_errors_are_retryable() {
     for (error, status, code) in [
         (KmsError::DependencyTimeout, 503, "DependencyTimeoutException"),
+        (KmsError::NoBackup, 503, "DependencyTimeoutException"),
         (KmsError::OutcomeUnknown, 503, "DependencyTimeoutException"),
         (KmsError::KeyUnavailable, 500, "KeyUnavailableException"),
         (KmsError::Throttled, 400, "ThrottlingException"),

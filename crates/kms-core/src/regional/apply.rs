@@ -1,6 +1,7 @@
 //! Applies regional commands to the state.
 
 mod alias;
+mod amend;
 mod deletion;
 mod grant;
 mod import;
@@ -96,6 +97,8 @@ impl RegionalState {
             RegionalBody::DestroyKey(key_id) => self.destroy_key(at, key_id),
             RegionalBody::DestroyReplica { key_id, created_at } => self.destroy_replica(key_id, *created_at),
             RegionalBody::RestoreKey(body) => self.restore_key(body),
+            RegionalBody::AdmitMaterial => Ok(Vec::new()),
+            RegionalBody::Amend(body) => self.amend(body),
             RegionalBody::ForgetDestroyed(keys) => Ok(self.forget_destroyed(keys)),
         };
         step.map(|changes| (RegionalOutcome::Done, changes))

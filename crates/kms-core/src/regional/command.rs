@@ -1,6 +1,6 @@
 //! The commands of the regional log.
 
-use super::{LastUse, NewGrant, RestoreKey};
+use super::{Amend, LastUse, NewGrant, RestoreKey};
 use crate::RotationSchedule;
 use kms_types::{
     AccountId, AliasName, GrantId, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin,
@@ -135,6 +135,12 @@ pub enum RegionalBody {
     /// and imported material of a multi-Region key. Changes nothing that exists, and is refused once the whole key has
     /// returned.
     RestoreKey(Box<RestoreKey>),
+    /// Brings an existing key, alias or grant to its last state in the backup folder. Keeps each property that a caller
+    /// has changed since the folder was read.
+    Amend(Box<Amend>),
+    /// Changes nothing. A Region submits it before it proposes new material to the control log, so that it refuses all
+    /// new material under the same conditions.
+    AdmitMaterial,
     /// Drops destroyed single-Region keys that the control log has on record.
     ForgetDestroyed(BTreeSet<KeyId>),
 }
@@ -179,6 +185,8 @@ impl RegionalBody {
             | Self::BeginDeletion(_)
             | Self::DestroyKey(_)
             | Self::DestroyReplica { .. }
+            | Self::Amend(_)
+            | Self::AdmitMaterial
             | Self::ForgetDestroyed(_) => Vec::new(),
         }
     }

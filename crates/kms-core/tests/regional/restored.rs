@@ -11,7 +11,7 @@ use kms_types::{GrantId, GrantOperation, KeyId, NameEpoch, Origin, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-fn grant(key_id: KeyId, n: u8) -> Arc<GrantRecord> {
+pub(super) fn grant(key_id: KeyId, n: u8) -> Arc<GrantRecord> {
     Arc::new(GrantRecord {
         key_id,
         account: account(),

@@ -61,7 +61,11 @@ impl Keyring {
         Ok(())
     }
 
-    pub(super) fn unwrap(
+    /// Unwraps material that is wrapped for this Region's store.
+    ///
+    /// # Errors
+    /// [`KeyringError::Crypto`] if its KEK is missing, or the bytes belong to other material.
+    pub fn unwrap(
         &self,
         key_id: &KeyId,
         material_id: &KeyMaterialId,

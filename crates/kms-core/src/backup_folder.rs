@@ -1,0 +1,196 @@
+//! The rules of the backup folder: which commands need it, and which state its files add up to.
+//!
+//! A folder has one *generation* for each store that has written to it without losing a change. An empty disk or an
+//! older copy begins a new one. A generation is a sequence of full backups and changed rows.
+//!
+//! The first generation counts as it ended. A later one starts from rows that may be outdated, so only its changes
+//! count, property by property. The result has every acknowledged change, whichever store acknowledged it.
+
+use crate::control::ControlBody;
+use crate::regional::{Amendment, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange};
+use kms_types::KeyId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl RegionalBody {
+    /// Returns whether the command creates a key or key material that the loss of this Region's disk would destroy.
+    /// Installed material is also in the control log, and restored material is in a backup.
+    #[must_use]
+    pub const fn adds_material(&self) -> bool {
+        matches!(
+            self,
+            Self::AdmitMaterial
+                | Self::CreateKey(_)
+                | Self::RotateMaterial(_)
+                | Self::ImportMaterial(_)
+                | Self::RotateToImported { .. }
+        )
+    }
+}
+
+impl ControlBody {
+    /// Returns whether the command creates a key or key material in the proposing Region.
+    #[must_use]
+    pub const fn adds_material(&self) -> bool {
+        matches!(self, Self::CreateKeySet(_) | Self::StageMaterial(_) | Self::OfferImportedMaterial(_))
+    }
+}
+
+/// Adds up the files of a backup folder, oldest first.
+#[derive(Clone, Debug, Default)]
+pub struct Fold {
+    /// The state of the store that wrote the latest generation.
+    store: RegionalState,
+    /// Whether that generation has had a full backup.
+    has_full: bool,
+    /// The sum of all generations; `None` during the first one.
+    sum: Option<RegionalState>,
+    /// Destroyed keys, which an older copy must not add again.
+    destroyed: BTreeSet<KeyId>,
+}
+
+impl Fold {
+    /// Ends a generation. The following files are from another store.
+    pub fn next_generation(&mut self) {
+        let ended = std::mem::take(&mut self.store);
+        self.sum.get_or_insert(ended);
+        self.has_full = false;
+    }
+
+    /// Adds a full backup. Its differences from the rows so far are changes that were made while the folder was away.
+    pub fn full(&mut self, state: RegionalState) {
+        let before = std::mem::replace(&mut self.store, state);
+        let had_full = std::mem::replace(&mut self.has_full, true);
+        let Some(sum) = &mut self.sum else { return };
+        if had_full {
+            before.amendments_to(&self.store).into_iter().for_each(|amendment| replay(sum, amendment));
+            return;
+        }
+        for record in self.store.keys_after(None).filter(|record| !self.destroyed.contains(&record.key_id)) {
+            let is_new = sum.key(&record.key_id).is_none();
+            replay_key(sum, None, record);
+            if is_new {
+                let names = self.store.aliases_of(&record.key_id);
+                for alias in names.filter_map(|name| self.store.alias(&record.account, name)) {
+                    if sum.alias(&alias.account, &alias.name).is_none() {
+                        sum.absorb(&RegionalChange::PutAlias(Arc::clone(alias)));
+                    }
+                }
+                let grants = self.store.grants_of(&record.key_id, None);
+                grants.for_each(|grant| sum.absorb(&RegionalChange::PutGrant(Arc::clone(grant))));
+            }
+        }
+    }
+
+    /// Adds a changed row.
+    pub fn absorb(&mut self, change: &RegionalChange) {
+        match (&mut self.sum, change) {
+            (Some(sum), RegionalChange::PutKey(record)) => replay_key(sum, self.store.key(&record.key_id), record),
+            (Some(sum), RegionalChange::DeleteKey(key_id)) => replay_destruction(sum, key_id),
+            (Some(sum), other) => sum.absorb(other),
+            (None, _) => {}
+        }
+        if let RegionalChange::DeleteKey(key_id) = change {
+            self.destroyed.insert(*key_id);
+        }
+        self.store.absorb(change);
+    }
+
+    /// Returns every key, alias and grant as it was last.
+    #[must_use]
+    pub fn last(&self) -> &RegionalState {
+        self.sum.as_ref().unwrap_or(&self.store)
+    }
+
+    /// Returns the state of the store that wrote the latest generation.
+    #[must_use]
+    pub const fn store(&self) -> &RegionalState {
+        &self.store
+    }
+
+    /// Returns the changes that bring the keys of the latest generation's store to their last state. A restore of
+    /// [`Self::last`] must come first: it adds the missing keys, material, aliases and grants.
+    #[must_use]
+    pub fn amendments(&self) -> Vec<Amendment> {
+        let Some(sum) = self.sum.as_ref().filter(|_| self.has_full) else { return Vec::new() };
+        let is_usable = |record: &Arc<KeyRecord>| record.lifecycle != Lifecycle::Creating;
+        let mut amendments = self.store.amendments_to(sum);
+        amendments.retain(|amendment| match amendment {
+            Amendment::Key(RowChange { from: Some(from), to: Some(to) }) => {
+                is_usable(from) && is_usable(to) && differs_for_callers(from, to)
+            }
+            Amendment::Key(_) => false,
+            Amendment::Alias(change) => change.from.is_some(),
+            Amendment::Grant(change) => change.to.is_none(),
+        });
+        amendments
+    }
+}
+
+/// Returns the amendment for a key that a restore has just returned, if the key was not enabled. A restore itself
+/// returns a key whose deletion was scheduled as disabled.
+#[must_use]
+pub fn state_after_restore(last: &Arc<KeyRecord>) -> Option<Amendment> {
+    let is_withdrawn = !matches!(last.lifecycle, Lifecycle::Creating | Lifecycle::Enabled);
+    is_withdrawn.then(|| Amendment::Key(RowChange { from: None, to: Some(Arc::clone(last)) }))
+}
+
+/// Ignores what a restore of material changes, and when each store has installed a version.
+fn differs_for_callers(from: &KeyRecord, to: &KeyRecord) -> bool {
+    let imports_differ = from.materials.iter().any(|version| {
+        let last = to.material(&version.material_id);
+        version.is_present() && last.is_none_or(|last| last.import != version.import)
+    });
+    let has_same_order = from.is_multi_region()
+        || from.materials.iter().map(|it| it.material_id).eq(to.materials.iter().map(|it| it.material_id));
+    imports_differ || !has_same_order || *from != KeyRecord { materials: from.materials.clone(), ..to.clone() }
+}
+
+fn replay(sum: &mut RegionalState, amendment: Amendment) {
+    match amendment {
+        Amendment::Key(RowChange { from, to: Some(to) }) => replay_key(sum, from.as_ref(), &to),
+        Amendment::Key(RowChange { from, to: None }) => from.iter().for_each(|it| replay_destruction(sum, &it.key_id)),
+        Amendment::Alias(RowChange { to: Some(to), .. }) => sum.absorb(&RegionalChange::PutAlias(to)),
+        Amendment::Alias(RowChange { from, to: None }) => {
+            from.iter().for_each(|it| sum.absorb(&RegionalChange::DeleteAlias(it.account, it.name.clone())));
+        }
+        Amendment::Grant(RowChange { to: Some(to), .. }) => sum.absorb(&RegionalChange::PutGrant(to)),
+        Amendment::Grant(RowChange { from, to: None }) => {
+            from.iter().for_each(|it| sum.absorb(&RegionalChange::DeleteGrant(it.key_id, it.grant_id)));
+        }
+    }
+}
+
+/// Applies to the sum what a later generation has changed of a key.
+fn replay_key(sum: &mut RegionalState, from: Option<&Arc<KeyRecord>>, to: &Arc<KeyRecord>) {
+    // An older copy has changed a destroyed key. Only a restore brings such a key back.
+    if from.is_some() && sum.key(&to.key_id).is_none() {
+        return;
+    }
+    // A replica that was removed and added again is another resource.
+    let known = sum.key(&to.key_id).filter(|it| it.created_at == to.created_at && it.lifecycle != Lifecycle::Creating);
+    let record = match (known, from.filter(|from| from.lifecycle != Lifecycle::Creating)) {
+        (None, _) => Arc::clone(to),
+        (Some(known), Some(from)) => {
+            let mut merged = known.merged(from, to);
+            // DisableKey counts although the outdated row was disabled already.
+            if from == to && to.lifecycle == Lifecycle::Disabled && merged.lifecycle == Lifecycle::Enabled {
+                merged.lifecycle = Lifecycle::Disabled;
+                merged.settle();
+            }
+            Arc::new(merged)
+        }
+        // The key comes from an older copy, the control log or a backup. No caller has changed its properties.
+        (Some(known), None) => Arc::new(known.merged(to, to)),
+    };
+    sum.absorb(&RegionalChange::PutKey(record));
+}
+
+/// Removes a key from the sum, unless an older copy has destroyed it by a date that had been cancelled.
+fn replay_destruction(sum: &mut RegionalState, key_id: &KeyId) {
+    let was_cancelled =
+        sum.key(key_id).is_some_and(|it| matches!(it.lifecycle, Lifecycle::Enabled | Lifecycle::Disabled));
+    if key_id.is_multi_region() || !was_cancelled {
+        sum.absorb(&RegionalChange::DeleteKey(*key_id));
+    }
+}

@@ -1,0 +1,191 @@
+//! The generations of a backup folder, and the amendments that bring a store to their sum.
+
+use super::restored::grant;
+use super::{Region, account, alias, at, create, create_alias, delete_at, key, material, multi, rotate, update_alias};
+use kms_core::backup_folder::{Fold, state_after_restore};
+use kms_core::regional::{
+    Amend, Amendment, InstallMaterial, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange,
+};
+use kms_types::{DayLength, KeyId, NameEpoch, RotationType};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A Region whose changes go into a folder.
+struct Recorded {
+    region: Region,
+    fold: Fold,
+}
+
+impl Recorded {
+    fn new(region: Region) -> Self {
+        let mut fold = Fold::default();
+        fold.full(region.state.clone());
+        Self { region, fold }
+    }
+
+    #[track_caller]
+    fn does(&mut self, body: RegionalBody) {
+        let (outcome, changes) = self.region.apply(body);
+        assert_eq!(outcome, Ok(()));
+        changes.iter().for_each(|change| self.fold.absorb(change));
+    }
+
+    fn continue_on(&mut self, store: RegionalState) {
+        self.fold.next_generation();
+        self.fold.full(store.clone());
+        self.region.state = store;
+    }
+
+    fn amend(&mut self) {
+        self.fold.amendments().into_iter().for_each(|amendment| self.does(amend(amendment)));
+    }
+}
+
+fn amend(amendment: Amendment) -> RegionalBody {
+    RegionalBody::Amend(Box::new(Amend {
+        amendment,
+        now: at(1_000),
+        day_length: DayLength::new(Duration::from_secs(1)),
+    }))
+}
+
+fn policy(key_id: KeyId, text: &str) -> RegionalBody {
+    RegionalBody::PutKeyPolicy(key_id, text.to_owned(), NameEpoch::FIRST)
+}
+
+fn tag(key_id: KeyId, name: &str) -> RegionalBody {
+    RegionalBody::Tag(key_id, BTreeMap::from([(name.to_owned(), String::new())]))
+}
+
+#[test]
+fn an_older_copy_gets_the_lost_changes_and_keeps_its_own() {
+    let mut region = Region::with_keys(3);
+    region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));
+    region.does(create_alias(alias("moved"), key(1)));
+    region.does(create_alias(alias("deleted"), key(1)));
+    let copy = region.state.clone();
+    let mut site = Recorded::new(region);
+    site.does(policy(key(1), "strict"));
+    site.does(tag(key(1), "lost"));
+    site.does(RegionalBody::DisableKey(key(1)));
+    site.does(RegionalBody::DeleteGrant { key_id: key(1), grant_id: grant(key(1), 1).grant_id });
+    site.does(update_alias(alias("moved"), key(2)));
+    site.does(RegionalBody::DeleteAlias(account(), alias("deleted")));
+    site.does(policy(key(2), "lost"));
+    site.does(delete_at(key(3), Some(5_000)));
+
+    site.continue_on(copy);
+    site.does(tag(key(1), "later"));
+    site.does(policy(key(2), "later"));
+    site.amend();
+
+    let region = &site.region;
+    assert_eq!((&*region.key(1).policy, region.key(1).lifecycle), ("strict", Lifecycle::Disabled));
+    assert_eq!(region.key(1).tags.keys().collect::<Vec<_>>(), ["later", "lost"]);
+    assert_eq!(&*region.key(2).policy, "later");
+    assert_eq!(region.key(3).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(5_000), window_days: 7 });
+    assert_eq!(region.state.grant_count_of(&key(1)), 0);
+    assert_eq!(region.state.aliases().map(|it| it.target).collect::<Vec<_>>(), [key(2)]);
+
+    // A repeated restore undoes nothing, also when a property has its outdated value again.
+    site.does(RegionalBody::EnableKey(key(1)));
+    assert_eq!(site.fold.amendments(), []);
+}
+
+#[test]
+fn a_change_between_the_reading_of_the_folder_and_the_amendment_is_kept() {
+    let mut site = Recorded::new(Region::with_keys(1));
+    let copy = site.region.state.clone();
+    site.does(policy(key(1), "lost"));
+    site.does(RegionalBody::DisableKey(key(1)));
+    site.continue_on(copy);
+    let [amendment] = site.fold.amendments().try_into().unwrap();
+    site.does(policy(key(1), "later"));
+    site.does(amend(amendment));
+    assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("later", Lifecycle::Disabled));
+}
+
+#[test]
+fn the_sum_has_the_keys_and_material_of_every_generation() {
+    let mut site = Recorded::new(Region::with_keys(1));
+    let copy = site.region.state.clone();
+    site.does(rotate(key(1), 7, RotationType::OnDemand, None));
+    site.does(create(2));
+    site.continue_on(copy);
+    site.does(rotate(key(1), 8, RotationType::OnDemand, None));
+    site.continue_on(RegionalState::default());
+    site.does(create(3));
+    let last = site.fold.last();
+    assert_eq!(last.keys_after(None).map(|it| it.key_id).collect::<Vec<_>>(), [key(1), key(2), key(3)]);
+    let versions: Vec<_> = last.key(&key(1)).unwrap().materials.iter().map(|it| it.material_id).collect();
+    assert_eq!(versions, [1, 7, 8].map(|n| material(n).material_id));
+}
+
+#[test]
+fn a_destroyed_key_does_not_enter_the_sum_from_an_older_copy() {
+    let mut site = Recorded::new(Region::with_keys(1));
+    let copy = site.region.state.clone();
+    site.does(delete_at(key(1), Some(1)));
+    site.does(RegionalBody::DestroyKey(key(1)));
+    site.continue_on(copy);
+    assert_eq!(site.fold.last().key_count(), 0);
+    site.does(tag(key(1), "later"));
+    assert_eq!(site.fold.last().key_count(), 0);
+}
+
+#[test]
+fn changes_during_an_outage_of_the_folder_count_with_the_next_full_backup() {
+    let mut site = Recorded::new(Region::with_keys(1));
+    let copy = site.region.state.clone();
+    site.does(policy(key(1), "lost"));
+    site.continue_on(copy);
+    site.region.does(RegionalBody::DisableKey(key(1)));
+    site.fold.full(site.region.state.clone());
+    site.amend();
+    assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("lost", Lifecycle::Disabled));
+}
+
+#[test]
+fn a_recovered_replica_gets_the_properties_that_the_control_log_lacked() {
+    let recover = |site: &mut Recorded| {
+        site.does(super::create_replica(multi()));
+        let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
+        site.does(RegionalBody::InstallMaterial(body));
+    };
+    let mut site = Recorded::new(Region::with_keys(0));
+    recover(&mut site);
+    site.does(policy(multi(), "strict"));
+    site.does(RegionalBody::DisableKey(multi()));
+    site.continue_on(RegionalState::default());
+    recover(&mut site);
+    site.amend();
+    let replica = site.region.state.key(&multi()).unwrap();
+    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Disabled));
+    assert_eq!(site.fold.amendments(), []);
+}
+
+#[test]
+fn a_waiting_period_that_has_ended_starts_again() {
+    let mut lost = Region::with_keys(1);
+    lost.does(delete_at(key(1), Some(999)));
+    let mut region = Region::with_keys(1);
+    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap()).unwrap()));
+    assert_eq!(region.key(1).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(8_000), window_days: 7 });
+}
+
+#[test]
+fn an_amendment_neither_removes_nor_invents_generated_material() {
+    let mut region = Region::with_keys(1);
+    let one_version = Arc::new(region.key(1).clone());
+    region.does(rotate(key(1), 7, RotationType::OnDemand, None));
+    let two_versions = Arc::new(region.key(1).clone());
+    let change = |from: &Arc<_>, to: &Arc<_>| {
+        amend(Amendment::Key(RowChange { from: Some(Arc::clone(from)), to: Some(Arc::clone(to)) }))
+    };
+    region.does(change(&two_versions, &one_version));
+    assert_eq!(region.key(1).materials, two_versions.materials);
+    let mut region = Region::with_keys(1);
+    region.does(change(&one_version, &two_versions));
+    assert_eq!(region.key(1).materials, one_version.materials);
+}
