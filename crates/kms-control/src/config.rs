@@ -4,6 +4,7 @@ use crate::ControlError;
 use kms_core::control::RegionRole;
 use kms_types::{ClusterId, RegionName};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// How one node of the control log is set up.
@@ -21,6 +22,11 @@ pub struct ControlConfig {
     pub members: Vec<Member>,
     /// Whether this node founds the cluster if it does not exist yet. True for exactly one member.
     pub bootstrap: bool,
+    /// Milliseconds for which a bootstrap node with an empty store listens for members of an existing cluster before it
+    /// founds one; default 0.
+    pub founding_wait_ms: u64,
+    /// File outside the store's directory in which the node keeps the present members; none by default.
+    pub members_file: Option<PathBuf>,
     /// Milliseconds between heartbeats of the leader; default 150, at least 10. Must be greater than the round trip to
     /// the other Regions with a sync of their disks, because a heartbeat that takes longer counts as unanswered.
     pub heartbeat_ms: u64,
@@ -59,6 +65,8 @@ impl ControlConfig {
             node_id,
             members,
             bootstrap,
+            founding_wait_ms: 0,
+            members_file: None,
             heartbeat_ms: 150,
             election_min_ms: 900,
             election_max_ms: 1500,

@@ -131,7 +131,8 @@ impl Links {
         relayed.unwrap_or_else(|| self.direct_to(member))
     }
 
-    fn direct_to(&self, member: &Member) -> Link {
+    /// Returns the direct link to a node, which need not be a known member.
+    pub(crate) fn direct_to(&self, member: &Member) -> Link {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(link) = links.get(&member.node_id).filter(|link| link.member.address == member.address) {
             return link.clone();

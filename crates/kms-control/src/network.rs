@@ -99,7 +99,7 @@ impl PeerNetwork {
     }
 
     async fn ask_vote(&self, rpc: VoteRequest<TypeConfig>, pre_vote: bool) -> RpcResult<VoteResponse<TypeConfig>> {
-        if self.is_given_up() {
+        if self.given_up.assumes_vote(self.target) {
             return Ok(given_up::grant(&rpc));
         }
         let mut client = self.link()?.client();

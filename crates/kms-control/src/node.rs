@@ -1,14 +1,17 @@
 //! One Region's member of the control log.
 
 mod agreement;
-mod bootstrap;
 mod catch_up;
 mod clocks;
 mod follow;
 mod format_level;
 mod former;
+mod founding;
 mod handover;
+mod introduction;
+mod joining;
 mod member_status;
+mod members_file;
 mod membership;
 mod probes;
 mod propose;
@@ -23,7 +26,7 @@ mod ticks;
 pub(crate) mod transfer;
 
 use crate::ControlError;
-use crate::config::ControlConfig;
+use crate::config::{ControlConfig, Member};
 use crate::links::Links;
 use crate::log_store::{LogStore, Position};
 use crate::members::Members;
@@ -110,6 +113,7 @@ pub(crate) struct Inner {
     pub(crate) links: Links,
     pub(crate) ports: ControlPorts,
     pub(crate) joining: Joining,
+    founding: founding::Founding,
     pub(crate) heard: handover::Heard,
     confirmed: handover::Confirmed,
     pub(crate) filled: catch_up::Filled,
@@ -161,8 +165,11 @@ impl ControlNode {
         let tasks = TaskTracker::new();
         let machine = StateMachine::open(Arc::clone(&ports.store), Arc::clone(&ports.observer))?.tracked(&tasks);
         let (shared, snapshots) = (machine.shared(), machine.snapshots());
-        let is_alone = members.peers().is_empty() && shared.voters().iter().all(|node_id| *node_id == config.node_id);
-        let standing = bootstrap::standing_at_start(is_alone, &ports, &log)?;
+        let remembered = members_file::read(&config);
+        let is_alone = members.peers().is_empty()
+            && shared.voters().iter().all(|node_id| *node_id == config.node_id)
+            && remembered.iter().all(|member| member.node_id == config.node_id);
+        let standing = joining::standing_at_start(is_alone, &ports, &log)?;
         let links = Links::new(&members, &ports.dialer);
         let given_up = GivenUp::default();
         let network = Network::new(&config, links.clone(), given_up.clone(), log.clone());
@@ -178,6 +185,7 @@ impl ControlNode {
             transfers: transfer::Transfers::default(),
             probes: probes::ProbeBoard::default(),
             joining: Joining::new(standing),
+            founding: founding::Founding::default(),
             position_at_start,
             former: watch::Sender::default(),
             sightings: Sightings::load(&log)?,
@@ -201,7 +209,7 @@ impl ControlNode {
             given_up,
             giving_up: tokio::sync::Mutex::default(),
         });
-        inner.spawn_tasks();
+        inner.spawn_tasks(remembered);
         Ok(Self { inner })
     }
 
@@ -221,6 +229,7 @@ impl ControlNode {
     /// Returns the service that peers call. Requests must carry a [`crate::PeerRegion`] in their extensions.
     #[must_use]
     pub fn peer_server(&self) -> rpc::Service {
+        self.inner.founding.listens.notify_one();
         PeerService::server(&self.inner)
     }
 
@@ -266,7 +275,7 @@ impl ControlNode {
 }
 
 impl Inner {
-    fn spawn_tasks(self: &Arc<Self>) {
+    fn spawn_tasks(self: &Arc<Self>, remembered: Vec<Member>) {
         let spawn = |task: futures::future::BoxFuture<'static, ()>| {
             let stop = self.stop.clone();
             self.tasks.spawn(async move {
@@ -280,8 +289,9 @@ impl Inner {
         spawn(Box::pin(ticks::pause_when_unneeded(Arc::clone(self))));
         spawn(Box::pin(former::stop_permanently(Arc::clone(self))));
         spawn(Box::pin(membership::bring_in_line(Arc::clone(self))));
-        spawn(Box::pin(bootstrap::found_cluster(Arc::clone(self))));
-        spawn(Box::pin(bootstrap::join(Arc::clone(self))));
+        spawn(Box::pin(founding::found_cluster(Arc::clone(self), remembered)));
+        spawn(Box::pin(members_file::keep(Arc::clone(self))));
+        spawn(Box::pin(joining::join(Arc::clone(self))));
         spawn(Box::pin(agreement::compare_for_ever(Arc::clone(self))));
         spawn(Box::pin(follow::report_changes(Arc::clone(self))));
         spawn(Box::pin(format_level::raise(Arc::clone(self))));

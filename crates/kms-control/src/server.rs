@@ -218,6 +218,7 @@ impl Peer for PeerService {
             0 => self.caller(&request)?.node_id,
             node_id => node_id,
         };
+        self.inner.take_introduction(region, request.get_ref());
         if !self.inner.is_node_of(node_id, region) {
             let former = self.inner.members.is_former(node_id, region);
             return former.then(|| Response::new(self.inner.answer_former(node_id))).ok_or_else(no_member);

@@ -425,8 +425,7 @@ async fn a_region_speaks_for_itself_only() {
 async fn the_bootstrap_node_with_a_lost_disk_joins_instead_of_founding_again() {
     let mut cluster = Cluster::start().await;
     cluster.register(1, 1).await;
-    cluster.kill(0).await;
-    cluster.stores[0] = Arc::new(MemoryStore::new());
+    cluster.lose_disk(0).await;
     cluster.start_node(0).await;
     cluster.leader_among(&[0, 1, 2]).await;
     let state = cluster.same_state(&[0, 1, 2]).await;
@@ -449,8 +448,7 @@ async fn a_node_that_loses_its_disk_after_its_vote_is_filled() {
     let voter = others.into_iter().find(|index| *index != leader).unwrap();
     cluster.start_node(former).await;
     cluster.register(former, 21).await;
-    cluster.kill(voter).await;
-    cluster.stores[voter] = Arc::new(MemoryStore::new());
+    cluster.lose_disk(voter).await;
     cluster.start_node(voter).await;
     cluster.same_state(&[0, 1, 2]).await;
     cluster.register(voter, 22).await;

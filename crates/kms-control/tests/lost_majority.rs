@@ -196,3 +196,31 @@ async fn nobody_is_given_up_while_a_majority_lives() {
     assert_eq!(state.group_epoch(), 0);
     assert!(state.region(&region(2)).is_some());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_with_empty_disks_are_filled_and_not_given_up() {
+    for both_return in [true, false] {
+        let mut cluster = start(3).await;
+        cluster.register(0, 7).await;
+        cluster.same_state(&[0, 1, 2]).await;
+        let leader = cluster.leader_among(&[0, 1, 2]).await;
+        let (survivor, other) = ((leader + 1) % 3, (leader + 2) % 3);
+        cluster.isolate(survivor);
+        for index in [leader, other] {
+            cluster.lose_disk(index).await;
+        }
+        let (living, lost) =
+            if both_return { (vec![survivor, leader, other], vec![]) } else { (vec![survivor, leader], vec![other]) };
+        for index in &living[1..] {
+            cluster.start_node(*index).await;
+        }
+        cluster.heal();
+        let stuck = cluster.node(survivor).read_barrier(Duration::from_millis(700)).await;
+        assert_eq!(stuck, Err(ControlLogError::NoMajority { sent: false }));
+
+        assert_eq!(give_up(&cluster, survivor, &lost).await, u64::from(!both_return));
+        assert_eq!(registered(&*cluster.same_state(&living).await, 0), 7);
+        eventually("all vote", || living.iter().all(|index| cluster.node(*index).is_undoubted()).then_some(())).await;
+        cluster.register(leader, 8).await;
+    }
+}

@@ -368,3 +368,113 @@ async fn a_witness_joins_votes_and_leaves() {
     voters_are(&cluster, &[0, 1]).await;
     stops_permanently(&mut cluster, witness).await;
 }
+
+/// Adds nodes in these Regions, one after another, to a cluster whose voters are `present`.
+async fn grow(cluster: &mut Cluster, present: &mut Vec<usize>, regions: std::ops::Range<usize>) {
+    for index in regions {
+        assert_eq!(cluster.prepare(region(index), RegionRole::Full).await, index);
+        join(cluster, present[0], index).await;
+        present.push(index);
+        voters_are(cluster, present).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn founders_with_empty_disks_join_members_that_their_configuration_lacks() {
+    for (founders, size) in [(1, 3), (2, 5)] {
+        let mut cluster = founded(founders).await;
+        let mut all: Vec<usize> = (0..founders).collect();
+        cluster.register(0, 7).await;
+        grow(&mut cluster, &mut all, founders..size).await;
+        cluster.founding_wait_ms = 2_500;
+        for index in 0..founders {
+            cluster.lose_disk(index).await;
+        }
+        for index in 0..founders {
+            cluster.start_node(index).await;
+        }
+        assert_eq!(harness::registered(&*cluster.same_state(&all).await, 0), 7);
+        eventually("the founder votes", || cluster.node(0).is_undoubted().then_some(())).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founder_that_is_cut_off_remembers_the_members_and_founds_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("members");
+    let mut cluster = Cluster::of(1).await;
+    cluster.members_file = Some(file.clone());
+    cluster.start_node(0).await;
+    eventually("the founder is recorded", || (cluster.node(0).members().len() == 1).then_some(())).await;
+    cluster.register(0, 7).await;
+    assert!(!file.exists(), "the configuration names all members");
+    grow(&mut cluster, &mut vec![0], 1..3).await;
+    eventually("the file names the members", || std::fs::read_to_string(&file).ok().filter(|it| it.contains("node-2")))
+        .await;
+    cluster.lose_disk(0).await;
+    for index in [1, 2] {
+        cluster.kill(index).await;
+    }
+    cluster.start_node(0).await;
+    let alone = cluster.node(0).read_barrier(Duration::from_secs(1)).await;
+    assert_eq!((alone, cluster.node(0).applied_index()), (Err(ControlLogError::NoMajority { sent: false }), 0));
+    for index in [1, 2] {
+        cluster.start_node(index).await;
+    }
+    cluster.register(0, 8).await;
+    assert_eq!(cluster.same_state(&[0, 1, 2]).await.members().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_rejoins_after_all_regions_that_it_knows_have_left() {
+    let mut cluster = founded(3).await;
+    cluster.register(2, 7).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    cluster.kill(2).await;
+    for index in [3, 4] {
+        cluster.prepare(region(index), RegionRole::Full).await;
+        join(&mut cluster, 0, index).await;
+        let votes = || cluster.node(0).members().get(index).is_some_and(|it| it.part == MemberPart::Voter);
+        eventually("the new member votes", || votes().then_some(())).await;
+    }
+    for index in [0, 1] {
+        change(&cluster, 3, remove(index)).await;
+        stops_permanently(&mut cluster, index).await;
+    }
+    // First with the store from before these changes, and then with an empty one.
+    for key in [8, 9] {
+        cluster.start_node(2).await;
+        voters_are(&cluster, &[2, 3, 4]).await;
+        cluster.register(2, key).await;
+        cluster.lose_disk(2).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_cluster_of_the_same_name_does_not_mix_with_the_first() {
+    let mut cluster = founded(1).await;
+    cluster.register(0, 7).await;
+    grow(&mut cluster, &mut vec![0], 1..3).await;
+    cluster.lose_disk(0).await;
+    for index in [1, 2] {
+        cluster.kill(index).await;
+    }
+    cluster.start_node(0).await;
+    cluster.register(0, 8).await;
+    // What a member of the first cluster sends when it returns.
+    let members = (0..3).map(|index| cluster.member(index)).map(|member| kms_proto::peer::v1::Member {
+        node_id: member.node_id,
+        region: member.region.to_string(),
+        address: member.address,
+        witness: false,
+    });
+    let probe = kms_proto::peer::v1::ProbeRequest {
+        node_id: 2,
+        applied_index: 1_000,
+        members: members.collect(),
+        signing_keys: vec![vec![7; 32].into()],
+        ..Default::default()
+    };
+    assert_eq!(cluster.client_as(1, 0).probe(probe).await.unwrap_err().code(), tonic::Code::PermissionDenied);
+    assert_eq!(cluster.node(0).status().peers, []);
+}

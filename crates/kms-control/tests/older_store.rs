@@ -163,6 +163,12 @@ async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
     cluster.start_node(0).await;
     cluster.leader_among(&[0, 1, 2]).await;
     assert_eq!(cluster.node(0).doubt(), None);
+    // A new disk lacks the accepted incarnation, which the others remember.
+    let seen = || cluster.node(1).status().peers.iter().all(|peer| peer.reachable && !peer.joining).then_some(());
+    eventually("the others have seen the accepted store", seen).await;
+    cluster.lose_disk(0).await;
+    cluster.start_node(0).await;
+    eventually("the new disk is filled", || cluster.node(0).is_undoubted().then_some(())).await;
 }
 
 /// Changes a row of the state in the store, as a fault of disk or memory would.

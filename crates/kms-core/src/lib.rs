@@ -28,11 +28,13 @@
 pub mod backup;
 pub mod backup_folder;
 pub mod control;
+pub mod orders;
 pub mod reconcile;
 pub mod regional;
 pub mod schedule;
 pub mod state_matrix;
 pub mod steady_clock;
+pub mod survivors;
 
 pub use state_matrix::StateFault;
 

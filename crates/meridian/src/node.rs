@@ -459,6 +459,8 @@ async fn start_control(
     let members = config.peers.iter().map(member).collect();
     let mut settings =
         ControlConfig::new(config.cluster_id.clone(), config.region.clone(), config.node_id, members, config.bootstrap);
+    settings.founding_wait_ms = millis(config.raft.founding_wait);
+    settings.members_file = config.bootstrap.then(|| config.members_file.clone());
     settings.heartbeat_ms = millis(config.raft.heartbeat);
     settings.election_min_ms = millis(config.raft.election_timeout_min);
     settings.election_max_ms = millis(config.raft.election_timeout_max);

@@ -14,26 +14,51 @@ use tokio::sync::watch;
 
 /// Node numbers of the members that are given up now. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct GivenUp(Arc<watch::Sender<BTreeSet<u64>>>);
+pub(crate) struct GivenUp {
+    lost: Arc<watch::Sender<BTreeSet<u64>>>,
+    /// Members that answer but give no vote, because their stores are in doubt. Only their votes are assumed.
+    doubtful: Arc<watch::Sender<BTreeSet<u64>>>,
+}
+
+/// Assumes the votes of members in doubt until it is dropped.
+#[derive(Debug)]
+pub(crate) struct AssumedVotes<'a>(&'a GivenUp);
+
+impl Drop for AssumedVotes<'_> {
+    fn drop(&mut self) {
+        self.0.doubtful.send_replace(BTreeSet::new());
+    }
+}
 
 impl GivenUp {
     /// Returns whether a member is given up.
     pub(crate) fn includes(&self, node_id: u64) -> bool {
-        self.0.borrow().contains(&node_id)
+        self.lost.borrow().contains(&node_id)
+    }
+
+    /// Returns whether a member's vote is granted without asking it.
+    pub(crate) fn assumes_vote(&self, node_id: u64) -> bool {
+        self.includes(node_id) || self.doubtful.borrow().contains(&node_id)
+    }
+
+    /// Assumes the votes of these members. They still get the entries, and confirm them themselves.
+    pub(crate) fn assume_votes(&self, nodes: BTreeSet<u64>) -> AssumedVotes<'_> {
+        self.doubtful.send_replace(nodes);
+        AssumedVotes(self)
     }
 
     /// Returns all of them.
     pub(crate) fn nodes(&self) -> BTreeSet<u64> {
-        self.0.borrow().clone()
+        self.lost.borrow().clone()
     }
 
     /// Replaces them. The caller has stored the new ones before.
     pub(crate) fn set(&self, nodes: BTreeSet<u64>) {
-        self.0.send_replace(nodes);
+        self.lost.send_replace(nodes);
     }
 
     pub(crate) fn follow(&self) -> watch::Receiver<BTreeSet<u64>> {
-        self.0.subscribe()
+        self.lost.subscribe()
     }
 }
 

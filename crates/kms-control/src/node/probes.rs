@@ -210,7 +210,10 @@ impl Inner {
 
     /// Builds the probe of a member, with the furthest position that this node has seen of it.
     pub(super) fn probe_request(&self, node_id: u64) -> pb::ProbeRequest {
-        let members = self.members.report_for(self.progress_of(node_id));
+        // A member that does not answer may have lost its disk, and refuse this node until it gets the members.
+        let answers = self.probes.lock().get(&node_id).is_some_and(|peer| peer.reachable);
+        let members = self.members.report_for(if answers { self.progress_of(node_id) } else { Progress::default() });
+        let signing_keys = if members.is_empty() { Vec::new() } else { self.signing_keys_of(node_id) };
         let Progress { group_epoch, applied } = self.members.progress();
         pb::ProbeRequest {
             founding: false,
@@ -221,6 +224,7 @@ impl Inner {
             applied_index: applied,
             members,
             relayed: false,
+            signing_keys: signing_keys.into_iter().map(Into::into).collect(),
         }
     }
 
@@ -233,6 +237,9 @@ impl Inner {
         // Also from a later node of the Region than the one that this node knows.
         let progress = Progress { group_epoch: answer.group_epoch, applied: answer.applied_index };
         self.heed(answer, progress);
+        if !answer.pristine {
+            self.founding.note_existing();
+        }
         if answer.node_id != member.node_id {
             return false;
         }
@@ -256,7 +263,8 @@ impl Inner {
         let progress = Progress { group_epoch: request.group_epoch, applied: request.applied_index };
         self.members.take_report(progress, &request.members);
         let status = self.status();
-        let pristine = self.log.is_pristine()?;
+        let is_empty = self.log.is_pristine()?;
+        let pristine = is_empty && !self.founding.exists();
         if request.founding && pristine {
             self.finish_joining().await;
             if !self.joining.is_done() {
@@ -272,7 +280,7 @@ impl Inner {
             role: status.role.as_str().to_owned(),
             term: status.term,
             leader: status.leader.map(|region| region.to_string()),
-            log_length: if pristine { 0 } else { status.last_log.saturating_add(1) },
+            log_length: if is_empty { 0 } else { status.last_log.saturating_add(1) },
             applied_index: status.applied,
             pristine,
             format_level: FormatLevel::LATEST.0,

@@ -5,6 +5,9 @@
 //! declares them lost, which begins a new epoch of the group, and removes them from Raft's membership. After that no
 //! member is given up.
 //!
+//! Members that answer with an empty disk or an older copy give no vote, but are not given up. The node assumes their
+//! votes for one election, and then fills them as any leader does.
+//!
 //! The given-up members are stored before that has an effect. A node that crashes in between continues after its start.
 
 mod evidence;
@@ -18,6 +21,7 @@ use crate::types::LogId;
 use evidence::{Alive, Objection};
 use futures::future::join_all;
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, MembershipBody, NewMember, RegionRole};
+pub use kms_core::survivors::EntryId as LogPosition;
 use kms_types::{RegionName, Timestamp};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};
@@ -45,17 +49,8 @@ pub struct Survey {
     pub members: Vec<SurveyedMember>,
     /// Numbers of the members that this node has given up and not removed yet.
     pub given_up: BTreeSet<u64>,
-}
-
-/// Identifies an entry of the log. A greater one is further.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPosition {
-    /// Term of the leader that appended it.
-    pub term: u64,
-    /// Node number of that leader.
-    pub leader: u64,
-    /// Index in the log.
-    pub index: u64,
+    /// Whether it leads, and a majority has just confirmed that.
+    pub leads: bool,
 }
 
 /// A voter as another node sees it.
@@ -108,10 +103,8 @@ pub enum GiveUpError {
     Failed(#[from] ControlError),
 }
 
-impl From<LogId> for LogPosition {
-    fn from(id: LogId) -> Self {
-        Self { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
-    }
+fn position(id: LogId) -> LogPosition {
+    LogPosition { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
 impl ControlNode {
@@ -121,13 +114,13 @@ impl ControlNode {
     /// [`ControlError`] when the store fails.
     pub fn survey(&self) -> Result<Survey, ControlError> {
         let inner = &self.inner;
-        let last = inner.last_entry()?.map(LogPosition::from);
+        let last = inner.last_entry()?.map(position);
         let peers = inner.peer_probes();
         let membership = Arc::clone(&inner.raft.metrics().borrow_watched().membership_config);
         let member = |node_id: u64| {
             let peer = peers.iter().find(|peer| peer.node_id == node_id);
             let is_self = node_id == inner.config.node_id;
-            let known = inner.furthest_seen(node_id).and_then(|position| position.last).map(LogPosition::from);
+            let known = inner.furthest_seen(node_id).and_then(|position| position.last).map(position);
             Some(SurveyedMember {
                 node_id,
                 region: RegionName::parse(&membership.get_node(&node_id)?.region).ok()?,
@@ -142,11 +135,13 @@ impl ControlNode {
             last,
             members: voters.into_iter().filter_map(member).collect(),
             given_up: inner.log.given_up()?,
+            leads: inner.leads_majority(),
         })
     }
 
     /// Gives up members that are lost permanently, and with them the majority. Forms a new group of the others, which
-    /// this node leads, and returns the new group's epoch. May be repeated.
+    /// this node leads, and returns the new group's epoch. May be repeated. Without `nodes`, this node only takes the lead
+    /// of members whose stores are in doubt, and the epoch stays.
     ///
     /// # Errors
     /// [`GiveUpError`] when a majority is alive, a member to be given up is alive, another survivor does not answer or
@@ -211,12 +206,15 @@ impl Inner {
         // The leader's task may have removed some of them before a crash.
         let nodes: BTreeSet<u64> = nodes.into_iter().filter(|node_id| !self.has_left(*node_id)).collect();
         let nodes = &nodes | &self.given_up.nodes();
-        self.check_loss(&nodes).await?;
+        let doubtful = self.check_loss(&nodes).await?;
         self.log.keep_given_up(&nodes)?;
         self.log.barrier().await?;
         let regions: Vec<String> = nodes.iter().map(|node_id| self.name_of(*node_id)).collect();
-        tracing::warn!(?regions, "an operator gave up these members; this Region forms a new group without them");
+        if !regions.is_empty() {
+            tracing::warn!(?regions, "an operator gave up these members; this Region forms a new group without them");
+        }
         self.given_up.set(nodes);
+        self.lead_despite(doubtful).await?;
         let mut given_up = self.given_up.follow();
         match tokio::time::timeout(FORM_DEADLINE, given_up.wait_for(BTreeSet::is_empty)).await {
             Ok(Ok(_)) => Ok(self.shared.state().group_epoch()),
@@ -225,14 +223,50 @@ impl Inner {
         }
     }
 
+    /// Wins an election with the assumed votes of members whose stores are in doubt. Nothing is stored: after a crash,
+    /// the operator repeats the request.
+    async fn lead_despite(&self, doubtful: BTreeSet<u64>) -> Result<(), GiveUpError> {
+        if doubtful.is_empty() {
+            return Ok(());
+        }
+        let regions: Vec<String> = doubtful.iter().map(|node_id| self.name_of(*node_id)).collect();
+        tracing::warn!(?regions, "an operator lets this Region lead without the votes of these members, to fill them");
+        let _assumed = self.given_up.assume_votes(doubtful);
+        let until = Instant::now() + SETTLE_DEADLINE;
+        while let Err(error) = self.lead().await {
+            if Instant::now() >= until {
+                return Err(GiveUpError::Passing(format!("this Region has not been elected: {error}")));
+            }
+            tokio::time::sleep(ROUND_PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Stands for election unless this node leads, also while it follows a leader that has lost its majority.
+    async fn lead(&self) -> Result<(), Box<dyn Error + Send + Sync>> {
+        if self.status().role != ControlRole::Leader {
+            self.raft.trigger().elect(false).await?;
+            let elected = self.raft.wait(Some(self.config.call_deadline()));
+            elected.state(ServerState::Leader, "leading the surviving members").await?;
+        }
+        Ok(())
+    }
+
+    fn leads_majority(&self) -> bool {
+        self.status().quorum_ack_ms.is_some_and(|age| age <= self.config.election_max_ms)
+    }
+
     /// Checks until the survivors' logs no longer change. A leader that has lost its majority accepts entries for one
-    /// more lease. Only after that is it certain which survivor has the furthest log.
-    async fn check_loss(&self, lost: &BTreeSet<u64>) -> Result<(), GiveUpError> {
+    /// more lease. Only after that is it certain which survivor has the furthest log. Returns the survivors whose
+    /// stores are in doubt.
+    async fn check_loss(&self, lost: &BTreeSet<u64>) -> Result<BTreeSet<u64>, GiveUpError> {
         let until = Instant::now() + SETTLE_DEADLINE;
         let mut before = None;
         loop {
             match self.examine(lost).await {
-                Ok(now) if before.as_ref() == Some(&now) => return Ok(()),
+                Ok(now) if before.as_ref() == Some(&now) => {
+                    return Ok(now.into_iter().filter(|(_, (_, in_doubt))| *in_doubt).map(|(id, _)| id).collect());
+                }
                 Ok(_) if Instant::now() >= until => {
                     return Err(GiveUpError::Passing("the logs of the surviving Regions still change".to_owned()));
                 }
@@ -245,8 +279,8 @@ impl Inner {
     }
 
     /// Asks all voters, and decides whether this node may give up these members. Returns the last entry of each
-    /// survivor.
-    async fn examine(&self, lost: &BTreeSet<u64>) -> Result<BTreeMap<u64, Option<LogId>>, GiveUpError> {
+    /// survivor, and whether its store is in doubt.
+    async fn examine(&self, lost: &BTreeSet<u64>) -> Result<BTreeMap<u64, (Option<LogId>, bool)>, GiveUpError> {
         match self.joining.standing() {
             Standing::Member => {}
             Standing::Asking => return Err(GiveUpError::Passing("this Region has only just started".to_owned())),
@@ -260,13 +294,17 @@ impl Inner {
             let position = answer.position.map(Position::from_pb).transpose().ok()?;
             let is_genuine = self.take_answer(link, &answer).await;
             let last = position.and_then(|position| position.last);
-            is_genuine.then_some((node_id, Alive { last, connected: answer.connected }))
+            is_genuine.then_some((node_id, Alive { last, in_doubt: answer.joining, connected: answer.connected }))
         });
         let mut alive: BTreeMap<u64, Alive> = join_all(asked).await.into_iter().flatten().collect();
         let own = self.config.node_id;
-        alive.insert(own, Alive { last: self.last_entry()?, connected: Vec::new() });
+        alive.insert(own, Alive { last: self.last_entry()?, in_doubt: false, connected: Vec::new() });
         evidence::judge(own, &self.voter_sets(), lost, &alive).map_err(|objection| self.explain(objection))?;
-        Ok(alive.into_iter().map(|(node_id, member)| (node_id, member.last)).collect())
+        // Members in doubt confirm a leader that they would not elect.
+        if alive.values().any(|member| member.in_doubt) && self.given_up.nodes().is_empty() && self.leads_majority() {
+            return Err(GiveUpError::Passing("this Region still leads a majority".to_owned()));
+        }
+        Ok(alive.into_iter().map(|(node_id, member)| (node_id, (member.last, member.in_doubt))).collect())
     }
 
     fn explain(&self, objection: Objection) -> GiveUpError {
@@ -320,8 +358,9 @@ impl Inner {
             return Ok(is_committed);
         }
         match self.check_loss(&(&stored & &voters)).await {
-            Ok(()) => {
+            Ok(doubtful) => {
                 self.given_up.set(stored);
+                self.lead_despite(doubtful).await?;
                 Ok(true)
             }
             Err(GiveUpError::NotLost(reason)) if !stored.iter().any(|node_id| self.is_declared_lost(*node_id)) => {
@@ -342,12 +381,7 @@ impl Inner {
             tracing::info!(epoch, "a new group without the lost members is formed");
             return Ok(());
         }
-        if self.status().role != ControlRole::Leader {
-            // Also while this node follows a leader that has lost its majority.
-            self.raft.trigger().elect(false).await?;
-            let elected = self.raft.wait(Some(self.config.call_deadline()));
-            elected.state(ServerState::Leader, "leading the surviving members").await?;
-        }
+        self.lead().await?;
         self.declare_lost(&lost).await?;
         let removed = self.raft.change_membership(ChangeMembers::RemoveVoters(lost), false);
         tokio::time::timeout(self.config.propose_deadline(), removed).await??;

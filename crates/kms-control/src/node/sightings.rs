@@ -4,11 +4,11 @@
 //! stored every few seconds at most, without a barrier of its own.
 
 use super::Inner;
-use super::bootstrap::answers_needed;
 use super::standing::Floor;
 use crate::ControlError;
 use crate::log_store::{LogStore, Position, further};
 use crate::members::Progress;
+use kms_core::survivors::witnesses_needed;
 use kms_proto::peer::v1 as pb;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
@@ -123,6 +123,6 @@ impl Inner {
             voters = voters.max(sighting.voters);
             undoubted.extend(sighting.undoubted);
         }
-        Floor::of(&undoubted, answers_needed(voters))
+        Floor::of(&undoubted, witnesses_needed(voters))
     }
 }

@@ -62,6 +62,10 @@ pub struct Cluster {
     pub default_times: bool,
     /// Directories of the nodes' markers; none by default, as for stores whose whole disk is restored.
     pub directories: Option<Vec<TempDir>>,
+    /// How long the first node listens before it founds a cluster.
+    pub founding_wait_ms: u64,
+    /// Where the first node keeps the members; nowhere by default.
+    pub members_file: Option<std::path::PathBuf>,
 }
 
 type Addresses = Arc<Mutex<BTreeMap<(usize, usize), SocketAddr>>>;
@@ -122,6 +126,8 @@ impl Cluster {
             snapshot_log_entries: 10_000,
             default_times: false,
             directories: None,
+            founding_wait_ms: 0,
+            members_file: None,
         };
         for index in 0..founders {
             cluster.prepare(region(index), RegionRole::Full).await;
@@ -159,7 +165,12 @@ impl Cluster {
         let region = self.places[index].0.clone();
         let config =
             ControlConfig::new(ClusterId::parse("test").unwrap(), region, index as u64 + 1, members, index == 0);
-        let config = ControlConfig { snapshot_log_entries: self.snapshot_log_entries, ..config };
+        let config = ControlConfig {
+            snapshot_log_entries: self.snapshot_log_entries,
+            founding_wait_ms: self.founding_wait_ms,
+            members_file: self.members_file.clone().filter(|_| index == 0),
+            ..config
+        };
         if self.default_times {
             return config;
         }
@@ -230,6 +241,12 @@ impl Cluster {
         }
         self.stores[index] = Arc::new(self.stores[index].crash());
         running.node.shutdown().await;
+    }
+
+    /// Ends a node and gives it an empty store.
+    pub async fn lose_disk(&mut self, index: usize) {
+        self.kill(index).await;
+        self.stores[index] = Arc::new(MemoryStore::new());
     }
 
     /// Cuts a node off: connections stay open, and nothing arrives in either direction.

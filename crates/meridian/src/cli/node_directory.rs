@@ -97,6 +97,7 @@ impl NodeDirectories<'_> {
             cluster_id: self.cluster_id.as_str(),
             node_id: node.node_id,
             bootstrap: founds,
+            founds_at_once: false,
             data_dir: if settings.systemd { systemd::DATA_DIR } else { "data" },
             api_listen: anywhere(settings.api_port),
             api_tls: Some(("node.pem", "node-key.pem")),

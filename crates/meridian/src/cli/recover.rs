@@ -32,7 +32,8 @@ Examples:
 Without a majority, cryptography continues, but keys cannot be replicated, rotated or promoted. If the
 missing Regions can be started again with their data, do that instead: nothing is lost then, and this command
 has nothing to do. Otherwise the surviving Regions form a new group. The lost ones must never return with
-their old data, because they could form a group of their own.")]
+their old data, because they could form a group of their own. Regions that run with an empty disk are not
+given up: the new leader fills them.")]
 pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: RecoverCommand,
@@ -85,9 +86,14 @@ async fn apply(client: &Client, hash: &str, yes: bool, format: Format) -> anyhow
         return Err(Failure::failed(show::in_doubt(&plan.leader)).into());
     }
     let lost = plan.lost_regions().join(", ");
-    confirm(&format!("Give up {lost} permanently? Their machines must be off or disconnected, and stay so."), yes)?;
+    let question = if lost.is_empty() {
+        format!("Continue with the log of {}? Shared changes that it lacks are lost.", plan.leader.region)
+    } else {
+        format!("Give up {lost} permanently? Their machines must be off or disconnected, and stay so.")
+    };
+    confirm(&question, yes)?;
     let leader = client.known(&plan.leader.region)?;
-    output::note(format_args!("{leader} forms a new group without {lost} …"));
+    output::note(format_args!("{leader} {} …", plan.action()));
     let (epoch, index) = form_group(client, &leader, &plan).await?;
     show::formed(&plan, epoch, index, format)
 }
@@ -177,7 +183,9 @@ async fn form_group(client: &Client, leader: &RegionName, plan: &Plan) -> anyhow
     let mut operator = client.operator(leader)?;
     loop {
         let now = ask(client, leader, SurveyRequest::default()).await?;
-        if now.group_epoch > plan.leader.group_epoch && now.given_up.is_empty() {
+        // The epoch changes only when members are given up.
+        let is_formed = if plan.lost.is_empty() { now.leads } else { now.group_epoch > plan.leader.group_epoch };
+        if is_formed && now.given_up.is_empty() {
             let synced = within(leader, client.change_timeout(), operator.sync(SyncRequest::default())).await?;
             return Ok((now.group_epoch, synced.applied_index));
         }

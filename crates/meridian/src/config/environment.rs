@@ -16,6 +16,11 @@ pub(crate) fn credentials_directory() -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from).filter(|directory| directory.is_absolute())
 }
 
+/// Returns the directory that systemd gives this service for cached files, if there is one.
+pub(super) fn cache_directory() -> Option<PathBuf> {
+    std::env::var_os("CACHE_DIRECTORY").map(PathBuf::from).filter(|directory| directory.is_absolute())
+}
+
 /// Returns whether a file is a credential from systemd.
 pub(super) fn is_credential(path: &Path) -> bool {
     let real = |path: &Path| path.canonicalize().ok();

@@ -18,6 +18,7 @@ mod sts;
 mod telemetry;
 mod tls;
 
+use super::environment::cache_directory;
 use super::{ConfigError, OidcIssuer, Problem};
 use crate::text_file;
 use audit::AuditConfig;
@@ -69,6 +70,8 @@ pub(crate) struct NodeConfig {
     pub(crate) peers: Vec<Peer>,
     /// Whether this node founds the cluster when its store is empty. Exactly one node of a cluster does.
     pub(crate) bootstrap: bool,
+    /// Where a bootstrap node keeps the present members, for the loss of its data directory.
+    pub(crate) members_file: PathBuf,
     /// Where the root key comes from.
     pub(crate) root_key: RootKeyProvider,
     /// Certificates of the gRPC services.
@@ -252,6 +255,9 @@ impl Checker {
             ops_listen: ops_listen?,
             peers: peers?,
             bootstrap: raw.bootstrap.unwrap_or(false),
+            members_file: cache_directory()
+                .unwrap_or_else(|| self.base.clone())
+                .join(format!("members-of-node-{}", node_id?)),
             root_key: root_key?,
             tls: tls?,
             principals_file: principals_file?,

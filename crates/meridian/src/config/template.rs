@@ -18,6 +18,8 @@ pub(crate) struct NodeTemplate<'a> {
     pub(crate) node_id: u64,
     /// Whether this node founds the cluster.
     pub(crate) bootstrap: bool,
+    /// Whether it does so without listening for an existing cluster. Safe only if `peers` is kept up to date.
+    pub(crate) founds_at_once: bool,
     /// Directory of the store.
     pub(crate) data_dir: &'a str,
     /// Address of the AWS KMS API.
@@ -114,6 +116,9 @@ impl NodeTemplate<'_> {
         line("\n[raft]\nheartbeat_ms", heartbeat.to_string());
         line("election_timeout_min_ms", min.to_string());
         line("election_timeout_max_ms", max.to_string());
+        if self.founds_at_once {
+            line("founding_wait_ms", "0".to_owned());
+        }
         if let Some(interval) = self.checkpoint_interval {
             line("\n[audit]\ncheckpoint_interval", quote(interval));
         }

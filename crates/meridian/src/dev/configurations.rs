@@ -68,6 +68,7 @@ impl Configurations {
             cluster_id: data.cluster_id().as_str(),
             node_id: member.node_id,
             bootstrap: member.node_id == 1,
+            founds_at_once: true,
             data_dir: "data",
             api_listen: ports.api,
             api_tls: None,

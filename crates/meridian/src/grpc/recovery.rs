@@ -54,6 +54,7 @@ impl Recovery for RecoveryService {
             applied_index: control.applied_index(),
             doubt_reason: control.doubt().map(|doubt| doubt.to_string()).unwrap_or_default(),
             members: survey.members.into_iter().map(member).collect(),
+            leads: survey.leads,
             given_up: survey.given_up.into_iter().collect(),
             affected_keys,
             truncated,

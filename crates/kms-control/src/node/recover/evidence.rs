@@ -1,7 +1,7 @@
 //! Whether members may be given up, judged by the members that answered.
 
 use crate::types::LogId;
-use std::cmp::Reverse;
+use kms_core::survivors::{can_elect, rank};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A member that answered.
@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Alive {
     /// The last entry in its log.
     pub(super) last: Option<LogId>,
+    /// Whether it gives no vote, because its store is in doubt.
+    pub(super) in_doubt: bool,
     /// Numbers of the members that it is connected to in both directions.
     pub(super) connected: Vec<u64>,
 }
@@ -22,11 +24,11 @@ pub(super) enum Objection {
     Lives(u64),
     /// `node_id` is to be given up, and a survivor is connected to it.
     IsReached { node_id: u64, by: u64 },
-    /// The survivors are a majority.
+    /// The survivors can elect a leader.
     MajorityLives,
     /// This one is not to be given up and does not answer. It may have entries that no other survivor has.
     Silent(u64),
-    /// This survivor has the furthest log, or an equal one and a lower number.
+    /// This survivor must lead; see [`rank`].
     Behind(u64),
 }
 
@@ -51,15 +53,18 @@ pub(super) fn judge(
             return Err(Objection::IsReached { node_id: *reached, by: *by });
         }
     }
-    let has_majority =
-        |set: &BTreeSet<u64>| survivors().filter(|(node_id, _)| set.contains(node_id)).count() > set.len() / 2;
+    let has_majority = |set: &BTreeSet<u64>| {
+        let answering = || survivors().filter(|(node_id, _)| set.contains(node_id));
+        can_elect(set.len(), answering().count(), answering().filter(|(_, member)| !member.in_doubt).count())
+    };
     if voter_sets.iter().all(has_majority) {
         return Err(Objection::MajorityLives);
     }
     if let Some(silent) = voters.iter().find(|node_id| !lost.contains(node_id) && !alive.contains_key(node_id)) {
         return Err(Objection::Silent(*silent));
     }
-    match survivors().max_by_key(|(node_id, member)| (member.last, Reverse(**node_id))) {
+    match survivors().max_by_key(|(node_id, member)| rank(**node_id, member.last.map(super::position), member.in_doubt))
+    {
         Some((furthest, _)) if *furthest == own => Ok(()),
         Some((furthest, _)) => Err(Objection::Behind(*furthest)),
         None => Err(Objection::NoVoter(own)),
@@ -74,7 +79,7 @@ mod tests {
     /// Members with the index of their last entry.
     fn alive(members: &[(u64, u64)]) -> BTreeMap<u64, Alive> {
         let member = |(node_id, index): &(u64, u64)| {
-            (*node_id, Alive { last: Some(log_id(2, 1, *index)), connected: Vec::new() })
+            (*node_id, Alive { last: Some(log_id(2, 1, *index)), in_doubt: false, connected: Vec::new() })
         };
         members.iter().map(member).collect()
     }

@@ -847,6 +847,9 @@ pub struct SurveyResponse {
     /// More keys are affected. Call again with the last key ID.
     #[prost(bool, tag = "10")]
     pub truncated: bool,
+    /// This Region leads, and a majority has just confirmed that.
+    #[prost(bool, tag = "30")]
+    pub leads: bool,
 }
 /// Identifies an entry of the control log. Positions are compared by term, then leader, then index.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -889,7 +892,7 @@ pub struct AffectedKey {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GiveUpRequest {
-    /// Node numbers of the lost members.
+    /// Node numbers of the lost members. Empty if all members answer, but too many have empty disks to elect a leader.
     #[prost(uint64, repeated, tag = "1")]
     pub node_ids: ::prost::alloc::vec::Vec<u64>,
     /// The group's epoch in the survey on which the decision is based.

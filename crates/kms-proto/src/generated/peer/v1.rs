@@ -338,6 +338,10 @@ pub struct ProbeRequest {
     /// A third member relays this probe, so it does not show that the direct link works.
     #[prost(bool, tag = "8")]
     pub relayed: bool,
+    /// With `members`: the present and former signing keys of the receiver's Region. A receiver that does not know the
+    /// caller recognises its own cluster by them.
+    #[prost(bytes = "bytes", repeated, tag = "9")]
+    pub signing_keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// A member of the cluster. `address` is that of its gRPC services, HOST:PORT.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -385,7 +389,7 @@ pub struct ProbeResponse {
     pub log_length: u64,
     #[prost(uint64, tag = "8")]
     pub applied_index: u64,
-    /// The node has never voted and its log has always been empty.
+    /// The node has never voted and its log has always been empty, and no other node has shown it a log of its cluster.
     #[prost(bool, tag = "9")]
     pub pristine: bool,
     /// The highest supported format level of the control log. Absent means 1, as in the first released version.

@@ -1,10 +1,9 @@
 //! Who is left after the loss of a majority, and which survivor leads the new group.
 
 use crate::exit::Failure;
+use kms_core::survivors::{self, Answer, EntryId, Unclear};
 use kms_proto::cluster::v1::{AffectedKey, LogPosition, SurveyResponse, SurveyedMember};
 use sha2::{Digest as _, Sha256};
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 /// Digits of a plan's hash: few enough to type, and enough that two plans differ.
 const HASH_DIGITS: usize = 16;
@@ -12,7 +11,7 @@ const HASH_DIGITS: usize = 16;
 /// What the answers of the Regions show.
 #[derive(Debug)]
 pub(super) enum Finding {
-    /// A majority answers. Holds the Regions that do.
+    /// The Regions that answer have a leader or can elect one.
     Majority(Vec<String>),
     /// No majority is left.
     Lost(Box<Plan>),
@@ -24,7 +23,7 @@ pub(super) struct Plan {
     /// The survivor with the furthest log, which leads the new group.
     pub(super) leader: SurveyResponse,
     pub(super) others: Vec<SurveyResponse>,
-    /// The members to give up, with what is known of them.
+    /// The members to give up, with what is known of them. None if all answer, but too many are in doubt.
     pub(super) lost: Vec<SurveyedMember>,
     /// Keys whose primary Region, or all of whose Regions, are lost.
     pub(super) keys: Vec<AffectedKey>,
@@ -40,47 +39,61 @@ impl Finding {
     ///
     /// # Errors
     /// Fails when no Region answers, or when a survivor reaches a Region that does not answer this command.
-    pub(super) fn of(mut answers: Vec<SurveyResponse>) -> Result<Self, Failure> {
-        answers
-            .sort_by_key(|answer| Reverse((answer.group_epoch, rank(answer.last.as_ref()), Reverse(answer.node_id))));
-        let newest = answers.first().ok_or_else(|| Failure::unavailable("no Region of the cluster answers"))?;
-        let members = newest.members.clone();
-        if members.is_empty() {
-            let reason = "no Region that answers knows the members of the cluster: their stores are empty";
-            return Err(Failure::failed(reason));
+    pub(super) fn of(answers: Vec<SurveyResponse>) -> Result<Self, Failure> {
+        let found = survivors::find(&answers.iter().map(as_answer).collect::<Vec<_>>());
+        let of = |node_id: &u64| answers.iter().find(|answer| answer.node_id == *node_id).cloned();
+        match found.map_err(|unclear| explain(unclear, &answers))? {
+            survivors::Finding::Majority(living) => {
+                Ok(Self::Majority(living.iter().filter_map(of).map(|answer| answer.region).collect()))
+            }
+            survivors::Finding::NoMajority { survivors, lost } => {
+                let mut others: Vec<SurveyResponse> = survivors.iter().filter_map(of).collect();
+                let lost = lost.iter().filter_map(|node_id| last_known(*node_id, &answers)).collect();
+                let leader = others.remove(0);
+                Ok(Self::Lost(Box::new(Plan { leader, others, lost, keys: Vec::new() })))
+            }
         }
-        // A Region that was removed or given up earlier is no member.
-        answers.retain(|answer| members.iter().any(|member| member.node_id == answer.node_id));
-        if answers.len() > members.len() / 2 {
-            return Ok(Self::Majority(answers.into_iter().map(|answer| answer.region).collect()));
-        }
-        let answered: BTreeSet<u64> = answers.iter().map(|answer| answer.node_id).collect();
-        let mut lost = Vec::new();
-        for member in members.into_iter().filter(|member| !answered.contains(&member.node_id)) {
-            lost.push(last_known(member, &answers)?);
-        }
-        let mut survivors = answers.into_iter();
-        let leader = survivors.next().ok_or_else(|| Failure::unavailable("no member of the cluster answers"))?;
-        Ok(Self::Lost(Box::new(Plan { leader, others: survivors.collect(), lost, keys: Vec::new() })))
     }
 }
 
-/// Returns the furthest that any survivor knows of a silent member.
-fn last_known(mut member: SurveyedMember, survivors: &[SurveyResponse]) -> Result<SurveyedMember, Failure> {
-    for survivor in survivors {
-        let Some(seen) = survivor.members.iter().find(|other| other.node_id == member.node_id) else { continue };
-        if seen.reached {
-            return Err(Failure::unavailable(format!(
-                "{} does not answer this command, but {} reaches it: it is not lost",
-                member.region, survivor.region
-            )));
+fn as_answer(survey: &SurveyResponse) -> Answer {
+    Answer {
+        node_id: survey.node_id,
+        group_epoch: survey.group_epoch,
+        last: survey.last.map(|LogPosition { term, leader, index }| EntryId { term, leader, index }),
+        voters: survey.members.iter().map(|member| member.node_id).collect(),
+        reaches: survey.members.iter().filter(|member| member.reached).map(|member| member.node_id).collect(),
+        in_doubt: !survey.doubt_reason.is_empty(),
+        leads: survey.leads,
+    }
+}
+
+fn explain(unclear: Unclear, answers: &[SurveyResponse]) -> Failure {
+    let name = |node_id| last_known(node_id, answers).map_or_else(|| format!("node {node_id}"), |member| member.region);
+    match unclear {
+        Unclear::NoAnswer => Failure::unavailable("no member of the cluster answers"),
+        Unclear::AllEmpty => {
+            Failure::failed("no Region that answers knows the members of the cluster: their stores are empty")
         }
+        Unclear::Reached { node_id, by } => Failure::unavailable(format!(
+            "{} does not answer this command, but {} reaches it: it is not lost",
+            name(node_id),
+            name(by)
+        )),
+    }
+}
+
+/// Returns the furthest that any of these Regions knows of a member.
+fn last_known(node_id: u64, answers: &[SurveyResponse]) -> Option<SurveyedMember> {
+    let mut sightings = answers.iter().flat_map(|answer| &answer.members).filter(|member| member.node_id == node_id);
+    let mut member = sightings.next()?.clone();
+    for seen in sightings {
         if rank(seen.last_known.as_ref()) > rank(member.last_known.as_ref()) {
             member.last_known = seen.last_known;
         }
         member.last_seen_ms = member.last_seen_ms.max(seen.last_seen_ms);
     }
-    Ok(member)
+    Some(member)
 }
 
 impl Plan {
@@ -94,13 +107,32 @@ impl Plan {
         self.lost.iter().map(|member| member.region.clone()).collect()
     }
 
-    /// Returns the lost members that had entries which no survivor has, each with their number.
+    /// Returns the names of the survivors whose stores are in doubt. The new leader fills them.
+    pub(super) fn refilled_regions(&self) -> Vec<String> {
+        self.others.iter().filter(|other| !other.doubt_reason.is_empty()).map(|other| other.region.clone()).collect()
+    }
+
+    /// Describes what the plan does, after the name of the new leader.
+    pub(super) fn action(&self) -> String {
+        let (lost, refilled) = (self.lost_regions().join(", "), self.refilled_regions().join(", "));
+        match (lost.is_empty(), refilled.is_empty()) {
+            (true, _) => format!("leads and fills {refilled}"),
+            (false, true) => format!("leads a new group without {lost}"),
+            (false, false) => format!("leads a new group without {lost}, and fills {refilled}"),
+        }
+    }
+
+    /// Returns the lost and refilled members that had entries which no survivor has, each with their number.
     pub(super) fn lost_entries(&self) -> impl Iterator<Item = (&SurveyedMember, u64)> {
         let (last, index) = (rank(self.leader.last.as_ref()), self.leader.last.map_or(0, |last| last.index));
-        self.lost.iter().filter(move |member| rank(member.last_known.as_ref()) > last).map(move |member| {
-            let known = member.last_known.map_or(0, |known| known.index);
-            (member, known.saturating_sub(index).max(1))
-        })
+        let in_doubt = |id| self.others.iter().any(|other| other.node_id == id && !other.doubt_reason.is_empty());
+        let emptied = self.leader.members.iter().filter(move |member| in_doubt(member.node_id));
+        self.lost.iter().chain(emptied).filter(move |member| rank(member.last_known.as_ref()) > last).map(
+            move |member| {
+                let known = member.last_known.map_or(0, |known| known.index);
+                (member, known.saturating_sub(index).max(1))
+            },
+        )
     }
 
     /// Returns the Region to which the primary of a key can be moved; `None` if the key is lost.

@@ -46,25 +46,36 @@ pub(super) fn plan(plan: &Plan, format: Format) -> anyhow::Result<()> {
     output::line("\nMay be lost");
     may_be_lost(plan).iter().for_each(|sentence| output::line(format_args!("  {sentence}")));
     print_promotions(plan);
-    output::line(format_args!(
-        "\nBefore you continue\n  \
-         The machines of {lost} must be off or disconnected, and stay so. With their old data they could form a\n  \
-         group of their own. If they can be started again with their data, start them instead: nothing is lost then."
-    ));
+    output::line("\nBefore you continue");
+    if !lost.is_empty() {
+        output::line(format_args!(
+            "  The machines of {lost} must be off or disconnected, and stay so. With their old data they could form a\n  \
+             group of their own. If they can be started again with their data, start them instead: nothing is lost then."
+        ));
+    }
+    let refilled = plan.refilled_regions().join(", ");
+    if !refilled.is_empty() {
+        output::line(format_args!(
+            "  The stores of {refilled} are empty or in doubt. If their latest data still exists, for example on a\n  \
+             volume that is not mounted, start them with it instead. Afterwards that data must not be used again."
+        ));
+    }
     if !plan.leader.doubt_reason.is_empty() {
         output::line(format_args!("  {}.", in_doubt(&plan.leader)));
     }
     let hash = plan.hash();
-    output::line(format_args!(
-        "\nPlan {hash}: {leader} leads a new group without {lost}.\n  meridian recover apply --plan {hash}"
-    ));
+    output::line(format_args!("\nPlan {hash}: {leader} {}.\n  meridian recover apply --plan {hash}", plan.action()));
     Ok(())
 }
 
 fn print_members(plan: &Plan) {
     let index = |position: Option<u64>| position.map_or_else(|| "-".to_owned(), |index| index.to_string());
     let survivors = plan.survivors().enumerate().map(|(place, survivor)| {
-        let part = if place == 0 { "leads the new group" } else { "follows" };
+        let part = match (place, survivor.doubt_reason.is_empty()) {
+            (0, _) => "leads the new group",
+            (_, true) => "follows",
+            (_, false) => "is filled",
+        };
         let last = index(survivor.last.map(|last| last.index));
         vec![survivor.region.clone(), part.to_owned(), last, survivor.applied_index.to_string(), "now".to_owned()]
     });
@@ -95,6 +106,9 @@ fn may_be_lost(plan: &Plan) -> Vec<String> {
     sentences.push(
         "Single-Region keys, aliases, grants and imported material of the lost Regions, without backups.".to_owned(),
     );
+    for region in plan.refilled_regions() {
+        sentences.push(format!("The same of {region}, as far as its present disk lacks them."));
+    }
     let keys: Vec<&AffectedKey> = plan.keys.iter().filter(|key| key.living_regions.is_empty()).collect();
     if keys.is_empty() {
         sentences.push("Multi-Region keys: none. Each has a surviving Region.".to_owned());
@@ -141,7 +155,12 @@ pub(super) fn formed(plan: &Plan, group_epoch: u64, applied_index: u64, format: 
         regions.join(", ")
     ));
     print_promotions(plan);
-    output::line("\nThe lost Regions still count as holders of their keys. Give each a new machine, or remove it");
+    for region in plan.refilled_regions() {
+        output::line(format_args!("{region} gets its multi-Region keys back. Restore its other keys from a backup."));
+    }
+    if !plan.lost.is_empty() {
+        output::line("\nThe lost Regions still count as holders of their keys. Give each a new machine, or remove it");
+    }
     for region in plan.lost_regions() {
         output::line(format_args!("  meridian region replace {region}    or    meridian region remove {region}"));
     }
@@ -181,6 +200,7 @@ fn as_json(plan: &Plan) -> Value {
         "plan": plan.hash(),
         "group_epoch": plan.leader.group_epoch,
         "survivors": survivors.collect::<Vec<_>>(),
+        "refilled": plan.refilled_regions(),
         "lost": lost.collect::<Vec<_>>(),
         "entries_known_lost": plan.lost_entries().map(|(_, entries)| entries).max().unwrap_or(0),
         "keys": keys.collect::<Vec<_>>(),

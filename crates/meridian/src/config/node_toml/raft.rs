@@ -11,6 +11,7 @@ pub(super) struct RawRaft {
     pub(super) election_timeout_min_ms: Option<u64>,
     pub(super) election_timeout_max_ms: Option<u64>,
     pub(super) snapshot_log_entries: Option<u64>,
+    pub(super) founding_wait_ms: Option<u64>,
 }
 
 /// Timing and sizes of the control log.
@@ -24,6 +25,8 @@ pub(crate) struct RaftConfig {
     pub(crate) election_timeout_max: Duration,
     /// A snapshot is taken after this many log entries.
     pub(crate) snapshot_log_entries: u64,
+    /// How long a bootstrap node with an empty store listens for an existing cluster.
+    pub(crate) founding_wait: Duration,
 }
 
 impl Checker {
@@ -46,6 +49,8 @@ impl Checker {
             election_timeout_min: min,
             election_timeout_max: max,
             snapshot_log_entries: self.number("raft.snapshot_log_entries", entries, 10_000, 100..=1_000_000),
+            // Longer than an attempt to connect, which a member may have begun before this node started.
+            founding_wait: self.millis("raft.founding_wait_ms", raw.founding_wait_ms, 2_500, 0..=600_000),
         }
     }
 }

@@ -1,0 +1,114 @@
+//! Founding a cluster exactly once.
+//!
+//! An empty store looks the same before the founding and after the loss of a disk, and the configuration names only the
+//! first members. So the bootstrap node founds a cluster only if all of this holds:
+//!
+//! - Enough other founders report an empty store that the remaining ones cannot be a majority. With three, both others
+//!   have to answer. There is no deadline after which the node would found a cluster without them.
+//! - The same is true of the members that it last knew (`members_file.rs`).
+//! - No member of an existing cluster has called it or another founder during the founding wait. Members probe each
+//!   other several times a second.
+
+use super::Inner;
+use crate::config::Member;
+use crate::types::MemberNode;
+use futures::future::join_all;
+use kms_core::survivors::witnesses_needed;
+use kms_proto::peer::v1 as pb;
+use openraft::errors::{InitializeError, RaftError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// Pause between two rounds of asking the others.
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
+
+/// What this node has learnt about its cluster from other nodes.
+#[derive(Debug, Default)]
+pub(crate) struct Founding {
+    exists: AtomicBool,
+    /// Notified when other nodes can call this one.
+    pub(super) listens: Notify,
+}
+
+impl Founding {
+    /// Records that a node has shown a log of this cluster.
+    pub(crate) fn note_existing(&self) {
+        self.exists.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the cluster is known to exist.
+    pub(super) fn exists(&self) -> bool {
+        self.exists.load(Ordering::Acquire)
+    }
+}
+
+/// Founds the cluster if this is its bootstrap node and it does not exist. `remembered` are the members that this node
+/// knew before its start, if they were not the founders.
+pub(super) async fn found_cluster(inner: Arc<Inner>, remembered: Vec<Member>) {
+    if !inner.config.bootstrap || !matches!(inner.log.is_pristine(), Ok(true)) {
+        return;
+    }
+    if inner.config.founding_wait_ms > 0 {
+        inner.founding.listens.notified().await;
+        tokio::time::sleep(Duration::from_millis(inner.config.founding_wait_ms)).await;
+    }
+    let founders = &inner.config.members;
+    let mut has_warned = false;
+    while !inner.founding.exists() {
+        let (founders_are_empty, others_are_empty) =
+            tokio::join!(are_empty(&inner, founders, false), are_empty(&inner, &remembered, false));
+        // The second round allows the others to vote for the founder.
+        if founders_are_empty && others_are_empty && are_empty(&inner, founders, true).await {
+            return initialise(&inner).await;
+        }
+        if !others_are_empty && !inner.founding.exists() && !std::mem::replace(&mut has_warned, true) {
+            tracing::warn!(
+                file = ?inner.config.members_file,
+                "this node's store is empty, and it waits for the members of its cluster that this file names. If the \
+                 whole cluster is lost, delete the file and restart the node to found a new one"
+            );
+        }
+        tokio::time::sleep(ROUND_PAUSE).await;
+    }
+    tracing::info!("the cluster exists already; this node joins it with an empty log");
+}
+
+/// Returns whether so many of these members have empty stores that the remaining ones cannot be a majority, and no node
+/// knows of a cluster.
+async fn are_empty(inner: &Inner, members: &[Member], founding: bool) -> bool {
+    let others = members.iter().filter(|member| member.node_id != inner.config.node_id);
+    let asked = others.map(|member| async move {
+        let link = inner.links.direct_to(member);
+        let request = pb::ProbeRequest { founding, ..inner.probe_request(member.node_id) };
+        let answer = link.probe(request, inner.config.call_deadline()).await.ok()?;
+        (inner.take_answer(&link, &answer).await && answer.pristine).then_some(member.node_id)
+    });
+    let empty: BTreeSet<u64> = join_all(asked).await.into_iter().flatten().collect();
+    empty.len() >= witnesses_needed(members.len()) && !inner.founding.exists()
+}
+
+async fn initialise(inner: &Inner) {
+    let members: BTreeMap<u64, MemberNode> = inner
+        .config
+        .members
+        .iter()
+        .map(|member| (member.node_id, MemberNode { region: member.region.to_string() }))
+        .collect();
+    inner.finish_joining().await;
+    inner.note_founding().await;
+    match inner.raft.initialize(members).await {
+        Ok(()) => tracing::info!("founded the cluster"),
+        Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
+            tracing::info!("another member has founded the cluster");
+        }
+        Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
+            tracing::error!(%error, "the cluster cannot be founded");
+        }
+        Err(RaftError::Fatal(fatal)) => {
+            tracing::error!(error = %inner.stop_reason(&fatal), "the cluster cannot be founded");
+        }
+    }
+}
