@@ -16,6 +16,8 @@
 //!   durable and cannot be reverted ([`regional::RegionalBody::BeginDeletion`] before the proposal to leave the key
 //!   set).
 //! * An irreversible step that follows from something *absent* in the control state waits for a linearisable read.
+//! * After a start, a Region destroys, creates and reports nothing until it has compared its store with the control log
+//!   ([`behind`]).
 //!
 //! Everything else follows from comparing the states again: a step that was based on an old state is refused or
 //! corrected.
@@ -27,6 +29,7 @@
 
 pub mod backup;
 pub mod backup_folder;
+pub mod behind;
 pub mod control;
 pub mod orders;
 pub mod reconcile;

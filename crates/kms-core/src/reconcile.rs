@@ -2,6 +2,10 @@
 //!
 //! The steps follow from the two states alone. After a crash at any point, comparing again gives the missing ones.
 
+mod task;
+
+pub use task::{Install, Place, Task};
+
 use crate::control::{
     ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion, ResidencyRule,
     Subject,
@@ -60,8 +64,8 @@ pub enum Step {
 /// Returns the command for [`Step::CreateResource`]. `added_at` is when the Region became a holder. The command also gives
 /// other properties to a resource that is still being created.
 #[must_use]
-pub fn creation(set: &KeySet, added_at: Timestamp, properties: InitialProperties) -> RegionalBody {
-    let InitialProperties { policy, policy_names, description, tags } = properties;
+pub fn creation(set: &KeySet, added_at: Timestamp, kept: KeptProperties) -> RegionalBody {
+    let InitialProperties { policy, policy_names, description, tags } = kept.properties;
     RegionalBody::CreateReplica(Box::new(CreateReplica {
         key_id: set.key_id,
         account: set.account,
@@ -73,6 +77,7 @@ pub fn creation(set: &KeySet, added_at: Timestamp, properties: InitialProperties
         policy,
         policy_names,
         tags,
+        disabled: !kept.enabled,
     }))
 }
 

@@ -6,6 +6,7 @@ mod command;
 mod deadlines;
 mod grant;
 mod grants;
+mod held;
 mod last_use;
 mod outcome;
 mod record;
@@ -18,6 +19,7 @@ pub use command::{
     RegionalCommand, RotateMaterial, ScheduleDeletion, SetAlias,
 };
 pub use grant::{GrantConstraints, GrantPrincipal, GrantRecord, NewGrant};
+pub use held::{Adoption, KeyDate, Resolution};
 pub use last_use::LastUse;
 pub use outcome::{RegionalApplied, RegionalChange, RegionalOutcome, RegionalRefusal};
 pub use record::{AliasRecord, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};

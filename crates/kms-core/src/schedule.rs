@@ -4,6 +4,7 @@
 //! `now` must be a time that has certainly passed: most of what is due can't be undone. The answer is a proposal, no
 //! decision: the states may have changed by the time it is carried out, so the log that owns the property decides again.
 
+use crate::behind::Knowledge;
 use crate::control::{ControlState, KeySet};
 use crate::regional::{KeyRecord, Lifecycle, RegionalState};
 use kms_types::{KeyId, KeyMaterialId, KeyState, RegionName, Timestamp};
@@ -41,21 +42,26 @@ pub enum Due {
 }
 
 /// Returns what is due in this Region, at most `limit` items. The kinds of work take turns, each with its earliest
-/// items first: work that cannot be done now, as that which needs a majority, keeps no other kind waiting.
+/// items first: work that cannot be done now, as that which needs a majority, keeps no other kind waiting. A
+/// Region that may be behind only rotates its single-Region keys, which destroys nothing.
 #[must_use]
 pub fn due(
     region: &RegionName,
     regional: &RegionalState,
     control: &ControlState,
+    knowledge: Knowledge,
     now: Timestamp,
     limit: usize,
 ) -> Vec<Due> {
+    let rotations = regional.rotations_due(now).map(|record| Due::RotateKey(record.key_id));
+    if knowledge == Knowledge::MayBeBehind {
+        return rotations.take(limit).collect();
+    }
     let deletions = regional.deletions_due(now).map(|record| Due::DestroyKey(record.key_id));
     let set_deletions = regional.set_deletions_due(now);
     let set_deletions =
         set_deletions.filter_map(|record| leave(region, record, control.key_set(&record.key_id).map(AsRef::as_ref)));
     let expiries = regional.expiries_due(now).map(|(key_id, material_id)| Due::ExpireMaterial { key_id, material_id });
-    let rotations = regional.rotations_due(now).map(|record| Due::RotateKey(record.key_id));
     let rotatable = |set: &&KeySet| {
         let enabled = regional.key(&set.key_id).is_some_and(|r| r.state() == KeyState::Enabled);
         set.primary == *region && enabled

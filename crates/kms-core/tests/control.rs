@@ -29,6 +29,7 @@ mod session_keys;
 #[path = "control/turns.rs"]
 mod turns;
 
+use kms_core::behind::Knowledge;
 use kms_core::control::{
     ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlEffect, ControlOutcome, ControlState,
     CreateKeySet, FORMER_SIGNING_KEYS_MAX, InitialProperties, ProposalId, Refusal, RegionRole, RegisterRegion,
@@ -373,6 +374,7 @@ fn resource(created_at: Timestamp) -> RegionalState {
         policy: String::new(),
         policy_names: Default::default(),
         tags: BTreeMap::new(),
+        disabled: false,
     };
     edit(&mut state, RegionalBody::CreateReplica(Box::new(create)));
     state
@@ -435,7 +437,7 @@ fn due_work_depends_on_the_role() {
     edit(&mut regional, install(1, true));
     let delete = ScheduleDeletion { key_id: key(), window_days: 7, deletion_date: Some(at(100)) };
     edit(&mut regional, RegionalBody::ScheduleDeletion(delete));
-    let due_in_b = |log: &Log, now: u64| due(&b(), &regional, &log.state, at(now), 10);
+    let due_in_b = |log: &Log, now: u64| due(&b(), &regional, &log.state, Knowledge::Current, at(now), 10);
     assert_eq!(due_in_b(&log, 99), []);
     assert_eq!(due_in_b(&log, 100), [Due::RemoveReplica { key_id: key(), added_at }]);
     log.does(&b(), move_primary(a(), b(), 1));
@@ -444,7 +446,7 @@ fn due_work_depends_on_the_role() {
     let mut begun = regional.clone();
     let begin = RegionalCommand { at: at(100), body: RegionalBody::BeginDeletion(key()) };
     assert_eq!(begun.apply(&begin).outcome, RegionalOutcome::Done);
-    assert_eq!(due(&b(), &begun, &log.state, at(100), 10), []);
+    assert_eq!(due(&b(), &begun, &log.state, Knowledge::Current, at(100), 10), []);
     let of_a = log.added_at(&a());
     log.does(&a(), ControlBody::RemoveReplica { key_id: key(), added_at: of_a });
     assert_eq!(due_in_b(&log, 100), [Due::DeleteKeySet(key())]);
@@ -462,7 +464,7 @@ fn the_deletion_of_an_earlier_replica_does_not_delete_the_key() {
     let delete = ScheduleDeletion { key_id: key(), window_days: 7, deletion_date: Some(at(5)) };
     edit(&mut earlier, RegionalBody::ScheduleDeletion(delete));
     edit(&mut earlier, RegionalBody::BeginDeletion(key()));
-    let due_in_b = |log: &Log| due(&b(), &earlier, &log.state, at(100), 10);
+    let due_in_b = |log: &Log| due(&b(), &earlier, &log.state, Knowledge::Current, at(100), 10);
     assert_eq!(due_in_b(&log), [Due::DestroyReplica(key())]);
     log.does(&b(), move_primary(a(), b(), 1));
     let of_a = log.added_at(&a());
@@ -476,9 +478,9 @@ fn only_the_primary_region_rotates_and_only_an_enabled_key() {
     log.does(&a(), schedule(90, 100));
     let mut regional = resource(log.added_at(&b()));
     edit(&mut regional, install(1, true));
-    assert_eq!(due(&b(), &regional, &log.state, at(100), 10), []);
+    assert_eq!(due(&b(), &regional, &log.state, Knowledge::Current, at(100), 10), []);
     log.does(&b(), move_primary(a(), b(), 1));
-    assert_eq!(due(&b(), &regional, &log.state, at(100), 10), [Due::RotateKeySet(key())]);
+    assert_eq!(due(&b(), &regional, &log.state, Knowledge::Current, at(100), 10), [Due::RotateKeySet(key())]);
     edit(&mut regional, RegionalBody::DisableKey(key()));
-    assert_eq!(due(&b(), &regional, &log.state, at(100), 10), []);
+    assert_eq!(due(&b(), &regional, &log.state, Knowledge::Current, at(100), 10), []);
 }

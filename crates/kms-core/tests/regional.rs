@@ -129,6 +129,7 @@ fn create_replica(key_id: KeyId) -> RegionalBody {
         policy: "p".to_owned(),
         policy_names: Default::default(),
         tags: BTreeMap::new(),
+        disabled: false,
     }))
 }
 

@@ -11,10 +11,12 @@
 //! | 0x14 | key ID | last use of a key |
 //! | 0x15 | key ID | key that has returned from a backup |
 //! | 0x16 | key ID | destroyed key that the control log does not have on record yet |
+//! | 0x17 | key ID, date if any, material ID if any | held date; earlier versions do not read these rows |
 //!
 //! A node loads all rows at start except wrapped material, which it reads from the store when needed.
 
 mod grant;
+mod held_date;
 mod last_use;
 mod record;
 
@@ -41,9 +43,11 @@ pub const LAST_USE_PREFIX: u8 = 0x14;
 pub const RESTORATION_PREFIX: u8 = 0x15;
 /// First byte of the row of a destroyed key that the control log does not have on record yet.
 pub const UNREPORTED_PREFIX: u8 = 0x16;
+/// First byte of the row of a held date.
+pub const HELD_DATE_PREFIX: u8 = 0x17;
 /// The rows that form the state in memory: all except wrapped material.
-pub const STATE_PREFIXES: [u8; 6] =
-    [KEY_PREFIX, ALIAS_PREFIX, GRANT_PREFIX, LAST_USE_PREFIX, RESTORATION_PREFIX, UNREPORTED_PREFIX];
+pub const STATE_PREFIXES: [u8; 7] =
+    [KEY_PREFIX, ALIAS_PREFIX, GRANT_PREFIX, LAST_USE_PREFIX, RESTORATION_PREFIX, UNREPORTED_PREFIX, HELD_DATE_PREFIX];
 
 const ROW: Format = Format("regional row key");
 const READ_BACK: Format = Format("regional row");
@@ -89,6 +93,8 @@ pub fn change_to_row(change: &RegionalChange) -> Row {
             Row { key: of_key(UNREPORTED_PREFIX, key_id), value: Some(message.encode_to_vec()) }
         }
         RegionalChange::DeleteUnreported(key_id) => Row { key: of_key(UNREPORTED_PREFIX, key_id), value: None },
+        RegionalChange::PutHeldDate(date) => Row { key: held_date::key(date), value: Some(held_date::VALUE.to_vec()) },
+        RegionalChange::DeleteHeldDate(date) => Row { key: held_date::key(date), value: None },
     }
 }
 
@@ -139,6 +145,7 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<RegionalChange, FormatE
             UNREPORTED.version(message.format)?;
             RegionalChange::PutUnreported(parse_key_id(rest)?)
         }
+        Some((&HELD_DATE_PREFIX, rest)) => RegionalChange::PutHeldDate(held_date::parse(rest)?),
         _ => return Err(ROW.error("unknown kind of row")),
     };
     let row = change_to_row(&change);

@@ -3,6 +3,7 @@
 mod destroyed;
 mod due;
 mod recovery;
+mod review;
 mod synchronise;
 
 /// Progress of a piece of background work.

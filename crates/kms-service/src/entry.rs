@@ -4,7 +4,9 @@ use kms_core::control::KeySet;
 use kms_core::regional::KeyRecord;
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
-use kms_types::{AliasName, KeyArn, KeyMaterialId, KeyState, KmsOperation, NameEpoch, Partition, RegionName};
+use kms_types::{
+    AliasName, KeyArn, KeyMaterialId, KeyState, KmsOperation, NameEpoch, Partition, RegionName, Timestamp,
+};
 use std::sync::Arc;
 
 use crate::authorise::KeyView;
@@ -27,6 +29,7 @@ pub struct KeyEntry {
     pub(crate) aliases: Box<[AliasName]>,
     /// The part that changes without a new entry.
     pub(crate) live: Arc<Live>,
+    state: KeyState,
 }
 
 /// The place of a Region's keys in their ARNs. All entries share it.
@@ -63,7 +66,13 @@ impl KeyEntry {
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        Self { home, record, set, policy, aliases, live }
+        Self { home, state: record.state(), record, set, policy, aliases, live }
+    }
+
+    /// Returns the entry with its key state at a time; see [`KeyRecord::state_at`].
+    #[must_use]
+    pub(crate) fn at(self, time: Timestamp) -> Self {
+        Self { state: self.record.state_at(time), ..self }
     }
 
     /// Returns the key's ARN in this Region.
@@ -100,8 +109,8 @@ impl KeyEntry {
 
     /// Returns the key state that callers see.
     #[must_use]
-    pub fn state(&self) -> KeyState {
-        self.record.state()
+    pub const fn state(&self) -> KeyState {
+        self.state
     }
 
     /// Returns whether this Region is the primary of a multi-Region key.

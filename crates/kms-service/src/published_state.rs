@@ -7,11 +7,13 @@ use crate::compiled_policies::CompiledPolicies;
 use crate::entry::{Home, Live};
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry};
+use kms_core::behind::Knowledge;
 use kms_core::control::{ControlChange, ControlState};
 use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
-use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName};
+use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName, Timestamp};
 use parking_lot::RwLock;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The published state of one Region.
 #[derive(Debug)]
@@ -25,6 +27,9 @@ pub struct PublishedState {
     refused_residency: papaya::HashMap<KeyId, String>,
     /// Names of the principals of the principals file.
     file_names: FileNames,
+    may_be_behind: AtomicBool,
+    /// Whether a key has lost a date since [`Self::take_lifted_date`].
+    lifted_date: AtomicBool,
     states: RwLock<States>,
 }
 
@@ -33,6 +38,8 @@ struct States {
     regional: RegionalState,
     control: ControlState,
     policies: CompiledPolicies,
+    /// The entries refuse material that has expired by this time.
+    time: Timestamp,
 }
 
 impl PublishedState {
@@ -46,6 +53,8 @@ impl PublishedState {
             unsaved_uses: papaya::HashMap::new(),
             refused_residency: papaya::HashMap::new(),
             file_names: FileNames::default(),
+            may_be_behind: AtomicBool::new(false),
+            lifted_date: AtomicBool::new(false),
             states: RwLock::new(States::default()),
         }
     }
@@ -74,6 +83,40 @@ impl PublishedState {
         read(&states.regional, &states.control)
     }
 
+    /// Returns whether this Region has yet to compare its store with the control log.
+    #[must_use]
+    pub fn may_be_behind(&self) -> bool {
+        self.may_be_behind.load(Ordering::Acquire)
+    }
+
+    /// Returns [`Self::may_be_behind`] for the pure functions. Call it before reading the states, which are then at
+    /// least as new.
+    pub(crate) fn knowledge(&self) -> Knowledge {
+        if self.may_be_behind() { Knowledge::MayBeBehind } else { Knowledge::Current }
+    }
+
+    /// Sets whether this Region may be behind.
+    pub fn set_knowledge(&self, knowledge: Knowledge) {
+        self.may_be_behind.store(knowledge == Knowledge::MayBeBehind, Ordering::Release);
+    }
+
+    /// Returns whether a deletion was cancelled or an expiry was changed since the last call.
+    pub fn take_lifted_date(&self) -> bool {
+        self.lifted_date.swap(false, Ordering::AcqRel)
+    }
+
+    /// Makes keys unusable whose material has expired, whether or not it may be destroyed yet.
+    pub(crate) fn withhold_expired(&self, now: Timestamp) {
+        let expiring = |states: &States| states.regional.expiring_between(states.time, now).collect::<Vec<_>>();
+        if expiring(&self.states.read()).is_empty() {
+            return;
+        }
+        let mut states = self.states.write();
+        let keys = expiring(&states);
+        states.time = now;
+        keys.iter().for_each(|key_id| self.publish(&mut states, key_id));
+    }
+
     /// Publishes the regional state that a node has loaded at its start, before any other regional row.
     pub fn load_regional(&self, regional: &RegionalState) {
         let mut states = self.states.write();
@@ -92,6 +135,12 @@ impl PublishedState {
     pub fn absorb_regional(&self, changes: &[RegionalChange]) {
         let mut states = self.states.write();
         for change in changes {
+            if let RegionalChange::PutKey(new) = change
+                && let Some(old) = states.regional.key(&new.key_id)
+                && old.dates().any(|date| !new.dates().any(|kept| kept == date))
+            {
+                self.lifted_date.store(true, Ordering::Release);
+            }
             states.regional.absorb(change);
             match change {
                 RegionalChange::PutKey(record) => self.publish(&mut states, &record.key_id),
@@ -115,6 +164,8 @@ impl PublishedState {
                 | RegionalChange::DeleteLastUse(_)
                 | RegionalChange::PutRestoration(..)
                 | RegionalChange::DeleteRestoration(_)
+                | RegionalChange::PutHeldDate(_)
+                | RegionalChange::DeleteHeldDate(_)
                 | RegionalChange::PutUnreported(_)
                 | RegionalChange::DeleteUnreported(_) => {}
                 RegionalChange::PutGrant(grant) => self.with_live(&grant.key_id, |live| live.grants.insert(grant)),
@@ -250,7 +301,7 @@ impl PublishedState {
             None => states.policies.compiled(&record.policy, record.policy_names, &key_id),
         };
         let aliases = states.regional.aliases_of(&key_id).cloned().collect();
-        let entry = KeyEntry::new(Arc::clone(&self.home), record, set, policy, aliases, live);
+        let entry = KeyEntry::new(Arc::clone(&self.home), record, set, policy, aliases, live).at(states.time);
         self.entries.pin().insert(key_id, Arc::new(entry));
     }
 }

@@ -6,7 +6,7 @@
 
 use kms_core::LogPosition;
 use kms_core::control::{
-    ActivateMaterial, ControlBody, ControlCommand, ControlOutcome, ControlState, InitialProperties, KeySet, ProposalId,
+    ActivateMaterial, ControlBody, ControlCommand, ControlOutcome, ControlState, KeptProperties, KeySet, ProposalId,
     RecoveryBody, ReportImport, ResealMaterial,
 };
 use kms_core::reconcile::{Step, creation, next_step};
@@ -129,7 +129,9 @@ impl Pair {
         let added_at = || set.holders[&self.region].added_at;
         match step {
             Step::Destroy => self.local(destroy()),
-            Step::CreateResource => self.local(creation(&set, added_at(), InitialProperties::default())),
+            Step::CreateResource => {
+                self.local(creation(&set, added_at(), KeptProperties { enabled: true, ..Default::default() }))
+            }
             Step::Install { materials, complete } => {
                 let wrap = |id: KeyMaterialId| NewMaterial { material_id: id, wrapped: Vec::new() };
                 let materials = materials.into_iter().map(wrap).collect();

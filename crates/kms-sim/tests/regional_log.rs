@@ -3,6 +3,7 @@
 //! A failing case prints its smallest input and saves its seed in `regional_log.proptest-regressions`. Commit that
 //! file, and run `cargo test -p kms-sim --test regional_log` to replay it.
 
+use kms_core::behind::Knowledge;
 use kms_core::regional::{
     CreateKey, GrantConstraints, GrantPrincipal, ImportMaterial, LastUse, NewGrant, NewMaterial, RegionalApplied,
     RegionalBody, RegionalCommand, RegionalOutcome, RegionalState, ScheduleDeletion,
@@ -208,7 +209,7 @@ impl Run {
     }
 
     fn check_due(&self) -> Result<(), TestCaseError> {
-        let items = due(&cast::region(0), &self.state, &Default::default(), at(self.now), 100);
+        let items = due(&cast::region(0), &self.state, &Default::default(), Knowledge::Current, at(self.now), 100);
         let expired = self.model.keys.iter().flat_map(|(number, key)| {
             let over = key.present.iter().filter(|(_, ends)| ends.is_some_and(|ends| ends <= self.now));
             over.map(|(m, _)| (key_id(*number), cast::material((*m).into())))

@@ -29,6 +29,7 @@ mod regional_writer;
 pub(crate) mod registration;
 pub(crate) mod reload;
 pub(crate) mod removal;
+mod review;
 mod schedules;
 pub(crate) mod system;
 pub(crate) mod traces;
@@ -120,7 +121,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
     tasks.spawn(line.run(stop.clone()).boxed());
     let audit_directory = audit::directory(&config.data_dir);
-    let recorded_to = RecordedTo::default();
+    let (recorded_to, signed) = (RecordedTo::default(), parts.own_log.signed());
     let interval = config.audit.checkpoint_interval;
     let checkpoints =
         Checkpoints::new(Arc::clone(&handles), audit_directory, interval, recorded_to.clone(), parts.own_log);
@@ -135,15 +136,8 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         tasks.spawn(identities::confirm(handles.control.clone(), identities, stop.clone()).boxed());
         tasks.spawn(identities::keep_secrets(Arc::clone(&handles.service), stop.clone()).boxed());
     }
-    let (catching_up, patience) = (Arc::clone(&handles), config.raft.election_timeout_max * CATCH_UP_ELECTIONS);
-    let stopped = stop.clone();
-    tasks.spawn(
-        async move {
-            catching_up.caught_up.run(&catching_up.control, patience, &stopped).await;
-            catching_up.missing.await_first_try(&catching_up.pending, &stopped).await;
-        }
-        .boxed(),
-    );
+    let patience = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
+    tasks.spawn(catch_up::run(Arc::clone(&handles), signed, patience, stop.clone()).boxed());
     tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), stop.clone()).boxed());
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
@@ -262,19 +256,17 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let unacknowledged = Arc::new(Unacknowledged::new(Arc::clone(&clock)));
     let missing = Arc::new(missing_material::MissingMaterial::new(&published));
     let addresses = Arc::new(PeerAddresses::new(&config.peers));
-    let observer = Observer::new(
-        Arc::clone(&published),
-        Arc::clone(&pending),
-        Arc::clone(&identity),
-        Arc::clone(&unacknowledged),
-        Arc::clone(&missing),
-        Arc::clone(&addresses),
-    );
-    let local = local_replicas::LocalReplicas {
+    let review = Arc::new(review::Review::new(Arc::clone(&store), Arc::clone(&published)));
+    let observer = Observer {
         published: Arc::clone(&published),
+        pending: Arc::clone(&pending),
+        identity: Arc::clone(&identity),
+        unacknowledged: Arc::clone(&unacknowledged),
         missing: Arc::clone(&missing),
-        keys_per_account: config.quotas.keys_per_account,
+        addresses: Arc::clone(&addresses),
+        review: Arc::clone(&review),
     };
+    let local = local_replicas::LocalReplicas::new(&published, &missing, config.quotas.keys_per_account);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, tls.client(), Arc::clone(&addresses));
     let control = start_control(config, &store, dialer, Arc::new(local), Arc::new(observer), &clock).await?;
@@ -315,6 +307,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         backups: Backups::open(Arc::clone(&store))?,
         identity,
         caught_up: CaughtUp::default(),
+        review,
         audit_settled: AtomicBool::new(false),
         traces,
         store_trouble,

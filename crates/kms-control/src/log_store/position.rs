@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 
 /// Row of [`Keyspace::Node`]: the incarnation of the log, 8 bytes, big endian.
 const INCARNATION: &[u8] = b"raft/incarnation";
+/// Row that exists from the evidence that the store is a copy until the Region has corrected its own data.
+const COPY: &[u8] = b"raft/copy";
 /// Start of the rows that hold the furthest position seen of each other node; its number follows, 8 bytes, big endian.
 const SEEN: &[u8] = b"raft/seen/";
 
@@ -46,8 +48,10 @@ pub(crate) fn further(one: Option<Position>, other: Option<Position>) -> Option<
 impl LogStore {
     /// Returns the position of this log; `None` for a node that has never voted.
     pub(crate) fn position(&self) -> Result<Option<Position>, ControlError> {
+        // The vote is read last. A new leader may shorten the log in between, which only its later vote explains.
+        let last = self.last()?;
         let Some(vote) = self.vote()? else { return Ok(None) };
-        Ok(Some(Position { incarnation: self.incarnation()?, vote, last: self.last()? }))
+        Ok(Some(Position { incarnation: self.incarnation()?, vote, last }))
     }
 
     pub(crate) fn incarnation(&self) -> Result<u64, ControlError> {
@@ -64,6 +68,22 @@ impl LogStore {
     pub(crate) fn forget_joined(&self) -> Result<(), ControlError> {
         let mut batch = WriteBatch::new();
         batch.remove(JOINED);
+        Ok(self.store.write(Keyspace::Node, batch)?)
+    }
+
+    /// Returns whether evidence of a copy is on record.
+    pub(crate) fn is_copy(&self) -> Result<bool, ControlError> {
+        Ok(self.store.get(Keyspace::Node, COPY)?.is_some())
+    }
+
+    /// Records or removes evidence of a copy; durable with the next barrier.
+    pub(crate) fn set_copy(&self, is_copy: bool) -> Result<(), ControlError> {
+        let mut batch = WriteBatch::new();
+        if is_copy {
+            batch.put(COPY, Vec::new());
+        } else {
+            batch.remove(COPY);
+        }
         Ok(self.store.write(Keyspace::Node, batch)?)
     }
 

@@ -40,6 +40,7 @@ pub(super) fn standing_at_start(
 
 /// Records that the store is a copy, which may lack what this node has acknowledged to others since.
 fn distrust_copy(is_alone: bool, directory: &Path, evidence: &'static str, log: &LogStore) -> Result<(), ControlError> {
+    log.set_copy(true)?;
     let directory = directory.display();
     if is_alone {
         tracing::warn!(%directory, evidence, "the data directory is a copy; changes made after the copy are gone");

@@ -56,11 +56,9 @@ impl Sightings {
 impl Inner {
     /// Returns the position of this node's log on stable storage: at its start, or after the latest sync.
     pub(super) fn durable_position(&self) -> Result<Option<Position>, ControlError> {
-        let synced = self.raft.watch_log_progress().get();
-        if self.log.is_pristine()? {
-            // openraft counts the initial vote of a new node as synced, although it is not stored.
-            return Ok(None);
-        }
+        // openraft counts a vote of term 0 as synced, although it never stores one. A founder has such a vote from its
+        // first entry until its first election, and its store would seem to be behind what it has reported.
+        let synced = self.raft.watch_log_progress().get().filter(|synced| synced.vote.leader_id.term > 0);
         let incarnation = self.log.incarnation()?;
         let synced = synced.map(|synced| Position { incarnation, vote: synced.vote, last: synced.last_log_id });
         Ok(further(self.position_at_start, synced))

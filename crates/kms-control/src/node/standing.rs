@@ -173,8 +173,12 @@ impl Inner {
             let mut furthest = self.joining.seen.lock().unwrap_or_else(PoisonError::into_inner);
             *furthest = further(*furthest, Some(seen));
         }
-        // Read after the other member's answer, so that a log that has grown since is never behind it.
-        if self.log.position()? < Some(seen) && self.joining.standing().doubt().is_none() {
+        // Read after the other member's answer, so that a log that has grown since is never behind it. This node also
+        // reports its position at the start, which may include entries that the leader has removed since.
+        let own = further(self.log.position()?, self.position_at_start);
+        // Earlier versions report a vote of term 0 that they have not stored.
+        if own < Some(seen) && seen.vote.leader_id.term > 0 && self.joining.standing().doubt().is_none() {
+            self.log.set_copy(true)?;
             tracing::error!(
                 ?seen,
                 "another Region has seen this node's log further than it is: an older copy of the store was put back. \
@@ -209,6 +213,30 @@ impl Inner {
 }
 
 impl ControlNode {
+    /// Returns once this node has asked the other members about its store after its start.
+    pub async fn asked(&self) {
+        // Fails only when the node is gone.
+        let _asked = self.inner.joining.follow().wait_for(|standing| *standing != Standing::Asking).await.is_ok();
+    }
+
+    /// Returns whether the store was found to be a copy. The evidence lasts until [`Self::forget_copy`], because a leader
+    /// brings only the control log up to date.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails.
+    pub fn is_copy(&self) -> Result<bool, ControlError> {
+        self.inner.log.is_copy()
+    }
+
+    /// Removes the evidence of a copy, once the Region has corrected its own data.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails.
+    pub async fn forget_copy(&self) -> Result<(), ControlError> {
+        self.inner.log.set_copy(false)?;
+        self.inner.log.barrier().await
+    }
+
     /// Trusts this node's store although it may lack what this node has acknowledged. Use it only when a majority of
     /// the cluster was restored from copies: changes acknowledged after the copies are lost. Returns whether the store
     /// was in doubt.

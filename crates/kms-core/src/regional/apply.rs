@@ -2,6 +2,7 @@
 
 mod alias;
 mod amend;
+mod copy;
 mod deletion;
 mod grant;
 mod import;
@@ -36,10 +37,11 @@ impl RegionalState {
         command: &RegionalCommand,
         check: impl FnOnce(&[RegionalChange]) -> Result<T, E>,
     ) -> Result<(RegionalApplied, T), E> {
-        let (outcome, changes) = match self.decide(command) {
+        let (outcome, mut changes) = match self.decide(command) {
             Ok(decided) => decided,
             Err(refusal) => (RegionalOutcome::Refused(refusal), Vec::new()),
         };
+        changes.extend(self.ended_holds(&changes));
         let checked = check(&changes)?;
         for change in &changes {
             self.absorb(change);
@@ -96,6 +98,13 @@ impl RegionalState {
             RegionalBody::BeginDeletion(key_id) => self.begin_deletion(at, key_id),
             RegionalBody::DestroyKey(key_id) => self.destroy_key(at, key_id),
             RegionalBody::DestroyReplica { key_id, created_at } => self.destroy_replica(key_id, *created_at),
+            RegionalBody::DestroyRecorded(key_id) => self.destroy_recorded(key_id),
+            RegionalBody::HoldDates(dates) => Ok(self.hold_dates(dates)),
+            RegionalBody::ResolveDates(dates, resolution) => self.resolve_dates(dates, *resolution),
+            RegionalBody::WithholdMaterial { key_id, material_id, since } => {
+                self.withhold_material(key_id, material_id, *since)
+            }
+            RegionalBody::AdoptProperties(adoption) => self.adopt_properties(adoption),
             RegionalBody::RestoreKey(body) => self.restore_key(body),
             RegionalBody::AdmitMaterial => Ok(Vec::new()),
             RegionalBody::Amend(body) => self.amend(body),
@@ -154,7 +163,11 @@ impl RegionalState {
             policy_names: body.policy_names,
             tags: body.tags.clone(),
             // A key that waits for an import needs no material from the key set, so it is ready at once.
-            lifecycle: if body.origin == Origin::External { Lifecycle::Enabled } else { Lifecycle::Creating },
+            lifecycle: match (body.origin == Origin::External, body.disabled) {
+                (true, true) => Lifecycle::Disabled,
+                (true, false) => Lifecycle::Enabled,
+                (false, _) => Lifecycle::Creating,
+            },
             materials: old.map(|old| old.materials.clone()).unwrap_or_default(),
             rotation: None,
             on_demand_rotations: 0,

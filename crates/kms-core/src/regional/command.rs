@@ -1,6 +1,6 @@
 //! The commands of the regional log.
 
-use super::{Amend, LastUse, NewGrant, RestoreKey};
+use super::{Adoption, Amend, KeyDate, LastUse, NewGrant, Resolution, RestoreKey};
 use crate::RotationSchedule;
 use kms_types::{
     AccountId, AliasName, GrantId, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin,
@@ -131,6 +131,23 @@ pub enum RegionalBody {
         /// When the resource was created.
         created_at: Timestamp,
     },
+    /// Destroys a single-Region key that the control log has on record as destroyed, in the same way.
+    DestroyRecorded(KeyId),
+    /// Holds dates of a store that is a copy. Skips those that the keys no longer have.
+    HoldDates(Vec<KeyDate>),
+    /// Carries out an operator's decision about held dates.
+    ResolveDates(BTreeSet<KeyDate>, Resolution),
+    /// Makes imported material unusable that the Region removed after a copy of its store was made.
+    WithholdMaterial {
+        /// The multi-Region key.
+        key_id: KeyId,
+        /// The version.
+        material_id: KeyMaterialId,
+        /// When the Region reported the removal.
+        since: Timestamp,
+    },
+    /// Applies the properties that the control log has kept since a copy of the store was made.
+    AdoptProperties(Box<Adoption>),
     /// Brings back from a backup what this Region has lost of a key: a single-Region key itself, or the aliases, grants
     /// and imported material of a multi-Region key. Changes nothing that exists, and is refused once the whole key has
     /// returned.
@@ -187,6 +204,11 @@ impl RegionalBody {
             | Self::DestroyReplica { .. }
             | Self::Amend(_)
             | Self::AdmitMaterial
+            | Self::DestroyRecorded(_)
+            | Self::HoldDates(_)
+            | Self::ResolveDates(..)
+            | Self::WithholdMaterial { .. }
+            | Self::AdoptProperties(_)
             | Self::ForgetDestroyed(_) => Vec::new(),
         }
     }
@@ -249,6 +271,9 @@ pub struct CreateReplica {
     pub policy_names: NameEpoch,
     /// Tags.
     pub tags: BTreeMap<String, String>,
+    /// Whether a key with imported material is disabled once it has that material, as it was before the Region lost its
+    /// disk. Needs [`crate::control::FormatLevel::COPIES`].
+    pub disabled: bool,
 }
 
 /// See [`RegionalBody::InstallMaterial`].

@@ -1,6 +1,6 @@
 //! The results of a regional command.
 
-use super::{AliasRecord, GrantRecord, KeyRecord, LastUse, NewMaterial, Restoration};
+use super::{AliasRecord, GrantRecord, KeyDate, KeyRecord, LastUse, NewMaterial, Restoration};
 use crate::StateFault;
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId};
 use std::sync::Arc;
@@ -124,4 +124,8 @@ pub enum RegionalChange {
     PutUnreported(KeyId),
     /// Deletes this record.
     DeleteUnreported(KeyId),
+    /// Holds a date that the store had when it was found to be a copy.
+    PutHeldDate(KeyDate),
+    /// Ends the hold.
+    DeleteHeldDate(KeyDate),
 }

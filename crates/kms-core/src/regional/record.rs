@@ -113,7 +113,7 @@ impl KeyRecord {
         if imported && self.lifecycle == Lifecycle::Creating {
             return Err("a key that needs no material from other Regions is being created");
         }
-        if self.lifecycle == Lifecycle::Disabled && self.lacks_import() {
+        if self.lifecycle == Lifecycle::Disabled && self.lacks_import() && !self.is_multi_region() {
             return Err("a key that waits for an import is disabled");
         }
         if self.materials.iter().any(|m| !m.is_present() && m.expires_at().is_some()) {

@@ -6,7 +6,7 @@ pub use loader::RegionalLoader;
 
 use super::deadlines::Deadlines;
 use super::grants::Grants;
-use super::{AliasRecord, GrantPrincipal, GrantRecord, KeyRecord, LastUse, RegionalChange, Restoration};
+use super::{AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, LastUse, RegionalChange, Restoration};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +26,8 @@ pub struct RegionalState {
     restorations: BTreeMap<KeyId, Restoration>,
     /// Destroyed single-Region keys that the control log does not have on record yet.
     unreported: BTreeSet<KeyId>,
+    /// Dates from a copy of the store, which destroy nothing.
+    held: BTreeSet<KeyDate>,
     /// Number of keys by account; derived from the keys.
     key_counts: BTreeMap<AccountId, usize>,
     /// Number of keys by key policy; derived from the keys.
@@ -185,14 +187,65 @@ impl RegionalState {
         self.unreported.contains(key_id)
     }
 
-    /// Returns single-Region keys whose waiting period is over, earliest first.
-    pub fn deletions_due(&self, now: Timestamp) -> impl Iterator<Item = &Arc<KeyRecord>> {
-        self.passed(&self.deadlines.deletions, now)
+    /// Returns the keys that have returned from a backup.
+    pub fn restored_keys(&self) -> impl Iterator<Item = &KeyId> {
+        self.restorations.keys()
     }
 
-    /// Returns multi-Region keys whose waiting period is over, earliest first.
+    /// Returns every scheduled deletion and every expiry, without reading single-Region keys that have none.
+    #[must_use]
+    pub fn dates(&self) -> BTreeSet<KeyDate> {
+        let deleted = self.deadlines.deletions.iter().map(|(_, key_id)| key_id);
+        let expiring = self.deadlines.expiries.iter().map(|(_, key_id, _)| key_id);
+        let keys = deleted.chain(expiring).chain(self.multi_region_keys());
+        keys.filter_map(|key_id| self.key(key_id)).flat_map(|record| record.dates()).collect()
+    }
+
+    /// Returns the held dates by key, starting after `after`.
+    pub fn held_dates(&self, after: Option<KeyDate>) -> impl Iterator<Item = &KeyDate> {
+        use std::ops::Bound;
+        let held = self.held.range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        // Earlier versions change dates without ending their holds.
+        held.filter(|date| self.has_date(date))
+    }
+
+    /// Returns whether a date is held.
+    #[must_use]
+    pub fn is_held(&self, date: &KeyDate) -> bool {
+        self.held.contains(date)
+    }
+
+    /// Returns whether the scheduled deletion of a key is held.
+    #[must_use]
+    pub fn is_deletion_held(&self, record: &KeyRecord) -> bool {
+        record.deletion().is_some_and(|date| self.is_held(&date))
+    }
+
+    /// Returns whether a key has this date.
+    pub(crate) fn has_date(&self, date: &KeyDate) -> bool {
+        self.key(&date.key_id).is_some_and(|record| record.dates().any(|own| own == *date))
+    }
+
+    /// Returns the held dates of one key.
+    pub(super) fn holds_of(&self, key_id: &KeyId) -> impl Iterator<Item = &KeyDate> {
+        let first = KeyDate { key_id: *key_id, material_id: None, at: None };
+        self.held.range(first..).take_while(move |date| date.key_id == first.key_id)
+    }
+
+    /// Returns the keys with material that has expired at one of two times, but not at the other.
+    pub fn expiring_between(&self, one: Timestamp, other: Timestamp) -> impl Iterator<Item = KeyId> {
+        let until = self.deadlines.expiries.iter().take_while(move |(at, _, _)| *at <= one.max(other));
+        until.filter(move |(at, _, _)| *at > one.min(other)).map(|(_, key_id, _)| *key_id)
+    }
+
+    /// Returns single-Region keys whose waiting period is over and not held, earliest first.
+    pub fn deletions_due(&self, now: Timestamp) -> impl Iterator<Item = &Arc<KeyRecord>> {
+        self.passed(&self.deadlines.deletions, now).filter(|record| !self.is_deletion_held(record))
+    }
+
+    /// Returns multi-Region keys whose waiting period is over and not held, earliest first.
     pub fn set_deletions_due(&self, now: Timestamp) -> impl Iterator<Item = &Arc<KeyRecord>> {
-        self.passed(&self.deadlines.set_deletions, now)
+        self.passed(&self.deadlines.set_deletions, now).filter(|record| !self.is_deletion_held(record))
     }
 
     /// Returns Enabled single-Region keys whose automatic rotation is due, earliest first.
@@ -200,9 +253,12 @@ impl RegionalState {
         self.passed(&self.deadlines.rotations, now)
     }
 
-    /// Returns expired imported material of keys in every state, earliest first.
+    /// Returns expired imported material of keys in every state, earliest first. Skips held dates.
     pub fn expiries_due(&self, now: Timestamp) -> impl Iterator<Item = (KeyId, KeyMaterialId)> {
         let passed = self.deadlines.expiries.iter().take_while(move |(due, _, _)| *due <= now);
+        let passed = passed.filter(|&&(at, key_id, material_id)| {
+            !self.is_held(&KeyDate { key_id, material_id: Some(material_id), at: Some(at) })
+        });
         passed.map(|(_, key_id, material_id)| (*key_id, *material_id))
     }
 
@@ -264,6 +320,12 @@ impl RegionalState {
             RegionalChange::DeleteUnreported(key_id) => {
                 self.unreported.remove(key_id);
             }
+            RegionalChange::PutHeldDate(date) => {
+                self.held.insert(*date);
+            }
+            RegionalChange::DeleteHeldDate(date) => {
+                self.held.remove(date);
+            }
             RegionalChange::PutMaterial(..) | RegionalChange::DeleteMaterial(..) => {}
         }
     }
@@ -277,7 +339,8 @@ impl RegionalState {
             self.keys.iter().filter_map(|(id, rows)| Some(RegionalChange::PutLastUse(*id, rows.last_use.clone()?)));
         let restorations = self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, *r));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
-        keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported)
+        let held = self.held.iter().map(|date| RegionalChange::PutHeldDate(*date));
+        keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported).chain(held)
     }
 
     /// Checks every key, and that aliases, grants and last uses belong to keys.

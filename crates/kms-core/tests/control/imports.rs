@@ -295,6 +295,7 @@ fn resource_of(created_at: Timestamp) -> RegionalBody {
         policy: String::new(),
         policy_names: Default::default(),
         tags: BTreeMap::new(),
+        disabled: false,
     }))
 }
 

@@ -1,6 +1,7 @@
 //! The order of due work, when more is due than one round can do.
 
 use super::*;
+use kms_core::behind::Knowledge;
 use kms_core::regional::{CreateKey, ImportMaterial};
 use kms_types::ImportType;
 
@@ -62,7 +63,7 @@ fn each_kind_of_work_gets_its_turn() {
     let mut primary = resource(log.added_at(&a()));
     edit(&mut primary, install(1, true));
     primary.rows().for_each(|row| state.absorb(&row));
-    let due_now = |limit| due(&a(), &state, &log.state, at(100), limit);
+    let due_now = |limit| due(&a(), &state, &log.state, Knowledge::Current, at(100), limit);
     let first = [Due::DestroyKey(single(1)), expiry(1), Due::RotateKey(single(11)), Due::RotateKeySet(key())];
     assert_eq!(due_now(4), first);
     assert_eq!(due_now(2), first[..2]);
@@ -81,15 +82,15 @@ fn deletions_that_need_a_majority_do_not_delay_others() {
     edit(&mut replica, delete(key()));
     replica.rows().for_each(|row| state.absorb(&row));
     let leave = Due::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) };
-    assert_eq!(due(&b(), &state, &log.state, at(100), 2), [Due::DestroyKey(single(1)), leave]);
+    assert_eq!(due(&b(), &state, &log.state, Knowledge::Current, at(100), 2), [Due::DestroyKey(single(1)), leave]);
     log.does(&a(), schedule(90, 40));
-    assert!(!due(&b(), &state, &log.state, at(100), 100).contains(&Due::RotateKeySet(key())));
+    assert!(!due(&b(), &state, &log.state, Knowledge::Current, at(100), 100).contains(&Due::RotateKeySet(key())));
 }
 
 #[test]
 fn nothing_is_due_before_its_time() {
     let log = Log::with_key(false);
     let state = busy_region();
-    let kinds = |now| due(&a(), &state, &log.state, at(now), 100).len();
+    let kinds = |now| due(&a(), &state, &log.state, Knowledge::Current, at(now), 100).len();
     assert_eq!([49, 50, 59, 60, 69, 70].map(kinds), [0, 3, 3, 6, 6, 9]);
 }

@@ -293,7 +293,11 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
     let restoration = (key(), select(vec![Restoration::Begun, Restoration::Complete]))
         .prop_map(|(key_id, restoration)| RegionalChange::PutRestoration(key_id, restoration));
     let unreported = key().prop_map(RegionalChange::PutUnreported);
-    prop_oneof![record(), alias, wrapped, grant(), last_use, restoration, unreported]
+    let held = (key(), proptest::option::of((time(), proptest::option::of(material())))).prop_map(|(key_id, date)| {
+        let (at, material_id) = date.unzip();
+        RegionalChange::PutHeldDate(kms_core::regional::KeyDate { key_id, material_id: material_id.flatten(), at })
+    });
+    prop_oneof![record(), alias, wrapped, grant(), last_use, restoration, unreported, held]
 }
 
 /// The operations that count as uses of a key.

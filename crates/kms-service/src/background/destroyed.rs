@@ -14,6 +14,9 @@ impl Service {
     /// # Errors
     /// Returns a [`KmsError`] when a log fails. The keys are reported again then.
     pub async fn report_destroyed(&self) -> Result<Progress, KmsError> {
+        if self.published().may_be_behind() {
+            return Ok(Progress::Waiting);
+        }
         let (keys, all): (BTreeSet<KeyId>, usize) = self.published().read(|regional, control| {
             let is_understood = control.format_level() >= FormatLevel::MEMBERS;
             let keys = regional.unreported().filter(|_| is_understood);

@@ -19,9 +19,11 @@ impl Service {
     /// # Errors
     /// Returns the first [`KmsError`]. Failed items stay due.
     pub async fn do_what_is_due(&self) -> Result<usize, KmsError> {
-        let now = self.clock().earliest();
-        let items =
-            self.published().read(|regional, control| schedule::due(self.region(), regional, control, now, DUE_MAX));
+        let (now, published) = (self.clock().earliest(), self.published());
+        published.withhold_expired(now);
+        let knowledge = published.knowledge();
+        let items = published
+            .read(|regional, control| schedule::due(self.region(), regional, control, knowledge, now, DUE_MAX));
         // Concurrently, so that work within this Region does not wait for work with other Regions.
         let work = items.iter().map(|item| async move {
             self.do_one(item)

@@ -1,13 +1,9 @@
-//! Recovers the keys of a Region that has lost its disk: other Regions seal the material again, and the control log has
-//! the properties.
+//! Recovers the material of a Region that has lost its disk and its root key: other Regions seal it again.
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
-use kms_core::control::{
-    ControlBody, HolderStatus, InitialProperties, KeptProperties, KeySet, RecoveryBody, ResealMaterial,
-};
-use kms_core::reconcile::creation;
-use kms_types::{KeyId, KeyMaterialId, RegionName};
+use kms_core::control::{ControlBody, KeySet, RecoveryBody, RegionEntry, ResealMaterial};
+use kms_types::{KeyId, KeyMaterialId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Service {
@@ -50,56 +46,18 @@ impl Service {
     /// Seals material again for a Region whose boxes do not open.
     pub(super) async fn reseal(
         &self,
-        set: &KeySet,
-        region: RegionName,
+        key_id: &KeyId,
+        to: &RegionEntry,
         materials: &[KeyMaterialId],
     ) -> Result<Progress, KmsError> {
-        let line = self.published().read(|_, control| control.region(&region).cloned()).ok_or(KmsError::Internal)?;
         let mut boxes = BTreeMap::new();
         for id in materials {
-            let material = self.keyring().material(&set.key_id, id)?;
-            boxes.insert(*id, self.keyring().seal(&set.key_id, &material, &region, &line.sealing_public_key)?);
+            let material = self.keyring().material(key_id, id)?;
+            boxes.insert(*id, self.keyring().seal(key_id, &material, &to.region, &to.sealing_public_key)?);
         }
-        let body = ResealMaterial { key_id: set.key_id, region, registered_at: line.registered_at, boxes };
+        let body =
+            ResealMaterial { key_id: *key_id, region: to.region.clone(), registered_at: to.registered_at, boxes };
         self.shared(&AuditDetails::default(), ControlBody::Recovery(RecoveryBody::ResealMaterial(body))).await
-    }
-
-    /// Copies the independent properties of this Region's key resource into the control log.
-    pub(super) async fn keep_properties(&self, set: &KeySet, kept: KeptProperties) -> Result<Progress, KmsError> {
-        let added_at = set.holders.get(self.region()).ok_or(KmsError::Internal)?.added_at;
-        let body = RecoveryBody::KeepProperties { key_id: set.key_id, added_at, kept };
-        self.shared(&AuditDetails::default(), ControlBody::Recovery(body)).await
-    }
-
-    /// Returns the properties for a key resource that was on a lost disk: its own from the control log, otherwise those
-    /// of another holder, the primary first. `None` if the control log has none.
-    pub(super) fn restored_properties(&self, set: &KeySet) -> Option<KeptProperties> {
-        let own = [self.region(), &set.primary];
-        let kept = own.into_iter().chain(set.holders.keys()).find_map(|region| set.holders.get(region)?.kept.clone());
-        // If no other Region holds the key, its policy is lost. The default policy keeps the key manageable.
-        kept.or_else(|| {
-            let policy = kms_policy::default_key_policy(self.partition(), &set.account);
-            let properties = InitialProperties { policy, ..Default::default() };
-            (set.holders.len() == 1).then_some(KeptProperties { properties, enabled: true })
-        })
-    }
-
-    /// Restores the properties of a key resource that was on a lost disk, before it becomes usable. Returns whether it
-    /// was disabled; `None` if the control log has no properties.
-    pub(super) async fn restore(&self, set: &KeySet, complete: bool) -> Result<Option<bool>, KmsError> {
-        let Some(holder) = set.holders.get(self.region()).filter(|_| complete) else { return Ok(Some(false)) };
-        if holder.status != HolderStatus::Ready {
-            // Only a key that returns from a backup has a copy before it is ready.
-            return Ok(Some(holder.kept.as_ref().is_some_and(|kept| !kept.enabled)));
-        }
-        let Some(kept) = self.restored_properties(set) else { return Ok(None) };
-        let disabled = !kept.enabled;
-        let created =
-            self.published().key(&set.key_id).is_some_and(|entry| kept.properties.match_record(&entry.record));
-        if !created {
-            self.local(creation(set, holder.added_at, kept.properties)).await?;
-        }
-        Ok(Some(disabled))
     }
 
     /// Returns the multi-Region keys with material whose box this Region cannot open.

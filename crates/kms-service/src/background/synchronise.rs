@@ -2,12 +2,11 @@
 
 use super::Progress;
 use crate::{AuditDetails, ControlLogError, KmsError, Service};
-use kms_core::control::{ActivateMaterial, ControlBody, FormatLevel, HolderStatus, KeySet, Refusal, ReportImport};
-use kms_core::reconcile::{Step, creation, forbidden_step, next_step, properties_to_keep};
-use kms_core::regional::{InstallMaterial, RegionalBody};
+use kms_core::control::{ActivateMaterial, ControlBody, KeySet, Refusal};
+use kms_core::reconcile::{Install, Place, Task};
+use kms_core::regional::RegionalBody;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// Most steps per call: a few for a key and at most three for each of its material versions. Ends a loop between two
 /// rules that undo each other.
@@ -24,126 +23,66 @@ impl Service {
             return Ok(Progress::Quiet);
         }
         for _ in 0..STEPS_MAX {
-            let (set, step, forbidden, unkept) = self.published().read(|regional, control| {
-                let set = control.key_set(key_id).cloned();
-                let record = regional.key(key_id).map(AsRef::as_ref);
-                let step = next_step(self.region(), set.as_deref(), record);
-                let forbidden = step.as_ref().and_then(|s| forbidden_step(self.region(), control, record, key_id, s));
-                let keeps = control.format_level() >= FormatLevel::RECOVERY
-                    && matches!(step, None | Some(Step::DriveRotation(_)));
-                let unkept = set.as_ref().zip(record).filter(|_| keeps);
-                let unkept = unkept.and_then(|(set, record)| properties_to_keep(self.region(), set, record));
-                (set, step, forbidden.map(|rule| rule.name.clone()), unkept)
-            });
-            if let Some(rule) = forbidden {
-                self.published().note_refused_residency(*key_id, Some(&rule));
-                return Ok(Progress::Waiting);
-            }
-            self.published().note_refused_residency(*key_id, None);
-            if let (Some(set), Some(unkept)) = (&set, unkept) {
-                match self.keep_properties(set, unkept).await? {
-                    Progress::Quiet => continue,
-                    Progress::Waiting => return Ok(Progress::Waiting),
-                }
-            }
-            let Some(step) = step else { return Ok(Progress::Quiet) };
-            if self.take_step(key_id, set, step).await? == Progress::Waiting {
+            let task = self.next_task(key_id);
+            let rule = if let Some(Task::Forbidden(rule)) = &task { Some(rule.as_str()) } else { None };
+            self.published().note_refused_residency(*key_id, rule);
+            let Some(task) = task else { return Ok(Progress::Quiet) };
+            if self.carry_out(key_id, task).await? == Progress::Waiting {
                 return Ok(Progress::Waiting);
             }
         }
         Err(KmsError::Internal)
     }
 
-    async fn take_step(&self, key_id: &KeyId, set: Option<Arc<KeySet>>, step: Step) -> Result<Progress, KmsError> {
-        match (step, set) {
-            (Step::Destroy, _) | (_, None) => {
-                let Some(entry) = self.published().key(key_id) else { return Ok(Progress::Quiet) };
-                let body = RegionalBody::DestroyReplica { key_id: *key_id, created_at: entry.record.created_at };
-                self.once_certain(key_id, &Step::Destroy, body).await
-            }
-            (Step::CreateResource, Some(set)) => self.create_resource(&set).await,
-            (Step::Install { materials, complete }, Some(set)) => self.install(&set, &materials, complete).await,
-            (Step::ReportReady, Some(set)) => {
-                let added_at = set.holders.get(self.region()).ok_or(KmsError::Internal)?.added_at;
-                self.shared(&AuditDetails::default(), ControlBody::ReplicaReady { key_id: *key_id, added_at }).await
-            }
-            (Step::Reseal { region, materials }, Some(set)) => self.reseal(&set, region, &materials).await,
-            (Step::StartDeletionClock { window_days }, Some(_)) => {
-                let deletion_date = self.clock().latest().plus(self.config().day_length.days(window_days));
-                self.local(RegionalBody::StartDeletionClock { key_id: *key_id, deletion_date }).await
-            }
-            (Step::DriveRotation(material), Some(set)) => self.drive_rotation(&set, material).await,
-            (Step::ExpectMaterial(expected), Some(_)) => {
-                self.local(RegionalBody::ExpectMaterial(Box::new(expected))).await
-            }
-            (Step::SettleMaterial(material_id), Some(_)) => {
-                self.local(RegionalBody::SettleMaterial { key_id: *key_id, material_id }).await
-            }
-            (step @ Step::ForgetMaterial(material_id), Some(_)) => {
-                let entry = self.published().key(key_id);
-                let version = entry.as_ref().and_then(|entry| entry.record.material(&material_id));
-                let Some(created_at) = version.map(|version| version.created_at) else { return Ok(Progress::Quiet) };
-                let body = RegionalBody::ForgetMaterial { key_id: *key_id, material_id, created_at };
-                self.once_certain(key_id, &step, body).await
-            }
-            (Step::ReportImport { material_id, present }, Some(set)) => {
-                let added_at = set.holders.get(self.region()).ok_or(KmsError::Internal)?.added_at;
-                let report = ReportImport { key_id: *key_id, added_at, material_id, present };
-                self.shared(&AuditDetails::default(), ControlBody::ReportImport(report)).await
-            }
+    fn next_task(&self, key_id: &KeyId) -> Option<Task> {
+        let (knowledge, has_sealing_key) = (self.published().knowledge(), self.has_own_sealing_key());
+        let (region, latest, day) = (self.region(), self.clock().latest(), self.config().day_length);
+        let default_policy = &|account: &_| kms_policy::default_key_policy(self.partition(), account);
+        self.published().read(|regional, control| {
+            Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy }
+                .next_task(key_id)
+        })
+    }
+
+    async fn carry_out(&self, key_id: &KeyId, task: Task) -> Result<Progress, KmsError> {
+        match task {
+            Task::Submit(body) => self.local(body).await,
+            Task::SubmitOnceCertain(body) => self.once_certain(key_id, body).await,
+            Task::Propose(body) => self.shared(&AuditDetails::default(), body).await,
+            Task::Install(install) => self.install(&install).await,
+            Task::Reseal { to, materials } => self.reseal(key_id, &to, &materials).await,
+            Task::ActivateOnceInstalled(set, material) => self.drive_rotation(&set, material).await,
+            Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
         }
     }
 
     /// Destroys rows that the key set does not have. A missing key set may also mean that this Region's copy of the
-    /// control state is incomplete, as after the loss of its store. Irreversible steps therefore wait for a
-    /// linearisable read.
-    async fn once_certain(&self, key_id: &KeyId, step: &Step, body: RegionalBody) -> Result<Progress, KmsError> {
+    /// control state is incomplete. Irreversible steps therefore wait for a linearisable read.
+    async fn once_certain(&self, key_id: &KeyId, body: RegionalBody) -> Result<Progress, KmsError> {
         match self.control().read_barrier(self.config().catch_up_deadline).await {
             Ok(_) => {}
             Err(ControlLogError::NoMajority { .. } | ControlLogError::EarlierVersions) => return Ok(Progress::Waiting),
             Err(ControlLogError::Stopped) => return Err(KmsError::Internal),
         }
-        let now = self.published().read(|regional, control| {
-            let set = control.key_set(key_id).map(AsRef::as_ref);
-            next_step(self.region(), set, regional.key(key_id).map(AsRef::as_ref))
-        });
-        if now.as_ref() == Some(step) { self.local(body).await } else { Ok(Progress::Quiet) }
-    }
-
-    async fn create_resource(&self, set: &KeySet) -> Result<Progress, KmsError> {
-        let holder = set.holders.get(self.region()).ok_or(KmsError::Internal)?;
-        let properties = match &holder.status {
-            HolderStatus::Creating(initial) => initial.clone(),
-            // The Region reported that it was ready, and has lost its rows since.
-            HolderStatus::Ready => match self.restored_properties(set) {
-                Some(kept) => kept.properties,
-                None => return Ok(Progress::Waiting),
-            },
-        };
-        self.local(creation(set, holder.added_at, properties)).await
+        let is_same = matches!(self.next_task(key_id), Some(Task::SubmitOnceCertain(now)) if now == body);
+        if is_same { self.local(body).await } else { Ok(Progress::Quiet) }
     }
 
     /// Installs the materials whose boxes can be opened. The others are reported and do not delay them.
-    async fn install(&self, set: &KeySet, ids: &[KeyMaterialId], complete: bool) -> Result<Progress, KmsError> {
-        if !ids.is_empty() && !self.has_own_sealing_key() {
-            return Ok(Progress::Waiting);
-        }
-        let (mut materials, mut unopened) = (Vec::with_capacity(ids.len()), BTreeSet::new());
-        for id in ids {
+    async fn install(&self, install: &Install) -> Result<Progress, KmsError> {
+        let set = &install.set;
+        let (mut opened, mut unopened) = (Vec::with_capacity(install.materials.len()), BTreeSet::new());
+        for id in &install.materials {
             let sealed = set.material(id).and_then(|version| version.boxes.get(self.region()));
-            let sealed = sealed.ok_or(KmsError::Internal)?;
-            match self.keyring().open(&set.key_id, id, set.spec, sealed) {
-                Ok(material) => materials.push(self.keyring().wrap(&set.key_id, &material)?),
+            match self.keyring().open(&set.key_id, id, set.spec, sealed.ok_or(KmsError::Internal)?) {
+                Ok(material) => opened.push(self.keyring().wrap(&set.key_id, &material)?),
                 Err(_refused) => {
                     unopened.insert(*id);
                 }
             }
         }
-        let complete = complete && set.current().is_some_and(|version| !unopened.contains(&version.material_id));
-        if complete || !materials.is_empty() {
-            let Some(disabled) = self.restore(set, complete).await? else { return Ok(Progress::Waiting) };
-            let body = InstallMaterial { key_id: set.key_id, materials, complete, disabled };
-            self.local(RegionalBody::InstallMaterial(body)).await?;
+        if let Some(body) = install.command(opened) {
+            self.local(body).await?;
         }
         if unopened.is_empty() { Ok(Progress::Quiet) } else { self.report_unopened(set, unopened).await }
     }

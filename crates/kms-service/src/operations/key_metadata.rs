@@ -59,7 +59,7 @@ impl KeyMetadata {
             creation_date: record.created_at,
             description: record.description.clone(),
             key_usage: record.usage,
-            key_state: record.state(),
+            key_state: entry.state(),
             key_spec: record.spec,
             origin: record.origin,
             deletion_date,

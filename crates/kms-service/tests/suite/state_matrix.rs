@@ -161,6 +161,7 @@ impl Cell {
             policy: kms_policy::default_key_policy(primary.arn.partition, &primary.account),
             policy_names: Default::default(),
             tags: Default::default(),
+            disabled: false,
         };
         cluster.regional(HERE).submit(RegionalBody::CreateReplica(Box::new(body))).await.unwrap();
         self.give_alias(&cluster, &key_id).await;

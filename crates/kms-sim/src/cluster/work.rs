@@ -3,6 +3,7 @@
 use super::{Cluster, DAY};
 use crate::cast;
 use crate::steps::{Place, Task};
+use kms_core::behind::Knowledge;
 use kms_core::control::{ActivateMaterial, ControlBody, StageMaterial};
 use kms_core::regional::{Lifecycle, RegionalBody};
 use kms_core::schedule::{self, Due};
@@ -70,7 +71,7 @@ impl Cluster {
 
     fn due(&self, node: usize) -> Vec<Due> {
         let me = &self.nodes[node];
-        schedule::due(&me.region, &me.regional, &me.control, self.now, 100)
+        schedule::due(&me.region, &me.regional, &me.control, Knowledge::Current, self.now, 100)
     }
 
     fn carry_out(&mut self, node: usize, items: &[Due]) {

@@ -2,6 +2,7 @@
 
 use super::{Keyring, World};
 use crate::steps::{Place, Task};
+use kms_core::behind::Knowledge;
 use kms_core::control::{ActivateMaterial, ControlBody};
 use kms_core::regional::RegionalBody;
 use kms_core::schedule::{self, Due};
@@ -41,7 +42,14 @@ impl World {
     /// Does what is due for a key. Returns whether anything was.
     pub(crate) fn do_due(&mut self, at: usize, key_id: &KeyId) -> bool {
         let site = &self.sites[at];
-        let items = schedule::due(&site.region, &site.disk.regional, &site.view.state, self.earliest(at), usize::MAX);
+        let items = schedule::due(
+            &site.region,
+            &site.disk.regional,
+            &site.view.state,
+            Knowledge::Current,
+            self.earliest(at),
+            usize::MAX,
+        );
         let mut done = false;
         for item in items {
             done |= match item {

@@ -4,8 +4,11 @@
 //! Its API therefore opens afterwards. It does not wait for Regions that do not answer, because cryptography is local
 //! and without a majority there is nothing to catch up with.
 
+use super::handles::Handles;
 use kms_control::ControlNode;
+use kms_core::control::AuditHead;
 use kms_service::ControlLogError;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -27,14 +30,14 @@ impl CaughtUp {
     }
 
     /// Waits until everything that was committed when the node started is applied here. Gives up when no majority
-    /// answers within `patience`, or when the leader stops sending what is missing.
-    pub(crate) async fn run(&self, control: &ControlNode, patience: Duration, shutdown: &CancellationToken) {
-        let answered = tokio::select! {
-            () = shutdown.cancelled() => return,
-            answered = control.catch_up(patience) => answered,
-        };
-        match answered {
-            Ok(index) => tracing::info!(index, "caught up with the control log"),
+    /// answers within `patience`, or when the leader stops sending what is missing. Otherwise `review` runs before the
+    /// API opens.
+    async fn run(&self, control: &ControlNode, patience: Duration, review: impl Future<Output = ()>) {
+        match control.catch_up(patience).await {
+            Ok(index) => {
+                tracing::info!(index, "caught up with the control log");
+                review.await;
+            }
             Err(ControlLogError::Stopped) => return,
             Err(ControlLogError::NoMajority { .. } | ControlLogError::EarlierVersions) => {
                 tracing::warn!("no majority of Regions within reach: shared properties may be out of date");
@@ -42,4 +45,19 @@ impl CaughtUp {
         }
         self.0.send_replace(true);
     }
+}
+
+/// Catches up and reviews the store, until shutdown. See [`super::review::Review::attempt`] for `signed`.
+pub(super) async fn run(
+    handles: Arc<Handles>,
+    signed: Option<Vec<AuditHead>>,
+    patience: Duration,
+    stop: CancellationToken,
+) {
+    let (review, signed) = (&handles.review, signed.as_deref());
+    let work = async {
+        handles.caught_up.run(&handles.control, patience, review.attempt(&handles, signed)).await;
+        tokio::join!(handles.missing.await_first_try(&handles.pending, &stop), review.run(&handles, signed, patience));
+    };
+    stop.run_until_cancelled(work).await;
 }

@@ -12,6 +12,7 @@ use super::peer_addresses::PeerAddresses;
 use super::peer_partitions::PeerPartitions;
 use super::reconciler::PendingKeys;
 use super::registration::Registration;
+use super::review::Review;
 use super::traces::Traces;
 use super::unacknowledged::Unacknowledged;
 use crate::listen::Admission;
@@ -50,6 +51,8 @@ pub(crate) struct Handles {
     pub(crate) identity: Arc<KnownPrincipals>,
     /// Whether this Region has caught up with the control log since the start.
     pub(crate) caught_up: CaughtUp,
+    /// Compares the store with the control log.
+    pub(crate) review: Arc<Review>,
     /// Whether this Region has compared its audit log with the checkpoints in the control log, and declared a loss.
     pub(crate) audit_settled: AtomicBool,
     /// Spans of requests; absent when traces are off.

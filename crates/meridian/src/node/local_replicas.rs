@@ -15,6 +15,14 @@ pub(crate) struct LocalReplicas {
 }
 
 impl LocalReplicas {
+    pub(crate) fn new(
+        published: &Arc<PublishedState>,
+        missing: &Arc<MissingMaterial>,
+        keys_per_account: usize,
+    ) -> Self {
+        Self { published: Arc::clone(published), missing: Arc::clone(missing), keys_per_account }
+    }
+
     /// Returns the room of the account that owns the key, also before this Region has created its replica.
     fn room(&self, key_id: &KeyId) -> Option<KeyRoom> {
         let count = self.published.read(|regional, control| {

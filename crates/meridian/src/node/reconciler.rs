@@ -6,6 +6,7 @@
 use super::identities::KnownPrincipals;
 use super::missing_material::MissingMaterial;
 use super::peer_addresses::PeerAddresses;
+use super::review::Review;
 use super::unacknowledged::Unacknowledged;
 use kms_core::control::{ControlChange, ControlEffect, ControlState};
 use kms_service::{Progress, Service};
@@ -88,26 +89,13 @@ impl PendingKeys {
 /// Publishes applied control commands and puts the keys they touch among the pending ones.
 #[derive(Debug)]
 pub(crate) struct Observer {
-    published: Arc<kms_service::PublishedState>,
-    pending: Arc<PendingKeys>,
-    identity: Arc<KnownPrincipals>,
-    unacknowledged: Arc<Unacknowledged>,
-    missing: Arc<MissingMaterial>,
-    addresses: Arc<PeerAddresses>,
-}
-
-impl Observer {
-    /// Creates an observer that publishes the state.
-    pub(crate) fn new(
-        published: Arc<kms_service::PublishedState>,
-        pending: Arc<PendingKeys>,
-        identity: Arc<KnownPrincipals>,
-        unacknowledged: Arc<Unacknowledged>,
-        missing: Arc<MissingMaterial>,
-        addresses: Arc<PeerAddresses>,
-    ) -> Self {
-        Self { published, pending, identity, unacknowledged, missing, addresses }
-    }
+    pub(super) published: Arc<kms_service::PublishedState>,
+    pub(super) pending: Arc<PendingKeys>,
+    pub(super) identity: Arc<KnownPrincipals>,
+    pub(super) unacknowledged: Arc<Unacknowledged>,
+    pub(super) missing: Arc<MissingMaterial>,
+    pub(super) addresses: Arc<PeerAddresses>,
+    pub(super) review: Arc<Review>,
 }
 
 impl kms_control::ControlObserver for Observer {
@@ -132,8 +120,9 @@ impl kms_control::ControlObserver for Observer {
         }
     }
 
-    fn replaced(&self, _index: u64, state: &ControlState) {
+    fn replaced(&self, index: u64, state: &ControlState) {
         self.published.replace_control(state.clone());
+        self.review.control_state_loaded(index);
         self.identity.load_all();
         state.members().for_each(|entry| self.addresses.note(entry));
         let keys = all_multi_region_keys(&self.published);
@@ -192,6 +181,8 @@ pub(crate) async fn run(
                     pending.working.fetch_sub(1, Ordering::AcqRel);
                     match result {
                         Ok(Progress::Quiet) => {}
+                        // The end of the review adds every key again.
+                        Ok(Progress::Waiting) if service.published().may_be_behind() => {}
                         Ok(Progress::Waiting) => { later.insert((Instant::now() + WAITING_PAUSE, key_id)); }
                         Err(error) => {
                             tracing::warn!(%key_id, %error, "a key could not be synchronised; it will be retried");

@@ -228,6 +228,7 @@ impl Writer {
         // A changed key may have a step to take, such as the start of its waiting period.
         self.pending.add(changes.iter().filter_map(|change| match change {
             RegionalChange::PutKey(record) if record.is_multi_region() => Some(record.key_id),
+            RegionalChange::DeleteHeldDate(date) if date.key_id.is_multi_region() => Some(date.key_id),
             _ => None,
         }));
         self.changed.send_modify(|generation| *generation = generation.wrapping_add(1));
@@ -240,7 +241,10 @@ impl Writer {
 
     /// Returns the key that a command may delete, for its audit record.
     fn key_to_delete(&self, command: &RegionalCommand) -> Option<DeletedKey> {
-        let (RegionalBody::DestroyKey(key_id) | RegionalBody::DestroyReplica { key_id, .. }) = &command.body else {
+        let (RegionalBody::DestroyKey(key_id)
+        | RegionalBody::DestroyRecorded(key_id)
+        | RegionalBody::DestroyReplica { key_id, .. }) = &command.body
+        else {
             return None;
         };
         let record = self.state.key(key_id)?;

@@ -22,7 +22,7 @@ impl RegionalState {
     }
 
     pub(super) fn start_clock(&self, key_id: &KeyId, deletion_date: Timestamp) -> Step {
-        let mut record = self.record(key_id)?;
+        let mut record = self.unless_held(key_id)?;
         let Lifecycle::PendingReplicaDeletion { window_days } = record.lifecycle else {
             return Err(NOT_PENDING);
         };
@@ -33,7 +33,7 @@ impl RegionalState {
     /// Makes the key wait for its replicas again. Refused once the deletion has begun: a proposal to the control log
     /// may be on its way, so the key must not become cancellable again.
     pub(super) fn await_replicas(&self, key_id: &KeyId) -> Step {
-        let mut record = self.record(key_id)?;
+        let mut record = self.unless_held(key_id)?;
         let Lifecycle::PendingDeletion { window_days, .. } = record.lifecycle else {
             return Err(NOT_PENDING);
         };
@@ -41,13 +41,14 @@ impl RegionalState {
         Ok(vec![put(record)])
     }
 
-    /// Cancels a deletion. Refused after the waiting period. A key whose deletion has begun is reported as missing.
+    /// Cancels a deletion. Refused after the waiting period, unless its date is held. A key whose deletion has begun is
+    /// reported as missing.
     pub(super) fn cancel_deletion(&self, at: Timestamp, key_id: &KeyId) -> Step {
         let mut record = self.record_for(key_id, KmsOperation::CancelKeyDeletion)?;
         if matches!(record.lifecycle, Lifecycle::Deleting { .. }) {
             return Err(RegionalRefusal::KeyNotFound);
         }
-        if waiting_period_is_over(&record, at) {
+        if waiting_period_is_over(&record, at) && !self.is_deletion_held(&record) {
             return Err(NOT_PENDING);
         }
         record.lifecycle = Lifecycle::Disabled;
@@ -58,7 +59,7 @@ impl RegionalState {
     /// Decides that a multi-Region key leaves this Region. Only then is the removal proposed to the control log, so an
     /// earlier acknowledged cancellation keeps the key. Repeating the command changes nothing.
     pub(super) fn begin_deletion(&self, at: Timestamp, key_id: &KeyId) -> Step {
-        let mut record = self.record(key_id)?;
+        let mut record = self.unless_held(key_id)?;
         if !record.is_multi_region() {
             return Err(RegionalRefusal::WrongKind);
         }
@@ -75,7 +76,7 @@ impl RegionalState {
     /// Destroys a single-Region key after its waiting period. It is then reported to the control log, so that no backup
     /// brings it back unnoticed.
     pub(super) fn destroy_key(&self, at: Timestamp, key_id: &KeyId) -> Step {
-        let record = self.record(key_id)?;
+        let record = self.unless_held(key_id)?;
         if record.is_multi_region() {
             return Err(RegionalRefusal::WrongKind);
         }
@@ -100,6 +101,16 @@ impl RegionalState {
             return Err(RegionalRefusal::KeyNotFound);
         }
         Ok(self.rows_to_delete(&record))
+    }
+
+    pub(super) fn destroy_recorded(&self, key_id: &KeyId) -> Step {
+        let record = self.record(key_id)?;
+        if record.is_multi_region() { Err(RegionalRefusal::WrongKind) } else { Ok(self.rows_to_delete(&record)) }
+    }
+
+    /// Returns a key unless its deletion is held.
+    fn unless_held(&self, key_id: &KeyId) -> Result<KeyRecord, RegionalRefusal> {
+        Some(self.record(key_id)?).filter(|record| !self.is_deletion_held(record)).ok_or(NOT_PENDING)
     }
 
     /// Returns the rows to delete for a key. If it has very many grants, returns only some of these; the key stays due

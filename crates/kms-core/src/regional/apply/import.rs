@@ -5,7 +5,7 @@
 
 use super::{Step, put};
 use crate::regional::{
-    ExpectMaterial, ImportMaterial, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial, RegionalChange,
+    ExpectMaterial, ImportMaterial, ImportedMaterial, KeyDate, KeyRecord, Lifecycle, LocalMaterial, RegionalChange,
     RegionalRefusal, RegionalState,
 };
 use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KmsOperation, Origin, RotationType, Timestamp};
@@ -70,7 +70,8 @@ impl RegionalState {
         let record = self.record(key_id)?;
         let version = record.material(material_id).filter(|m| m.is_present());
         let version = version.ok_or(RegionalRefusal::MaterialNotFound)?;
-        if version.expires_at().is_none_or(|expires_at| expires_at > at) {
+        let date = KeyDate { key_id: *key_id, material_id: Some(*material_id), at: version.expires_at() };
+        if date.at.is_none_or(|expires_at| expires_at > at) || self.is_held(&date) {
             return Err(RegionalRefusal::NotExpired);
         }
         Ok(remove_bytes(record, material_id))
@@ -81,6 +82,7 @@ impl RegionalState {
         if record.material(&body.material_id).is_some() {
             return Err(RegionalRefusal::MaterialExists);
         }
+        let was_waiting = record.lacks_import();
         record.materials.push(LocalMaterial {
             material_id: body.material_id,
             created_at: body.created_at,
@@ -92,17 +94,18 @@ impl RegionalState {
                 pending: body.pending,
             })),
         });
-        forget_switch(&mut record);
+        begin_waiting(&mut record, was_waiting);
         Ok(vec![put(record)])
     }
 
     pub(super) fn settle_material(&self, key_id: &KeyId, material_id: &KeyMaterialId) -> Step {
         let mut record = self.shared_import(key_id)?;
+        let was_waiting = record.lacks_import();
         let version = record.materials.iter_mut().find(|m| m.material_id == *material_id);
         if let Some(import) = &mut version.ok_or(RegionalRefusal::MaterialNotFound)?.import {
             import.pending = false;
         }
-        forget_switch(&mut record);
+        begin_waiting(&mut record, was_waiting);
         Ok(vec![put(record)])
     }
 
@@ -156,21 +159,30 @@ fn remove_bytes(mut record: KeyRecord, material_id: &KeyMaterialId) -> Vec<Regio
     if !record.is_multi_region() && record.material(material_id).is_some_and(LocalMaterial::is_pending) {
         return remove_version(record, material_id);
     }
+    let was_waiting = record.lacks_import();
     let version = record.materials.iter_mut().find(|m| m.material_id == *material_id);
     if let Some(import) = version.and_then(|m| m.import.as_mut()) {
         import.present = false;
         import.expires_at = None;
     }
-    forget_switch(&mut record);
+    begin_waiting(&mut record, was_waiting);
     vec![RegionalChange::DeleteMaterial(record.key_id, *material_id), put(record)]
 }
 
 fn remove_version(mut record: KeyRecord, material_id: &KeyMaterialId) -> Vec<RegionalChange> {
-    let was_here = record.has_material(material_id);
+    let (was_here, was_waiting) = (record.has_material(material_id), record.lacks_import());
     let destroyed = was_here.then_some(RegionalChange::DeleteMaterial(record.key_id, *material_id));
     record.materials.retain(|m| m.material_id != *material_id);
-    forget_switch(&mut record);
+    begin_waiting(&mut record, was_waiting);
     destroyed.into_iter().chain([put(record)]).collect()
+}
+
+/// Resets a disabled key that begins to wait for an import. One that has waited since the loss of a disk stays disabled,
+/// because its owner has removed no material.
+fn begin_waiting(record: &mut KeyRecord, was_waiting: bool) {
+    if !was_waiting {
+        forget_switch(record);
+    }
 }
 
 /// Resets a disabled key that waits for an import, which makes the key Enabled, as AWS documents it.

@@ -84,7 +84,7 @@ impl Checkpoints {
     }
 
     async fn keep_signing(&mut self) {
-        let mut signed_at = tokio::time::Instant::now();
+        let (mut signed_at, mut is_lifted) = (tokio::time::Instant::now(), false);
         let mut news = self.handles.pending.changes();
         loop {
             news.mark_unchanged();
@@ -95,7 +95,10 @@ impl Checkpoints {
             self.keep_copy();
             self.countersign_others().await;
             self.own_log.declare_loss(&self.handles).await;
-            if signed_at.elapsed() >= self.interval {
+            // A checkpoint reveals a disk image from before it, whose dates must not destroy anything. The record of the
+            // request may be written only after this round, so the next one signs too.
+            let was_lifted = std::mem::replace(&mut is_lifted, self.handles.service.published().take_lifted_date());
+            if is_lifted || was_lifted || signed_at.elapsed() >= self.interval {
                 signed_at = tokio::time::Instant::now();
                 self.sign_own().await;
             }
@@ -109,6 +112,7 @@ impl Checkpoints {
         let region = self.handles.service.region().clone();
         let state = self.handles.control.state();
         if !self.handles.registration.can_sign(&self.handles.control)
+            || self.handles.service.published().may_be_behind()
             || !self.own_log.has_signed_last_of(&state, &region)
         {
             return;

@@ -97,12 +97,15 @@ impl Events {
         loop {
             news.mark_unchanged();
             waiting.extend(self.handles.pending.take_changed());
+            // A replay of the control log repeats events that the audit log may have although the store has no rows of
+            // them. Those of the whole cluster wait for its end, and the log is searched until then.
+            let may_be_behind = self.handles.service.published().may_be_behind();
             let (mut left, mut is_complete) = (BTreeSet::new(), true);
-            if let Err(error) = self.record_changes(&mut changes).await {
+            if !may_be_behind && let Err(error) = self.record_changes(&mut changes).await {
                 tracing::debug!(%error, "a change of shared properties could not be recorded yet");
                 is_complete = false;
             }
-            if let Err(error) = self.record_members(ask_log).await {
+            if !may_be_behind && let Err(error) = self.record_members(ask_log).await {
                 tracing::debug!(%error, "a change of the members could not be recorded yet");
                 is_complete = false;
             }
@@ -121,8 +124,8 @@ impl Events {
             }
             self.keep(notes).await;
             waiting = left;
-            ask_log = !waiting.is_empty() && ask_log;
             is_complete &= waiting.is_empty();
+            ask_log &= may_be_behind || !is_complete;
             let next = async {
                 if is_complete {
                     beat::next_or_news(POLL_INTERVAL, &mut news, GATHERING).await;

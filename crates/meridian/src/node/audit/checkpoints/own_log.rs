@@ -85,6 +85,12 @@ impl OwnLog {
         own.map(|head| Head { sequence: head.sequence, hash: RecordHash::from_bytes(head.hash) }).collect()
     }
 
+    /// Returns the records at which this store has signed its log. A checkpoint of another one shows that the store is a
+    /// copy. `None` if an operator has accepted their loss, and nothing was signed since.
+    pub(crate) fn signed(&self) -> Option<Vec<AuditHead>> {
+        (self.beginning == Beginning::New || !self.signed.is_empty()).then(|| self.signed.clone())
+    }
+
     /// Called when an operator has accepted the loss of signed records.
     ///
     /// # Errors
@@ -122,7 +128,8 @@ impl OwnLog {
     /// the next call. To be called once the Region has caught up with the control log.
     pub(super) async fn declare_loss(&mut self, handles: &Handles) {
         let (state, region) = (handles.control.state(), handles.service.region());
-        if self.has_signed_last_of(&state, region) {
+        // The review needs the checkpoints that a declaration removes.
+        if self.has_signed_last_of(&state, region) || handles.service.published().may_be_behind() {
             return;
         }
         let Some(lost) = state.checkpoints(region).last().map(AuditCheckpoint::head) else { return };

@@ -65,7 +65,9 @@ fn news_of(line: &RegionEntry, row: Option<&[u8]>) -> Option<News> {
                 RegionRole::Full => MembershipChange::Joined,
                 RegionRole::Witness => MembershipChange::JoinedAsWitness,
             };
-            let apart = row.and_then(|row| row.get(1..)).unwrap_or_default().to_vec();
+            // A Region that joins again has a new store without rows, and perhaps its former audit log.
+            let again = (!line.former_signing_keys.is_empty()).then(|| left(line.registered_at).to_vec());
+            let apart = row.and_then(|row| row.get(1..)).map(<[u8]>::to_vec).or(again).unwrap_or_default();
             Some(News { change, apart, row: vec![JOINED] })
         }
         // It had left before this Region joined.

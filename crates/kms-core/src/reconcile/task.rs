@@ -1,0 +1,203 @@
+//! The command for the next step of a multi-Region key. The caller only opens and seals boxes, and asks other Regions.
+
+use super::{Step, creation, forbidden_step, next_step, properties_to_keep};
+use crate::behind::Knowledge;
+use crate::control::{
+    ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
+    RecoveryBody, RegionEntry, ReportImport,
+};
+use crate::regional::{InstallMaterial, KeyRecord, NewMaterial, RegionalBody, RegionalState};
+use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
+use std::sync::Arc;
+
+/// Everything on which a Region's next task depends.
+#[derive(Clone, Copy)]
+pub struct Place<'a> {
+    /// The Region.
+    pub region: &'a RegionName,
+    /// The control state that the Region has applied.
+    pub control: &'a ControlState,
+    /// The Region's own state.
+    pub regional: &'a RegionalState,
+    /// Whether the Region may be behind.
+    pub knowledge: Knowledge,
+    /// Whether the Region has the sealing key that its entry names. Otherwise it can open no box.
+    pub has_sealing_key: bool,
+    /// The later time of the Region's two clocks, from which waiting periods are counted.
+    pub latest: Timestamp,
+    /// The length of a day.
+    pub day: DayLength,
+    /// Returns the key policy for a key whose own is lost.
+    pub default_policy: &'a dyn Fn(&AccountId) -> String,
+}
+
+impl std::fmt::Debug for Place<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Place({}, {:?})", self.region, self.knowledge)
+    }
+}
+
+/// One piece of work for one key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Submit a command to the regional log.
+    Submit(RegionalBody),
+    /// Submit a command that destroys something, after a linearisable read that leads to the same task.
+    SubmitOnceCertain(RegionalBody),
+    /// Propose a command to the control log.
+    Propose(ControlBody),
+    /// Open boxes, install their material, and report those that do not open.
+    Install(Install),
+    /// Seal these versions again for a Region that cannot open its boxes.
+    Reseal {
+        /// The Region.
+        to: Arc<RegionEntry>,
+        /// The versions, all of which are installed here.
+        materials: Vec<KeyMaterialId>,
+    },
+    /// Activate the staged material if every holder reports that it has the material.
+    ActivateOnceInstalled(Arc<KeySet>, KeyMaterialId),
+    /// Do nothing, because the residency rule with this name forbids the key here.
+    Forbidden(String),
+    /// Check the key again later.
+    Wait,
+}
+
+/// See [`Task::Install`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Install {
+    /// The key set with the boxes.
+    pub set: Arc<KeySet>,
+    /// The versions whose boxes are to be opened, oldest first.
+    pub materials: Vec<KeyMaterialId>,
+    /// Whether the key becomes usable, if its current material is among the opened or installed ones.
+    complete: bool,
+    disabled: bool,
+}
+
+impl Install {
+    /// Returns the command that installs the opened material, or `None` if it would change nothing.
+    #[must_use]
+    pub fn command(&self, opened: Vec<NewMaterial>) -> Option<RegionalBody> {
+        let is_missing =
+            |id: &KeyMaterialId| self.materials.contains(id) && !opened.iter().any(|new| new.material_id == *id);
+        let complete = self.complete && self.set.current().is_some_and(|version| !is_missing(&version.material_id));
+        let (key_id, disabled) = (self.set.key_id, self.disabled && complete);
+        let body = InstallMaterial { key_id, materials: opened, complete, disabled };
+        (complete || !body.materials.is_empty()).then_some(RegionalBody::InstallMaterial(body))
+    }
+}
+
+impl Place<'_> {
+    /// Returns the next task for a multi-Region key, or `None` if the states agree. Call it again after each task.
+    ///
+    /// A Region that may be behind only adds material to its keys. Any other task could follow from a state that the
+    /// control log has left long ago, or report old properties as new ones.
+    #[must_use]
+    pub fn next_task(&self, key_id: &KeyId) -> Option<Task> {
+        let task = self.task_when_current(key_id)?;
+        let is_safe = matches!(task, Task::Install(Install { complete: false, .. }) | Task::Forbidden(_));
+        Some(if is_safe || self.knowledge == Knowledge::Current { task } else { Task::Wait })
+    }
+
+    fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
+        let (set, record) = (self.control.key_set(key_id), self.regional.key(key_id).map(AsRef::as_ref));
+        let step = next_step(self.region, set.map(AsRef::as_ref), record);
+        if let Some(rule) = step.as_ref().and_then(|s| forbidden_step(self.region, self.control, record, key_id, s)) {
+            return Some(Task::Forbidden(rule.name.clone()));
+        }
+        let is_held = record.is_some_and(|record| self.regional.is_deletion_held(record));
+        let step = step.filter(|step| !(is_held && matches!(step, Step::StartDeletionClock { .. })));
+        if self.control.format_level() >= FormatLevel::RECOVERY
+            && matches!(step, None | Some(Step::DriveRotation(_)))
+            && let (Some(set), Some(record)) = (set, record)
+            && let Some(kept) = properties_to_keep(self.region, set, record)
+        {
+            let body = RecoveryBody::KeepProperties { key_id: *key_id, added_at: record.created_at, kept };
+            return Some(Task::Propose(ControlBody::Recovery(body)));
+        }
+        let step = step?;
+        Some(self.task_for(step, *key_id, set, record).unwrap_or(Task::Wait))
+    }
+
+    /// Returns `None` if the control state lacks something that the step needs.
+    fn task_for(
+        &self,
+        step: Step,
+        key_id: KeyId,
+        set: Option<&Arc<KeySet>>,
+        record: Option<&KeyRecord>,
+    ) -> Option<Task> {
+        let holder = set.and_then(|set| set.holders.get(self.region));
+        Some(match step {
+            Step::Destroy => {
+                Task::SubmitOnceCertain(RegionalBody::DestroyReplica { key_id, created_at: record?.created_at })
+            }
+            Step::CreateResource => Task::Submit(creation(set?, holder?.added_at, self.properties(set?, holder?)?)),
+            Step::Install { materials, complete } => self.install(set?, record?, materials, complete)?,
+            Step::ReportReady => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
+            Step::Reseal { region, materials } => {
+                Task::Reseal { to: Arc::clone(self.control.region(&region)?), materials }
+            }
+            Step::StartDeletionClock { window_days } => {
+                let deletion_date = self.latest.plus(self.day.days(window_days));
+                Task::Submit(RegionalBody::StartDeletionClock { key_id, deletion_date })
+            }
+            Step::DriveRotation(material_id) => Task::ActivateOnceInstalled(Arc::clone(set?), material_id),
+            Step::ExpectMaterial(body) => Task::Submit(RegionalBody::ExpectMaterial(Box::new(body))),
+            Step::SettleMaterial(material_id) => Task::Submit(RegionalBody::SettleMaterial { key_id, material_id }),
+            Step::ForgetMaterial(material_id) => {
+                let created_at = record?.material(&material_id)?.created_at;
+                Task::SubmitOnceCertain(RegionalBody::ForgetMaterial { key_id, material_id, created_at })
+            }
+            Step::ReportImport { material_id, present } => {
+                let report = ReportImport { key_id, added_at: holder?.added_at, material_id, present };
+                Task::Propose(ControlBody::ReportImport(report))
+            }
+        })
+    }
+
+    fn install(&self, set: &Arc<KeySet>, record: &KeyRecord, ids: Vec<KeyMaterialId>, complete: bool) -> Option<Task> {
+        if !ids.is_empty() && !self.has_sealing_key {
+            return None;
+        }
+        let mut disabled = false;
+        if complete {
+            let holder = set.holders.get(self.region)?;
+            let kept = self.properties(set, holder)?;
+            // The resource is from an earlier version, which created it during a replay, or from an older copy.
+            if holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
+                return Some(Task::Submit(creation(set, holder.added_at, kept)));
+            }
+            disabled = !kept.enabled;
+        }
+        Some(Task::Install(Install { set: Arc::clone(set), materials: ids, complete, disabled }))
+    }
+
+    /// Returns the properties with which a key resource becomes usable, whatever the origin of its material.
+    fn properties(&self, set: &KeySet, holder: &Holder) -> Option<KeptProperties> {
+        let mut kept = match &holder.status {
+            // Only a key that returns from a backup has kept properties before it is ready.
+            HolderStatus::Creating(initial) => KeptProperties {
+                properties: initial.clone(),
+                enabled: holder.kept.as_ref().is_none_or(|kept| kept.enabled),
+            },
+            HolderStatus::Ready => self.lost_properties(set)?,
+        };
+        // Earlier versions refuse a store with a disabled key that waits for an import.
+        kept.enabled |= set.is_external() && self.control.format_level() < FormatLevel::COPIES;
+        Some(kept)
+    }
+
+    /// Returns the properties of a key resource that was on a lost disk: its own from the control log, otherwise those
+    /// of another holder, the primary first. `None` if the control log has none yet.
+    fn lost_properties(&self, set: &KeySet) -> Option<KeptProperties> {
+        let own = [self.region, &set.primary];
+        let kept = own.into_iter().chain(set.holders.keys()).find_map(|region| set.holders.get(region)?.kept.clone());
+        // If no other Region holds the key, its policy is lost. The default policy keeps the key manageable.
+        kept.or_else(|| {
+            let properties = InitialProperties { policy: (self.default_policy)(&set.account), ..Default::default() };
+            (set.holders.len() == 1).then_some(KeptProperties { properties, enabled: true })
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! Dates that destroy something, and changes that a copy of a store may lack.
+//!
+//! The owner of a key may have cancelled a deletion, or imported material again, after a copy was made. The dates of a
+//! copy are therefore held: they destroy nothing until the owner or an operator decides.
+
+use super::{KeyRecord, Lifecycle};
+use crate::control::InitialProperties;
+use kms_types::{KeyId, KeyMaterialId, KeyState, Timestamp};
+
+/// The scheduled deletion of a key, or the expiry of imported material.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyDate {
+    /// The key.
+    pub key_id: KeyId,
+    /// The material that expires; `None` for the deletion of the key.
+    pub material_id: Option<KeyMaterialId>,
+    /// The date; `None` for the deletion of a primary that waits for its replicas.
+    pub at: Option<Timestamp>,
+}
+
+/// What an operator decides about held dates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resolution {
+    /// The dates take effect, at once if they have passed.
+    Apply,
+    /// The deletions are cancelled, and the material no longer expires.
+    Discard,
+}
+
+/// Properties of a multi-Region key that were changed after a copy of the store was made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Adoption {
+    /// The key resource as the copy had it. A property that a request has changed since then stays.
+    pub copied: std::sync::Arc<KeyRecord>,
+    /// The later properties.
+    pub properties: InitialProperties,
+    /// Whether the key was enabled or disabled later; `None` if neither.
+    pub enabled: Option<bool>,
+}
+
+impl Adoption {
+    /// Returns the key resource with the later properties, or `None` if that changes nothing.
+    #[must_use]
+    pub fn applied_to(&self, present: &KeyRecord) -> Option<KeyRecord> {
+        let (copied, later, mut record) = (&self.copied, &self.properties, present.clone());
+        if (&record.policy, record.policy_names) == (&copied.policy, copied.policy_names) {
+            (record.policy, record.policy_names) = (later.policy.as_str().into(), later.policy_names);
+        }
+        if record.description == copied.description {
+            record.description.clone_from(&later.description);
+        }
+        if record.tags == copied.tags {
+            record.tags.clone_from(&later.tags);
+        }
+        if record.lifecycle == copied.lifecycle {
+            record.lifecycle = match (self.enabled, record.lifecycle) {
+                (_, fixed @ (Lifecycle::Creating | Lifecycle::Deleting { .. })) => fixed,
+                (Some(true), _) => Lifecycle::Enabled,
+                (Some(false), Lifecycle::Enabled) => Lifecycle::Disabled,
+                (Some(false) | None, unchanged) => unchanged,
+            };
+        }
+        (record != *present && record.created_at == copied.created_at).then_some(record)
+    }
+}
+
+impl KeyRecord {
+    /// Returns the scheduled deletion, unless it has begun.
+    #[must_use]
+    pub const fn deletion(&self) -> Option<KeyDate> {
+        let at = match self.lifecycle {
+            Lifecycle::PendingDeletion { deletion_date, .. } => Some(deletion_date),
+            Lifecycle::PendingReplicaDeletion { .. } => None,
+            Lifecycle::Creating | Lifecycle::Enabled | Lifecycle::Disabled | Lifecycle::Deleting { .. } => return None,
+        };
+        Some(KeyDate { key_id: self.key_id, material_id: None, at })
+    }
+
+    /// Returns the scheduled deletion and the expiry of each imported material.
+    pub fn dates(&self) -> impl Iterator<Item = KeyDate> {
+        let expiries = self.materials.iter().filter_map(|version| {
+            let (material_id, at) = (Some(version.material_id), Some(version.expires_at()?));
+            Some(KeyDate { key_id: self.key_id, material_id, at })
+        });
+        self.deletion().into_iter().chain(expiries)
+    }
+
+    /// Returns the key state at a time. Expired material is unusable even if it has not been destroyed.
+    #[must_use]
+    pub fn state_at(&self, now: Timestamp) -> KeyState {
+        let mut permanent = self.materials.iter().filter(|version| !version.is_pending());
+        let has_expired = permanent.any(|version| version.expires_at().is_some_and(|at| at <= now));
+        let is_settled = matches!(self.lifecycle, Lifecycle::Enabled | Lifecycle::Disabled);
+        if has_expired && is_settled { KeyState::PendingImport } else { self.state() }
+    }
+}
