@@ -13,6 +13,7 @@ mod clean_stop;
 mod closed_days;
 mod cloudtrail;
 mod cloudwatch;
+mod copies;
 mod cut_off;
 mod damaged_data;
 mod data_plane;

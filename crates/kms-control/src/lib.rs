@@ -29,13 +29,15 @@ mod wire;
 pub use config::{ControlConfig, Member};
 pub use error::ControlError;
 pub use log_store::LogStore;
+pub use node::inventory::NoAnswer;
 pub use node::{
     ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, LogPosition, MemberPart, MemberStatus,
     PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
 };
 pub use owner::StoreOwner;
 pub use ports::{
-    ByteStream, Connecting, ControlObserver, LocalReplicas, MissingMaterial, OpenTunnel, PeerDialer, PeerRegion,
+    ByteStream, Connecting, ControlObserver, InventoryPage, LocalReplicas, MissingMaterial, OpenTunnel, PeerDialer,
+    PeerRegion,
 };
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
 pub use state_machine::{SnapshotBuilder, StateMachine};

@@ -9,6 +9,7 @@ mod former;
 mod founding;
 mod handover;
 mod introduction;
+pub(crate) mod inventory;
 mod joining;
 mod member_status;
 mod members_file;

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use kms_core::control::{ControlChange, ControlEffect, ControlState};
+use kms_core::copies::StoredKey;
 use kms_service::ReplicaReport;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
@@ -61,6 +62,21 @@ pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {
     /// Returns the multi-Region keys held here without their newest material. Called for every probe, so it must be
     /// quick.
     fn missing_material(&self) -> MissingMaterial;
+
+    /// Lists the keys in this Region's store that follow `after`, about 1 MiB of them.
+    fn inventory(&self, after: Option<KeyId>, with_single_region: bool) -> InventoryPage;
+
+    /// Closes this Region's store for new key material, or opens it again. Ends when no such change is in progress.
+    fn set_closed(&self, closed: bool) -> BoxFuture<'_, ()>;
+}
+
+/// A part of the keys in a Region's store.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct InventoryPage {
+    /// The keys, by key ID.
+    pub keys: Vec<(KeyId, StoredKey)>,
+    /// Whether more keys follow.
+    pub truncated: bool,
 }
 
 /// Keys that a Region holds without their newest material. Cryptography with them fails there.

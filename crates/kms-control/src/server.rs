@@ -212,6 +212,29 @@ impl Peer for PeerService {
         }))
     }
 
+    async fn inventory(
+        &self,
+        request: Request<pb::InventoryRequest>,
+    ) -> Result<Response<pb::InventoryResponse>, Status> {
+        self.caller(&request)?;
+        let asked = request.get_ref();
+        check_addressee(&self.inner, asked.to_node_id)?;
+        let after = (!asked.after_key_id.is_empty()).then(|| KeyId::parse(&asked.after_key_id)).transpose();
+        let after = after.map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+        let page = self.inner.ports.local.inventory(after, asked.with_single_region);
+        Ok(Response::new(crate::node::inventory::page_to_pb(page)))
+    }
+
+    async fn set_closed(
+        &self,
+        request: Request<pb::SetClosedRequest>,
+    ) -> Result<Response<pb::SetClosedResponse>, Status> {
+        self.caller(&request)?;
+        check_addressee(&self.inner, request.get_ref().to_node_id)?;
+        self.inner.ports.local.set_closed(request.get_ref().closed).await;
+        Ok(Response::new(pb::SetClosedResponse {}))
+    }
+
     async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::ProbeResponse>, Status> {
         let region = certified(&request)?;
         let node_id = match request.get_ref().node_id {

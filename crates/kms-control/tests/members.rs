@@ -104,7 +104,7 @@ async fn join(cluster: &mut Cluster, at: usize, index: usize) {
 }
 
 fn remove(index: usize) -> MembershipBody {
-    MembershipBody::BeginRemoval { node_id: index as u64 + 1 }
+    MembershipBody::BeginRemoval { node_id: index as u64 + 1, relies_on: BTreeSet::new() }
 }
 
 /// Waits until exactly these nodes take part in Raft, all with a vote, and all of them know it.
@@ -287,7 +287,12 @@ async fn a_new_node_replaces_a_dead_one() {
     cluster.kill(2).await;
     let writer = Writer::start(&cluster, 0);
     let new = cluster.prepare(region(2), RegionRole::Full).await;
-    change(&cluster, 1, MembershipBody::Replace { node_id: 3, by: new_member(&cluster, new) }).await;
+    change(
+        &cluster,
+        1,
+        MembershipBody::Replace { node_id: 3, by: new_member(&cluster, new), relies_on: BTreeSet::new() },
+    )
+    .await;
     cluster.start_node(new).await;
     voters_are(&cluster, &[0, 1, new]).await;
     cluster.register(new, 2).await;
@@ -308,7 +313,11 @@ async fn a_member_that_was_away_finds_the_others_replaced() {
     for old in [0, 1] {
         let new = cluster.prepare(region(old), RegionRole::Full).await;
         present.retain(|index| *index != old);
-        let replace = MembershipBody::Replace { node_id: old as u64 + 1, by: new_member(&cluster, new) };
+        let replace = MembershipBody::Replace {
+            node_id: old as u64 + 1,
+            by: new_member(&cluster, new),
+            relies_on: BTreeSet::new(),
+        };
         change(&cluster, present[0], replace).await;
         cluster.start_node(new).await;
         present.push(new);

@@ -4,7 +4,7 @@
 //! Region. Both have the form `apply(&mut state, position, &command) -> Applied { outcome, changes, effects }`, without
 //! I/O, clock, randomness or panics. Times, IDs and sealed or wrapped bytes are part of the command. A refusal is an
 //! ordinary outcome, the same on every node. [`reconcile`] compares the two states and returns what this Region still
-//! has to do; [`schedule`] returns what is due.
+//! has to do; [`schedule`] returns what is due; [`copies`] returns where key material is, and what a loss would cost.
 //!
 //! **Who decides.** Each property belongs to one log, and only that log's `apply` decides about it. A value read from a
 //! published state may cause a proposal but never replaces the decision, because another change may be acknowledged at
@@ -31,6 +31,7 @@ pub mod backup;
 pub mod backup_folder;
 pub mod behind;
 pub mod control;
+pub mod copies;
 pub mod orders;
 pub mod reconcile;
 pub mod regional;

@@ -6,6 +6,8 @@
 mod audit_breaks;
 #[path = "control/checkpoints.rs"]
 mod checkpoints;
+#[path = "control/copies.rs"]
+mod copies;
 #[path = "control/directory.rs"]
 mod directory;
 #[path = "control/format_level.rs"]

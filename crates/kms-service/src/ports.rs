@@ -109,6 +109,9 @@ pub enum RegionalLogError {
     /// The command adds key material, and the backup folder cannot be written. The caller can retry.
     #[error("the backup folder of this Region cannot be written")]
     NoBackup,
+    /// The Region's store is being given up, so new key material would be lost with it.
+    #[error("This Region's node is being removed or replaced, and accepts no new key material.")]
+    Leaving,
     /// The store has failed or the node is shutting down.
     #[error("the store of this Region has stopped")]
     Storage,

@@ -17,6 +17,8 @@ mod fault_tolerance;
 mod identity;
 mod init;
 mod keys;
+mod loss;
+mod newest;
 mod node;
 mod node_directory;
 mod promote;

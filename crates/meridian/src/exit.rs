@@ -42,12 +42,24 @@ impl From<Exit> for ExitCode {
 pub(crate) struct Failure {
     exit: Exit,
     message: String,
+    /// Whether the Region runs, but one side does not accept the other's certificate.
+    is_handshake: bool,
 }
 
 impl Failure {
     /// Creates a failure with this exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into() }
+        Self { exit, message: message.into(), is_handshake: false }
+    }
+
+    /// Creates a failure for a Region that runs, but with which the TLS handshake fails.
+    pub(crate) fn handshake(exit: Exit, message: impl Into<String>) -> Self {
+        Self { is_handshake: true, ..Self::new(exit, message) }
+    }
+
+    /// Returns whether the Region runs, but the TLS handshake with it fails.
+    pub(crate) const fn is_handshake(&self) -> bool {
+        self.is_handshake
     }
 
     /// Returns the more useful of two failures: a refusal rather than a missing answer.
@@ -62,12 +74,12 @@ impl Failure {
 
     /// Creates a failure for a wrong command line.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Usage, message: message.into() }
+        Self::new(Exit::Usage, message)
     }
 
     /// Creates a failure for a wrong file.
     pub(crate) fn configuration(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Configuration, message: message.into() }
+        Self::new(Exit::Configuration, message)
     }
 
     /// Creates a failure for damaged data, which a restart does not repair.
@@ -77,12 +89,12 @@ impl Failure {
 
     /// Creates a failure for an unreachable cluster or Region.
     pub(crate) fn unavailable(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Unavailable, message: message.into() }
+        Self::new(Exit::Unavailable, message)
     }
 
     /// Creates a failure for a refused command.
     pub(crate) fn failed(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Failed, message: message.into() }
+        Self::new(Exit::Failed, message)
     }
 }
 

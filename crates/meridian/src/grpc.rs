@@ -8,6 +8,7 @@ mod audit;
 mod backup;
 mod cluster;
 mod connection_use;
+mod copies;
 mod data_plane;
 mod deadline;
 mod drills;
@@ -120,6 +121,7 @@ impl Server {
             pb::audit_server::serve(Arc::new(audit::AuditService::new(node(), shutdown.clone()))),
             pb::backup_server::serve(Arc::new(backup)),
             pb::cluster_server::serve(Arc::new(cluster::ClusterService::new(node()))),
+            pb::copies_server::serve(Arc::new(copies::CopiesService::new(node(), shutdown.clone()))),
             pb::drills_server::serve(Arc::new(drills::DrillsService::new(node()))),
             pb::identity_server::serve(Arc::new(principals::IdentityService::new(node()))),
             pb::members_server::serve(Arc::new(members::MembersService::new(node()))),

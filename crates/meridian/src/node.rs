@@ -7,6 +7,7 @@ pub(crate) mod backups;
 mod beat;
 mod catch_up;
 mod clock_watch;
+mod closure;
 mod configured_files;
 mod destroyed_keys;
 pub(crate) mod handles;
@@ -50,6 +51,7 @@ use audit::history::RecordedEvents;
 use audit::store_trouble::StoreTrouble;
 use backups::Backups;
 use catch_up::CaughtUp;
+use closure::ClosableLog;
 use configured_files::ConfiguredFiles;
 pub(crate) use configured_files::check;
 use futures::FutureExt as _;
@@ -243,12 +245,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         &pending,
         failed,
     )?;
-    let registration = Registration {
-        region: config.region.clone(),
-        role,
-        signer: Arc::clone(&signer),
-        keyring: Arc::clone(&keyring),
-    };
+    let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
     let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
     let identity =
         Arc::new(identities::KnownPrincipals::new(config.partition, &published, &keyring, lease, &principals)?);
@@ -266,7 +263,8 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         addresses: Arc::clone(&addresses),
         review: Arc::clone(&review),
     };
-    let local = local_replicas::LocalReplicas::new(&published, &missing, config.quotas.keys_per_account);
+    let local = local_replicas::LocalReplicas::new(config, &published, &missing);
+    let closure = Arc::clone(&local.closure);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, tls.client(), Arc::clone(&addresses));
     let control = start_control(config, &store, dialer, Arc::new(local), Arc::new(observer), &clock).await?;
@@ -276,7 +274,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let traces = start_traces(config)?;
     let ports = Ports {
         control: proposals(&control, traces.as_ref()),
-        regional,
+        regional: Arc::new(ClosableLog { log: regional, closure, control: control.clone(), node_id: config.node_id }),
         peers: Arc::new(control.clone()),
         clock: Arc::clone(&clock),
         entropy: Arc::clone(&entropy),
@@ -304,6 +302,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         admission,
         call_log,
         keks,
+        keks_destroyed: CancellationToken::new(),
         backups: Backups::open(Arc::clone(&store))?,
         identity,
         caught_up: CaughtUp::default(),

@@ -430,6 +430,14 @@ impl LocalReplicas for Replicas {
         }
     }
 
+    fn inventory(&self, _: Option<KeyId>, _: bool) -> kms_control::InventoryPage {
+        kms_control::InventoryPage::default()
+    }
+
+    fn set_closed(&self, _: bool) -> futures::future::BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     fn missing_material(&self) -> MissingMaterial {
         MissingMaterial { count: 2, keys: [KeyId::multi_region([9; 16])].into() }
     }

@@ -5,8 +5,8 @@
 //! can return to a version that does not support it.
 
 use super::{
-    AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, PutResidencyRules,
-    RecoveryBody,
+    AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, MembershipBody,
+    PutResidencyRules, RecoveryBody,
 };
 use kms_types::NameEpoch;
 
@@ -102,6 +102,9 @@ impl ControlBody {
             Self::Recovery(RecoveryBody::KeepKeys { store_lost: true, .. }) => FormatLevel::SIGNING_KEYS,
             Self::Recovery(_) | Self::DeclareAuditBreak(_) => FormatLevel::RECOVERY,
             Self::PutResidencyRules(body) => body.level(),
+            Self::Membership(
+                MembershipBody::Replace { relies_on, .. } | MembershipBody::BeginRemoval { relies_on, .. },
+            ) if !relies_on.is_empty() => FormatLevel::COPIES,
             Self::Membership(_) | Self::RestoreKeySet(_) | Self::ReportDestroyed(_) => FormatLevel::MEMBERS,
         }
     }

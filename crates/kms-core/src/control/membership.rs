@@ -84,11 +84,16 @@ pub enum MembershipBody {
         node_id: u64,
         /// The new one.
         by: NewMember,
+        /// As for [`Self::BeginRemoval`].
+        relies_on: BTreeSet<u64>,
     },
     /// Begins to remove a Region, which must not be the primary Region of any key. See [`ControlState::removals`].
     BeginRemoval {
         /// Its node.
         node_id: u64,
+        /// Members whose copies the operator's plan counts on. The change is refused unless all of them are present.
+        /// Any entry needs [`super::FormatLevel::COPIES`].
+        relies_on: BTreeSet<u64>,
     },
     /// Ends the replicas of these keys in a Region that is being removed. At most [`RELEASED_MAX`].
     ReleaseReplicas {
@@ -97,7 +102,9 @@ pub enum MembershipBody {
         /// The keys.
         keys: BTreeSet<KeyId>,
     },
-    /// Deletes keys that only this Region holds, because an operator accepts their loss. At most [`RELEASED_MAX`].
+    /// Ends keys that only this Region holds, because an operator accepts their loss. From
+    /// [`super::FormatLevel::COPIES`] on, another holder becomes the primary Region of any other key, whatever its state:
+    /// it may return with the material. At most [`RELEASED_MAX`].
     GiveUpKeys {
         /// The Region's node.
         node_id: u64,
@@ -164,7 +171,7 @@ impl ControlState {
     }
 
     /// Returns whether a Region may get keys. Members that are leaving or lost may not.
-    pub(super) fn takes_keys(&self, region: &RegionName) -> bool {
+    pub(crate) fn takes_keys(&self, region: &RegionName) -> bool {
         self.members.is_empty() || self.member_of(region).is_some_and(|entry| entry.standing == MemberStanding::Present)
     }
 }

@@ -141,6 +141,9 @@ pub enum Refusal {
     /// No such node is a member.
     #[error("the node is not a member of the cluster")]
     MemberNotFound,
+    /// A member that the plan of the change counts on has left.
+    #[error("a Region whose keys the plan counts on was removed or replaced meanwhile")]
+    MembersChanged,
     /// The Region still holds keys.
     #[error("the Region still holds keys")]
     KeysRemain,

@@ -56,12 +56,20 @@ fn a_region_joins_with_a_number_of_its_own_and_may_then_register() {
 #[test]
 fn a_region_leaves_after_its_keys() {
     let mut log = log();
-    log.refuses(&a(), change(MembershipBody::BeginRemoval { node_id: 1 }), Refusal::KeysRemain);
-    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2 }));
+    log.refuses(
+        &a(),
+        change(MembershipBody::BeginRemoval { node_id: 1, relies_on: BTreeSet::new() }),
+        Refusal::KeysRemain,
+    );
+    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     let to_b = UpdatePrimary { key_id: key(), from: a(), to: b(), expected_epoch: 1 };
     log.refuses(&a(), ControlBody::UpdatePrimary(to_b), Refusal::RegionUnknown);
     log.refuses(&a(), change(MembershipBody::FinishRemoval { node_id: 2 }), Refusal::KeysRemain);
-    log.refuses(&a(), change(MembershipBody::BeginRemoval { node_id: 1 }), Refusal::KeysRemain);
+    log.refuses(
+        &a(),
+        change(MembershipBody::BeginRemoval { node_id: 1, relies_on: BTreeSet::new() }),
+        Refusal::KeysRemain,
+    );
     let keys = BTreeSet::from([key()]);
     log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: keys.clone() }));
     assert!(!log.state.key_set(&key()).unwrap().is_held_by(&b()));
@@ -82,7 +90,7 @@ fn keys_that_only_a_leaving_region_holds_are_given_up_and_no_others() {
     log.refuses(&a(), give_up(9), Refusal::MemberNotFound);
     log.does(&b(), give_up(1));
     assert!(log.state.key_set(&key()).is_some(), "another Region holds the key");
-    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2 }));
+    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: BTreeSet::from([key()]) }));
     log.does(&b(), give_up(1));
     assert!(log.state.key_set(&key()).is_none());
@@ -94,7 +102,7 @@ fn a_region_that_had_left_returns_with_a_new_node() {
     let mut log = log();
     let keys = BTreeSet::from([key()]);
     let before = log.state.region(&b()).unwrap().registered_at;
-    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2 }));
+    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys }));
     log.does(&a(), change(MembershipBody::FinishRemoval { node_id: 2 }));
     log.refuses(&a(), change(MembershipBody::Add(node(2, b()))), Refusal::MemberExists);
@@ -112,14 +120,22 @@ fn the_last_region_that_holds_keys_stays() {
     let witness = NewMember { witness: true, ..node(2, b()) };
     log.does(&a(), change(MembershipBody::Record(vec![node(1, a()), witness])));
     log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
-    log.refuses(&a(), change(MembershipBody::BeginRemoval { node_id: 1 }), Refusal::LastMember);
+    log.refuses(
+        &a(),
+        change(MembershipBody::BeginRemoval { node_id: 1, relies_on: BTreeSet::new() }),
+        Refusal::LastMember,
+    );
 }
 
 #[test]
 fn a_new_node_takes_over_the_keys_of_a_region() {
     let mut log = log();
-    let replace = MembershipBody::Replace { node_id: 2, by: node(3, b()) };
-    log.refuses(&a(), change(MembershipBody::Replace { node_id: 2, by: node(3, c()) }), Refusal::RoleMismatch);
+    let replace = MembershipBody::Replace { node_id: 2, by: node(3, b()), relies_on: BTreeSet::new() };
+    log.refuses(
+        &a(),
+        change(MembershipBody::Replace { node_id: 2, by: node(3, c()), relies_on: BTreeSet::new() }),
+        Refusal::RoleMismatch,
+    );
     log.does(&a(), change(replace.clone()));
     log.does(&a(), change(replace));
     assert_eq!((standing(&log, 2), standing(&log, 3)), (Some(MemberStanding::Removed), Some(MemberStanding::Present)));
@@ -138,7 +154,7 @@ fn a_lost_majority_is_given_up_once() {
     assert_eq!((log.state.group_epoch(), standing(&log, 2)), (1, Some(MemberStanding::Lost)));
     // Its keys wait for a new node.
     assert!(log.state.key_set(&key()).unwrap().is_held_by(&b()));
-    log.does(&a(), change(MembershipBody::Replace { node_id: 2, by: node(3, b()) }));
+    log.does(&a(), change(MembershipBody::Replace { node_id: 2, by: node(3, b()), relies_on: BTreeSet::new() }));
 }
 
 /// The leader connects every member that takes part. A lost one may return with a log that the others do not have.
@@ -147,7 +163,7 @@ fn a_lost_member_never_takes_part_again_while_its_region_is_removed() {
     let mut log = log();
     let (nodes, keys) = (BTreeSet::from([2]), BTreeSet::from([key()]));
     log.does(&a(), change(MembershipBody::DeclareLost { nodes, expected_epoch: 0 }));
-    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2 }));
+    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     assert_eq!(standing(&log, 2), Some(MemberStanding::Removed));
     assert_eq!(log.state.removals().map(|entry| entry.node.node_id).collect::<Vec<_>>(), [2]);
     log.refuses(&a(), change(MembershipBody::FinishRemoval { node_id: 2 }), Refusal::KeysRemain);
@@ -159,7 +175,7 @@ fn a_lost_member_never_takes_part_again_while_its_region_is_removed() {
 #[test]
 fn a_node_that_was_replaced_does_not_take_its_region_with_it() {
     let mut log = log();
-    log.does(&a(), change(MembershipBody::Replace { node_id: 2, by: node(3, b()) }));
+    log.does(&a(), change(MembershipBody::Replace { node_id: 2, by: node(3, b()), relies_on: BTreeSet::new() }));
     assert!(log.state.removals().next().is_none());
     let keys = BTreeSet::from([key()]);
     log.refuses(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys }), Refusal::MemberNotFound);
@@ -171,7 +187,7 @@ fn a_node_that_was_replaced_does_not_take_its_region_with_it() {
 #[test]
 fn a_removal_ends_when_the_other_regions_are_lost() {
     let mut log = log();
-    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2 }));
+    log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
     log.does(&b(), change(MembershipBody::DeclareLost { nodes: BTreeSet::from([1]), expected_epoch: 0 }));
     assert_eq!(standing(&log, 2), Some(MemberStanding::Present));
     let to_b = UpdatePrimary { key_id: key(), from: a(), to: b(), expected_epoch: 1 };

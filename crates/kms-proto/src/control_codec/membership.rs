@@ -88,10 +88,10 @@ pub(super) fn command(body: &MembershipBody) -> pb::ChangeMembers {
             Change::Record(pb::Members { members: founders.iter().map(member).collect() })
         }
         MembershipBody::Add(added) => Change::Add(member(added)),
-        MembershipBody::Replace { node_id, by } => {
+        MembershipBody::Replace { node_id, by, .. } => {
             Change::Replace(pb::ReplaceMember { node_id: *node_id, by: Some(member(by)) })
         }
-        MembershipBody::BeginRemoval { node_id } => Change::BeginRemoval(*node_id),
+        MembershipBody::BeginRemoval { node_id, .. } => Change::BeginRemoval(*node_id),
         MembershipBody::ReleaseReplicas { node_id, keys } => {
             Change::ReleaseReplicas(pb::ReleaseReplicas { node_id: *node_id, key_ids: key_ids(keys) })
         }
@@ -104,18 +104,27 @@ pub(super) fn command(body: &MembershipBody) -> pb::ChangeMembers {
             Change::DeclareLost(pb::DeclareLost { nodes, expected_epoch: *expected_epoch })
         }
     };
-    pb::ChangeMembers { change: Some(change) }
+    let relies_on = match body {
+        MembershipBody::Replace { relies_on, .. } | MembershipBody::BeginRemoval { relies_on, .. } => {
+            relies_on.iter().copied().collect()
+        }
+        _ => Vec::new(),
+    };
+    pb::ChangeMembers { change: Some(change), relies_on }
 }
 
 pub(super) fn parse_command(format: Format, m: pb::ChangeMembers) -> Result<MembershipBody, FormatError> {
+    let relies_on = m.relies_on.into_iter().collect();
     Ok(match format.required(m.change, "change of members")? {
         Change::Record(m) => {
             let members = m.members.into_iter().map(|m| parse_member(format, Some(m)));
             MembershipBody::Record(members.collect::<Result<_, _>>()?)
         }
         Change::Add(m) => MembershipBody::Add(parse_member(format, Some(m))?),
-        Change::Replace(m) => MembershipBody::Replace { node_id: m.node_id, by: parse_member(format, m.by)? },
-        Change::BeginRemoval(node_id) => MembershipBody::BeginRemoval { node_id },
+        Change::Replace(m) => {
+            MembershipBody::Replace { node_id: m.node_id, by: parse_member(format, m.by)?, relies_on }
+        }
+        Change::BeginRemoval(node_id) => MembershipBody::BeginRemoval { node_id, relies_on },
         Change::ReleaseReplicas(m) => {
             MembershipBody::ReleaseReplicas { node_id: m.node_id, keys: parse_key_ids(format, &m.key_ids)? }
         }

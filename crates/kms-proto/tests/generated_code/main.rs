@@ -9,9 +9,10 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-const FILES: [&str; 16] = [
+const FILES: &[&str] = &[
     "kms/v1/kms",
     "cluster/v1/cluster",
+    "cluster/v1/copies",
     "cluster/v1/drills",
     "cluster/v1/identity",
     "cluster/v1/recovery",
@@ -46,7 +47,8 @@ fn the_generated_code_matches_the_proto_files() {
 /// Returns the name and the content of each file.
 fn generate() -> Vec<(String, Vec<u8>)> {
     let root = Path::new(CRATE).join("../../proto");
-    let descriptors = protox::compile(FILES.map(|name| root.join(format!("meridian/{name}.proto"))), [&root]).unwrap();
+    let descriptors =
+        protox::compile(FILES.iter().map(|name| root.join(format!("meridian/{name}.proto"))), [&root]).unwrap();
     let mut files = vec![("descriptors.bin".to_owned(), descriptors.encode_to_vec())];
     let requests = descriptors.file.into_iter().map(|file| (Module::from_protobuf_package_name(file.package()), file));
     let modules = Config::new()

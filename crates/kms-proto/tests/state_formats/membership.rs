@@ -20,8 +20,9 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
     let changes = [
         ("record-members", MembershipBody::Record(vec![node(1, virginia()), node(2, ireland())])),
         ("add-member", MembershipBody::Add(node(4, ireland()))),
-        ("replace-member", MembershipBody::Replace { node_id: 1, by: node(5, virginia()) }),
-        ("begin-removal", MembershipBody::BeginRemoval { node_id: 300 }),
+        ("replace-member", MembershipBody::Replace { node_id: 1, by: node(5, virginia()), relies_on: BTreeSet::new() }),
+        ("begin-removal", MembershipBody::BeginRemoval { node_id: 300, relies_on: BTreeSet::new() }),
+        ("begin-removal-relying", MembershipBody::BeginRemoval { node_id: 300, relies_on: BTreeSet::from([1, 2]) }),
         ("release-replicas", MembershipBody::ReleaseReplicas { node_id: 3, keys: BTreeSet::from([multi()]) }),
         ("give-up-keys", MembershipBody::GiveUpKeys { node_id: 3, keys: BTreeSet::from([multi()]) }),
         ("finish-removal", MembershipBody::FinishRemoval { node_id: 3 }),
@@ -60,8 +61,10 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
     let change = prop_oneof![
         vec(member(), 0..4).prop_map(MembershipBody::Record),
         member().prop_map(MembershipBody::Add),
-        (any::<u64>(), member()).prop_map(|(node_id, by)| MembershipBody::Replace { node_id, by }),
-        any::<u64>().prop_map(|node_id| MembershipBody::BeginRemoval { node_id }),
+        (any::<u64>(), member(), btree_set(any::<u64>(), 0..3))
+            .prop_map(|(node_id, by, relies_on)| MembershipBody::Replace { node_id, by, relies_on }),
+        (any::<u64>(), btree_set(any::<u64>(), 0..3))
+            .prop_map(|(node_id, relies_on)| MembershipBody::BeginRemoval { node_id, relies_on }),
         (any::<u64>(), btree_set(key(), 0..4))
             .prop_map(|(node_id, keys)| MembershipBody::ReleaseReplicas { node_id, keys }),
         (any::<u64>(), btree_set(key(), 0..4)).prop_map(|(node_id, keys)| MembershipBody::GiveUpKeys { node_id, keys }),

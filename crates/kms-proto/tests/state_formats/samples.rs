@@ -246,6 +246,7 @@ fn outcomes() -> Vec<(&'static str, ControlOutcome)> {
         ("residency-version", Refusal::ResidencyVersion { current: 3 }),
         ("member-exists", Refusal::MemberExists),
         ("member-not-found", Refusal::MemberNotFound),
+        ("members-changed", Refusal::MembersChanged),
         ("keys-remain", Refusal::KeysRemain),
         ("last-member", Refusal::LastMember),
         ("too-many-members", Refusal::TooManyMembers),

@@ -143,6 +143,7 @@ pub(crate) fn outcome() -> impl Strategy<Value = ControlOutcome> {
         Refusal::SealingKeyMismatch,
         Refusal::MemberExists,
         Refusal::MemberNotFound,
+        Refusal::MembersChanged,
         Refusal::KeysRemain,
         Refusal::LastMember,
         Refusal::TooManyMembers,

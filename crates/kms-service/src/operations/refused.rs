@@ -143,6 +143,7 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
         | Refusal::SealingKeyMismatch
         | Refusal::MemberExists
         | Refusal::MemberNotFound
+        | Refusal::MembersChanged
         | Refusal::KeysRemain
         | Refusal::LastMember
         | Refusal::TooManyMembers

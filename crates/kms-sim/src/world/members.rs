@@ -98,9 +98,9 @@ impl World {
         let region = self.sites[at].region.clone();
         let has_own = self.latest.state.key_sets().any(|set| set.primary == region);
         let body = if remove && !has_own {
-            MembershipBody::BeginRemoval { node_id }
+            MembershipBody::BeginRemoval { node_id, relies_on: BTreeSet::new() }
         } else {
-            MembershipBody::Replace { node_id, by: self.new_member(&region) }
+            MembershipBody::Replace { node_id, by: self.new_member(&region), relies_on: BTreeSet::new() }
         };
         self.change_members(body);
     }

@@ -319,7 +319,7 @@ impl<'a> Print<'a> {
                 self.put(33);
                 self.number(*node_id);
             }
-            MembershipBody::BeginRemoval { node_id } => {
+            MembershipBody::BeginRemoval { node_id, .. } => {
                 self.put(34);
                 self.number(*node_id);
             }

@@ -59,10 +59,11 @@ impl World {
             }
             (Request::Leave, _) => match self.move_a_primary_away(at) {
                 Some(moving) => moving,
-                None => self.change_members(MembershipBody::BeginRemoval { node_id }),
+                None => self.change_members(MembershipBody::BeginRemoval { node_id, relies_on: Default::default() }),
             },
             (Request::Replace, _) => {
-                let body = MembershipBody::Replace { node_id, by: self.new_member(&region) };
+                let body =
+                    MembershipBody::Replace { node_id, by: self.new_member(&region), relies_on: Default::default() };
                 self.can_spare(at) && self.change_members(body)
             }
             (_, None) => false,

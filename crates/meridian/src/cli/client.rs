@@ -9,6 +9,7 @@ use kms_proto::cluster::v1::access_client::AccessClient;
 use kms_proto::cluster::v1::audit_client::AuditClient;
 use kms_proto::cluster::v1::backup_client::BackupClient;
 use kms_proto::cluster::v1::cluster_client::ClusterClient;
+use kms_proto::cluster::v1::copies_client::CopiesClient;
 use kms_proto::cluster::v1::drills_client::DrillsClient;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::members_client::MembersClient;
@@ -168,6 +169,14 @@ impl Client {
         Ok(MembersClient::new(self.channel(region)?))
     }
 
+    /// Returns the service of one Region that finds the usable copies of keys.
+    ///
+    /// # Errors
+    /// Fails for an unknown Region or an address that cannot be dialled.
+    pub(super) fn copies(&self, region: &RegionName) -> anyhow::Result<CopiesClient> {
+        Ok(CopiesClient::new(self.channel(region)?))
+    }
+
     /// Returns the `host:port` of a Region's gRPC services.
     pub(super) fn address_of(&self, region: &RegionName) -> Option<&str> {
         self.cluster.endpoints.iter().find(|(known, _)| known == region).map(|(_, address)| address.as_str())
@@ -226,19 +235,27 @@ impl Client {
     /// # Errors
     /// Fails when no Region answers within the time that an election may take.
     pub(super) async fn living(&self, preferred: &RegionName) -> anyhow::Result<RegionName> {
+        let answers = self.statuses_once_started(|region| region == preferred).await?;
+        let answered = answers.iter().filter_map(|(region, answer)| Some((region, answer.as_ref().ok()?)));
+        // A witness answers too, but knows no keys.
+        let best = answered.min_by_key(|(region, status)| (*region != preferred, status.role == "witness"));
+        Ok(best.map_or(preferred, |(region, _)| region).clone())
+    }
+
+    /// Returns [`Self::statuses`] as soon as at least one Region answers.
+    ///
+    /// # Errors
+    /// Fails when no Region answers within the time that a start may take.
+    pub(super) async fn statuses_once_started(
+        &self,
+        enough: impl Fn(&RegionName) -> bool,
+    ) -> anyhow::Result<Vec<StatusAnswer>> {
         let began = Instant::now();
         let (patience, start) = (self.change_timeout(), self.remaining().unwrap_or(START_TIMEOUT));
         loop {
-            let answers = self.statuses(|region| region == preferred).await?;
-            let answered =
-                |region: &RegionName| answers.iter().any(|(known, answer)| known == region && answer.is_ok());
-            if answered(preferred) {
-                return Ok(preferred.clone());
-            }
-            // A witness answers too, but knows no keys.
-            let others = answers.iter().filter_map(|(region, answer)| Some((region, answer.as_ref().ok()?)));
-            if let Some((region, _)) = others.min_by_key(|(_, status)| status.role == "witness") {
-                return Ok(region.clone());
+            let answers = self.statuses(&enough).await?;
+            if answers.iter().any(|(_, answer)| answer.is_ok()) {
+                return Ok(answers);
             }
             let reason = answers.into_iter().filter_map(|(_, answer)| answer.err()).reduce(Failure::or_more_telling);
             let reason = reason.unwrap_or_else(|| Failure::unavailable("the cluster has no Region"));
@@ -394,7 +411,10 @@ pub(super) fn failure(region: &RegionName, status: &Status) -> Failure {
     let code = status.metadata().get("x-meridian-error").and_then(|value| value.to_str().ok());
     let reason = describe_status(status);
     let code = code.map(|code| format!("{code}: ")).unwrap_or_default();
-    Failure::new(exit, format!("Region {region}: {code}{reason}"))
+    let message = format!("Region {region}: {code}{reason}");
+    // HTTP/2 passes on only the text of rustls's error.
+    let is_tls = ["invalid peer certificate", "received fatal alert"].iter().any(|text| reason.contains(text));
+    if is_tls { Failure::handshake(exit, message) } else { Failure::new(exit, message) }
 }
 
 /// Describes a status. One that was created on this machine has its reason in its sources.

@@ -3,11 +3,12 @@
 use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::describe;
+use super::newest::{self, Described};
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use kms_proto::cluster::v1::{DescribeKeyRequest, DescribeKeyResponse, KeySummary, ListKeysRequest};
+use kms_proto::cluster::v1::{DescribeKeyResponse, KeySummary, ListKeysRequest};
 use kms_types::RegionName;
 use serde_json::{Value, json};
 
@@ -24,7 +25,7 @@ pub(crate) struct KeysArgs {
     command: KeysCommand,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Region to ask [default: the first that responds].
+    /// Region to ask [default: the first that responds; for one key, a Region with its newest state].
     #[arg(long, value_name = "REGION", global = true)]
     region: Option<String>,
     /// Output format.
@@ -71,26 +72,15 @@ pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
     })
 }
 
-/// Describes a key in the given Region, or in the first Region that answers and has it.
+/// Describes a key in the given Region, or else where its state is newest.
 ///
 /// # Errors
-/// The last Region's failure when none knows the key.
-pub(super) async fn describe_key(
-    client: &Client,
-    region: Option<&str>,
-    key: &str,
-) -> anyhow::Result<(RegionName, DescribeKeyResponse)> {
-    let mut last = Failure::unavailable("the cluster has no Region");
-    for region in candidates(client, region).await? {
-        let request = DescribeKeyRequest { key_id: key.to_owned() };
-        let mut operator = client.operator(&region)?;
-        match within(&region, client.answer_timeout(), operator.describe_key(request)).await {
-            Ok(described) => return Ok((region, described)),
-            // "Not found" is more useful than "not reachable".
-            Err(failure) => last = last.or_more_telling(failure),
-        }
-    }
-    Err(last.into())
+/// Fails when the key is not found, or no Region answers.
+pub(super) async fn describe_key(client: &Client, region: Option<&str>, key: &str) -> anyhow::Result<Described> {
+    let Some(region) = region else { return newest::describe_key(client, key).await };
+    let region = client.known(region)?;
+    let described = newest::describe_in(client, &region, key).await??;
+    Ok((region, described))
 }
 
 async fn list(client: &Client, region: Option<&str>, only: bool) -> anyhow::Result<(RegionName, Vec<KeySummary>)> {

@@ -1,14 +1,18 @@
 //! `meridian promote`: moves a key's primary Region, also while the present one is down. Shows a plan first, unless the
 //! operator has agreed in advance.
 
+use super::Runtime;
 use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
+use super::keys::summary;
+use super::newest;
 use crate::exit::{Exit, Failure, exit_of};
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::Args;
 use kms_proto::kms::v1::{PromotePlan, PromoteRequest, PromoteResponse, PromoteResult};
+use kms_types::RegionName;
 use serde_json::{Value, json};
 
 /// Move the primary Region of a multi-Region key to a Region that holds a replica.
@@ -47,9 +51,38 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
     let target = client.known(&args.to)?;
     let runtime = super::runtime()?;
     let asked = runtime.block_on(client.living(&target))?;
+    let outcome = promote(&runtime, &client, &asked, &args.key, &args)?;
+    let Outcome::NoPlan(refused) = outcome else { return Ok(()) };
+    if !newest::is_alias(&args.key) {
+        return Err(refused);
+    }
+    // Each Region has its own aliases.
+    let (region, described) = runtime.block_on(newest::describe_key(&client, &args.key))?;
+    let key_id = &summary(&described)?.key_id;
+    output::note(format_args!("In {region}, {} is the key {key_id}.", args.key));
+    match promote(&runtime, &client, &asked, key_id, &args)? {
+        Outcome::Done => Ok(()),
+        Outcome::NoPlan(refused) => Err(refused),
+    }
+}
+
+/// How an attempt ended.
+enum Outcome {
+    Done,
+    /// The Region refused to plan, for example because it does not know the key.
+    NoPlan(anyhow::Error),
+}
+
+/// Plans and promotes through the Region `asked`.
+fn promote(
+    runtime: &Runtime,
+    client: &Client,
+    asked: &RegionName,
+    key: &str,
+    args: &PromoteArgs,
+) -> anyhow::Result<Outcome> {
     let ask = |plan_hash: String, unreviewed: bool| {
-        let request = PromoteRequest { key_id: args.key.clone(), to_region: args.to.clone(), plan_hash, unreviewed };
-        let (client, asked) = (&client, &asked);
+        let request = PromoteRequest { key_id: key.to_owned(), to_region: args.to.clone(), plan_hash, unreviewed };
         async move {
             let mut keys = client.keys(asked)?;
             anyhow::Ok(within(asked, client.change_timeout(), keys.promote(request)).await?)
@@ -62,7 +95,7 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
                 if args.output == Format::Table {
                     show_plan(&plan, args.output)?;
                 }
-                return show_result(&plan, &result, args.output);
+                return show_result(&plan, &result, args.output).map(|()| Outcome::Done);
             }
             // An earlier version returns the plan.
             Ok(_) => {}
@@ -71,7 +104,10 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
             Err(error) => return Err(error),
         }
     }
-    let plan = runtime.block_on(ask(String::new(), false))?.plan.context("the Region's answer has no plan in it")?;
+    let plan = match runtime.block_on(ask(String::new(), false)) {
+        Err(error) if exit_of(&error) == Exit::Failed => return Ok(Outcome::NoPlan(error)),
+        answer => answer?.plan.context("the Region's answer has no plan in it")?,
+    };
     if args.plan || !plan.obstacles.is_empty() || args.output == Format::Table {
         show_plan(&plan, args.output)?;
     }
@@ -79,7 +115,7 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
         return Err(Failure::failed(format!("cannot promote: {}", plan.obstacles.join("; "))).into());
     }
     if args.plan {
-        return Ok(());
+        return Ok(Outcome::Done);
     }
     confirm(
         &format!("Move the primary of {} from {} to {}?", plan.key_id, plan.from_region, plan.to_region),
@@ -87,7 +123,7 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
     )?;
     let answer = runtime.block_on(ask(plan.plan_hash.clone(), false))?;
     let result = answer.result.context("the Region did not report whether it promoted")?;
-    show_result(&plan, &result, args.output)
+    show_result(&plan, &result, args.output).map(|()| Outcome::Done)
 }
 
 fn show_plan(plan: &PromotePlan, format: Format) -> anyhow::Result<()> {

@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use kms_proto::cluster::v1::{AffectedKey, GiveUpRequest, SurveyRequest, SurveyResponse, SyncRequest};
 use kms_types::RegionName;
 use plan::{Finding, Plan};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -104,8 +105,10 @@ async fn find_out(client: &Client) -> anyhow::Result<Finding> {
     let began = Instant::now();
     let mut before = None;
     loop {
-        let unsettled = match Finding::of(survey(client).await?) {
+        let (surveys, causes) = survey(client).await?;
+        let unsettled = match Finding::of(surveys) {
             Ok(Finding::Lost(mut plan)) => {
+                plan.causes = lost_for_certain(&plan, causes)?;
                 let hash = plan.hash();
                 if before.as_ref() == Some(&hash) {
                     plan.keys = affected_keys(client, &plan).await?;
@@ -125,21 +128,37 @@ async fn find_out(client: &Client) -> anyhow::Result<Finding> {
     }
 }
 
-/// Asks every Region that answers what it has.
-async fn survey(client: &Client) -> anyhow::Result<Vec<SurveyResponse>> {
-    let mut surveys = Vec::new();
-    for (region, status) in client.statuses(|_| false).await? {
+/// Asks every Region that answers what it has. Also returns why the others did not answer.
+async fn survey(client: &Client) -> anyhow::Result<(Vec<SurveyResponse>, Vec<(RegionName, Failure)>)> {
+    let (mut surveys, mut causes) = (Vec::new(), Vec::new());
+    for (region, status) in client.statuses_once_started(|_| false).await? {
         match status {
             Ok(_) => surveys.push(ask(client, &region, SurveyRequest::default()).await?),
-            Err(failure) if failure.is_unavailable() => {}
+            Err(failure) if failure.is_unavailable() => causes.push((region, failure)),
             // A Region that refuses is alive.
             Err(failure) => return Err(failure.into()),
         }
     }
-    if surveys.is_empty() {
-        return Err(Failure::unavailable("no Region of the cluster answers").into());
+    Ok((surveys, causes))
+}
+
+/// Returns why each Region did not answer, by its name.
+///
+/// # Errors
+/// Fails if the plan would give up a node that runs.
+fn lost_for_certain(plan: &Plan, causes: Vec<(RegionName, Failure)>) -> Result<BTreeMap<String, String>, Failure> {
+    let lost = plan.lost_regions();
+    let running =
+        causes.iter().filter(|(region, it)| it.is_handshake() && lost.iter().any(|lost| lost == region.as_str()));
+    let running: Vec<String> = running.map(|(_, cause)| cause.to_string()).collect();
+    if running.is_empty() {
+        return Ok(causes.into_iter().map(|(region, cause)| (region.to_string(), cause.to_string())).collect());
     }
-    Ok(surveys)
+    Err(Failure::unavailable(format!(
+        "these Regions are not lost: their nodes run, but a certificate is not accepted ({}). Install valid certificates \
+         (`meridian certificates renew`), or stop these nodes to give them up",
+        running.join("; ")
+    )))
 }
 
 async fn ask(client: &Client, region: &RegionName, request: SurveyRequest) -> anyhow::Result<SurveyResponse> {
@@ -147,12 +166,12 @@ async fn ask(client: &Client, region: &RegionName, request: SurveyRequest) -> an
     Ok(within(region, client.answer_timeout(), recovery.survey(request)).await?)
 }
 
-/// Returns the keys whose primary Region, or all of whose Regions, are lost.
+/// Returns the keys whose primary Region is lost, or of whose material no survivor has a usable copy.
 async fn affected_keys(client: &Client, plan: &Plan) -> anyhow::Result<Vec<AffectedKey>> {
     let leader = client.known(&plan.leader.region)?;
     let (mut keys, mut after_key_id) = (Vec::new(), String::new());
     loop {
-        let request = SurveyRequest { lost_regions: plan.lost_regions(), after_key_id };
+        let request = SurveyRequest { lost_regions: plan.lost_regions(), after_key_id, with_keys: true };
         let page = ask(client, &leader, request).await?;
         keys.extend(page.affected_keys);
         match keys.last() {

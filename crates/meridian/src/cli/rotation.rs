@@ -3,7 +3,8 @@
 use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
-use super::keys::{describe_key, summary};
+use super::keys::summary;
+use super::newest;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
@@ -51,7 +52,10 @@ pub(crate) fn run(args: RotationArgs) -> anyhow::Result<()> {
         client.known(region)?;
     }
     let runtime = super::runtime()?;
-    let (_, described) = runtime.block_on(describe_key(&client, None, &key))?;
+    let (region, mut described) = runtime.block_on(newest::describe_key(&client, &key))?;
+    if let Some(seen) = described.key.as_ref().filter(|key| key.multi_region && key.staged_material_id.is_empty()) {
+        described = runtime.block_on(newest::confirmed(&client, &region, &seen.key_id))?;
+    }
     let key = summary(&described)?;
     if key.staged_material_id.is_empty() {
         return Err(Failure::failed(format!("no rotation of {} is in progress", key.key_id)).into());

@@ -1,14 +1,17 @@
 //! `meridian status`: the state of every Region of a cluster, as each reports it.
 
+mod group;
 mod outlook;
+mod redundancy;
 
 use super::client::{Client, StatusAnswer};
 use super::cluster::ClusterArgs;
-use crate::exit::{Exit, Failure};
+use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_proto::cluster::v1::StatusResponse;
 use outlook::Outlook;
+use redundancy::Redundancy;
 use serde_json::json;
 
 /// Show the state of every Region: role in the control log, position, keys, and the Regions that it reaches.
@@ -19,8 +22,8 @@ Examples:
   meridian status --cluster prod/cluster.toml
   meridian status --output json | jq '.regions[] | select(.reachable | not) | .region'
 
-The exit code is 0 when every Region answers, one leads and reaches the others, and none lacks key material
-that it is to install; 69 otherwise.")]
+The exit code is 0 when every Region answers, one leads and reaches all others in one group, none waits for
+`meridian region trust`, and none lacks key material that it is to install; 69 otherwise.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -31,24 +34,32 @@ pub(crate) struct StatusArgs {
 
 pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
     let client = Client::new(args.cluster.find()?)?;
-    let answers = super::runtime()?.block_on(client.statuses(|_| false))?;
+    let runtime = super::runtime()?;
+    let answers = runtime.block_on(client.statuses(|_| false))?;
+    let outlook = Outlook::of(&answers, runtime.block_on(Redundancy::ask(&client, &answers)));
     match args.output {
         Format::Table => {
             print_table(&answers);
-            Outlook::of(&answers).sentences().iter().for_each(output::line);
+            outlook.sentences().iter().for_each(output::line);
         }
-        Format::Json => print_json(&answers)?,
+        Format::Json => print_json(&answers, &outlook)?,
     }
-    let silent: Vec<&str> =
-        answers.iter().filter(|(_, answer)| answer.is_err()).map(|(region, _)| region.as_str()).collect();
-    if !silent.is_empty() {
-        let silent = silent.join(", ");
-        return Err(Failure::new(Exit::Unavailable, format!("these Regions do not answer: {silent}")).into());
-    }
-    match Outlook::of(&answers).problem() {
+    match silence(&answers).or_else(|| outlook.problem()) {
         Some(problem) => Err(Failure::unavailable(problem).into()),
         None => Ok(()),
     }
+}
+
+/// Names the Regions that gave no status; `None` if all did.
+fn silence(answers: &[StatusAnswer]) -> Option<String> {
+    let kinds =
+        [(false, "these Regions do not answer"), (true, "these Regions run, but a certificate is not accepted")];
+    let sentences = kinds.into_iter().filter_map(|(is_handshake, text)| {
+        let failed = answers.iter().filter(|(_, it)| it.as_ref().is_err_and(|it| it.is_handshake() == is_handshake));
+        let regions: Vec<&str> = failed.map(|(region, _)| region.as_str()).collect();
+        (!regions.is_empty()).then(|| format!("{text}: {}", regions.join(", ")))
+    });
+    sentences.reduce(|first, second| format!("{first}; {second}"))
 }
 
 fn material(status: &StatusResponse) -> String {
@@ -130,7 +141,7 @@ fn print_table(answers: &[StatusAnswer]) {
     }
 }
 
-fn print_json(answers: &[StatusAnswer]) -> anyhow::Result<()> {
+fn print_json(answers: &[StatusAnswer], outlook: &Outlook) -> anyhow::Result<()> {
     let regions: Vec<_> = answers
         .iter()
         .map(|(region, answer)| match answer {
@@ -142,14 +153,17 @@ fn print_json(answers: &[StatusAnswer]) -> anyhow::Result<()> {
             Err(failure) => json!({ "region": region.as_str(), "reachable": false, "error": failure.to_string() }),
         })
         .collect();
-    let outlook = Outlook::of(answers);
+    let (group, counted) = (&outlook.group, outlook.redundancy.0.as_ref().ok());
     output::json(&json!({
         "regions": regions,
         "regions_up": outlook.answering,
-        "control_changes_work": outlook.leads() && outlook.spare_for_control().is_some(),
-        "can_lose_before_control_changes_stop": outlook.spare_for_control().unwrap_or(0),
-        "can_lose_before_cryptography_stops": outlook.least_living_holders.map(|holders| holders.saturating_sub(1)),
-        "cut_off_regions": outlook.cut_off,
+        "control_changes_work": group.leader.is_some() && group.spare().is_some(),
+        "can_lose_before_control_changes_stop": group.spare().unwrap_or(0),
+        "can_lose_before_cryptography_stops": outlook.redundancy.spare(),
+        "keys_without_usable_copy": counted.map(|counted| counted.without_copy_count),
+        "keys_with_unknown_copies": counted.map(|counted| counted.unknown_count),
+        "cut_off_regions": group.cut_off,
+        "regions_in_other_groups": group.strangers,
         "joining_regions": outlook.joining,
         "outlook": outlook.sentences(),
     }))
@@ -180,6 +194,8 @@ fn region_json(status: &StatusResponse) -> serde_json::Value {
         "keys_behind": status.keys_behind,
         "keys_not_installed": status.keys_not_installed,
         "joining": status.joining,
+        "awaits_trust": status.awaits_trust,
+        "group_epoch": status.group_epoch,
         "keys_staged": status.keys_staged,
         "identity_lease_ms": status.identity_lease_ms,
         "identity_confirmed_age_ms": status.identity_confirmed_age_ms,

@@ -108,6 +108,10 @@ impl Cluster for ClusterService {
             keys_behind: count(missing.all),
             keys_not_installed: count(missing.not_installed),
             joining: control.joining,
+            group_epoch: state.group_epoch(),
+            awaits_trust: state
+                .region(handles.service.region())
+                .is_some_and(|it| handles.registration.is_unconfirmed(it)),
             keys_staged: count(counts.staged),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: millis(handles.started.elapsed()),

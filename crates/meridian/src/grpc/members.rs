@@ -1,22 +1,22 @@
 //! `meridian.cluster.v1.Members`: the members of the cluster, and the changes that operators decide. The leader of the
 //! control log carries them out.
 
-mod held_keys;
-
+use super::copies::{self, Consent, Probed, texts};
 use super::pages;
 use super::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_control::{ControlRole, ControlStatus, MemberPart};
 use kms_core::control::{
-    ControlBody, ControlOutcome, ControlState, KeySet, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, Refusal, RegionRole,
+    ControlBody, ControlOutcome, ControlState, HolderStatus, KeySet, MemberEntry, MemberStanding, MembershipBody,
+    NewMember, RegionRole,
 };
+use kms_core::copies::{Copies, Departure, LossPlan};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::members_server::Members;
 use kms_service::{AuditDetails, Committed, ControlLog as _, ControlLogError};
 use kms_types::{KeyId, RegionName, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
@@ -25,6 +25,8 @@ use tonic::{Request, Response, Status};
 const RECORD_WAIT: Duration = Duration::from_secs(5);
 /// Pause between two checks.
 const RECORD_PAUSE: Duration = Duration::from_millis(50);
+/// Longest wait for the newest control state. It includes an election.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
 /// Most keys in one answer.
 const KEYS_MAX: usize = 1000;
 
@@ -68,14 +70,46 @@ impl MembersService {
         }
     }
 
-    /// Deletes the keys that only the Region of this node holds. Deletes none if the Region cannot be removed afterwards.
-    async fn give_up_keys(&self, details: &AuditDetails, node_id: u64) -> Result<(), Status> {
-        let keys = keys_to_give_up(&self.handles.control.state(), node_id);
-        let keys = keys.map_err(|refusal| Status::failed_precondition(refusal.to_string()))?;
-        for some in keys.chunks(RELEASED_MAX) {
-            self.propose(details, MembershipBody::GiveUpKeys { node_id, keys: some.iter().copied().collect() }).await?;
-        }
-        Ok(())
+    /// Returns the Region of a node that can still be given up. `None` if the command is a repetition or names no member,
+    /// so that it loses nothing.
+    fn region_at_stake(&self, node_id: u64) -> Option<RegionName> {
+        let state = self.handles.control.state();
+        let entry = state.member(node_id)?;
+        matches!(entry.standing, MemberStanding::Present | MemberStanding::Lost).then(|| entry.node.region.clone())
+    }
+
+    /// Waits until the members are on record, and this Region knows every change of them.
+    async fn know_members(&self) -> Result<(), Status> {
+        self.founders_are_recorded().await?;
+        let newest = self.handles.control.read_barrier(BARRIER_DEADLINE).await;
+        newest.map(drop).map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    async fn replace(&self, details: &AuditDetails, request: pb::ReplaceMemberRequest) -> Result<(), Status> {
+        let pb::ReplaceMemberRequest { node_id, by, loss_hash, new_root_key } = request;
+        let by = new_member(by.ok_or_else(|| Status::invalid_argument("by: the new node is missing"))?)?;
+        self.know_members().await?;
+        let Some(region) = self.region_at_stake(node_id) else {
+            return self.propose(details, MembershipBody::Replace { node_id, by, relies_on: BTreeSet::new() }).await;
+        };
+        let departure = if new_root_key { Departure::DiskAndRootKey } else { Departure::Disk };
+        let commands = |copies: Copies<'_>, _: &LossPlan| {
+            Ok(vec![MembershipBody::Replace { node_id, by, relies_on: copies.relied_on(&region) }])
+        };
+        let propose = |body| self.propose(details, body);
+        copies::give_up(&self.handles, (&region, departure), &Consent::to(loss_hash), commands, propose).await
+    }
+
+    async fn remove(&self, details: &AuditDetails, request: pb::RemoveMemberRequest) -> Result<(), Status> {
+        let pb::RemoveMemberRequest { node_id, lose_keys, loss_hash } = request;
+        self.know_members().await?;
+        let Some(region) = self.region_at_stake(node_id) else {
+            return self.propose(details, MembershipBody::BeginRemoval { node_id, relies_on: BTreeSet::new() }).await;
+        };
+        let consent = if lose_keys { Consent::to(loss_hash) } else { Consent::Nothing };
+        let commands = |copies: Copies<'_>, plan: &LossPlan| copies.removal(plan, node_id);
+        let propose = |body| self.propose(details, body);
+        copies::give_up(&self.handles, (&region, Departure::Region), &consent, commands, propose).await
     }
 }
 
@@ -111,10 +145,10 @@ impl Members for MembersService {
             id => Some(KeyId::parse(id).map_err(|_invalid| Status::invalid_argument("after_key_id is not a key ID"))?),
         };
         let (state, status) = (self.handles.control.state(), self.handles.control.status());
-        let able = held_keys::Able::new(&self.handles, &state, &status.peers);
+        let probed = Probed::new(&self.handles, &status.peers);
         let held = state.key_sets().filter(|set| set.is_held_by(&region) && Some(set.key_id) > after);
         let (keys, truncated) =
-            pages::fill(held.map(|set| held_keys::describe(set, &region, &able)), KEYS_MAX, pages::PAGE_BYTES_MAX);
+            pages::fill(held.map(|set| held_key(set, &region, &state, &probed)), KEYS_MAX, pages::PAGE_BYTES_MAX);
         Ok(Response::new(pb::ListHeldKeysResponse { keys, truncated }))
     }
 
@@ -138,11 +172,7 @@ impl Members for MembersService {
     ) -> Result<Response<pb::ReplaceMemberResponse>, Status> {
         let shown = request.get_ref().by.as_ref().map(shown).unwrap_or_default();
         let replace = async |request: pb::ReplaceMemberRequest, details: Arc<AuditDetails>| {
-            let by = request.by.ok_or_else(|| Status::invalid_argument("by: the new node is missing"))?;
-            let body = MembershipBody::Replace { node_id: request.node_id, by: new_member(by)? };
-            self.founders_are_recorded().await?;
-            self.propose(&details, body).await?;
-            Ok(pb::ReplaceMemberResponse {})
+            self.replace(&details, request).await.map(|()| pb::ReplaceMemberResponse {})
         };
         Call::change("ReplaceMember", shown).make_and_show(&self.handles, request, replace, |_| Elements::new()).await
     }
@@ -151,35 +181,27 @@ impl Members for MembersService {
         &self,
         request: Request<pb::RemoveMemberRequest>,
     ) -> Result<Response<pb::RemoveMemberResponse>, Status> {
-        let pb::RemoveMemberRequest { node_id, lose_keys } = *request.get_ref();
+        let pb::RemoveMemberRequest { node_id, lose_keys, .. } = *request.get_ref();
         let region = self.handles.control.state().member(node_id).map(|entry| entry.node.region.to_string());
         let shown = Elements::new().number(Member::NODE_ID, node_id).flag(Member::LOSE_KEYS, lose_keys);
         let shown = region.into_iter().fold(shown, |shown, region| shown.text(Member::REGION, region));
-        let remove = async |_, details: Arc<AuditDetails>| {
-            self.founders_are_recorded().await?;
-            if lose_keys {
-                self.give_up_keys(&details, node_id).await?;
-            }
-            self.propose(&details, MembershipBody::BeginRemoval { node_id }).await?;
-            Ok(pb::RemoveMemberResponse {})
+        let remove = async |request, details: Arc<AuditDetails>| {
+            self.remove(&details, request).await.map(|()| pb::RemoveMemberResponse {})
         };
         Call::change("RemoveMember", shown).make_and_show(&self.handles, request, remove, |_| Elements::new()).await
     }
 }
 
-/// Returns the keys that only the Region of a node holds.
-///
-/// # Errors
-/// The refusal that the removal would get even without these keys.
-fn keys_to_give_up(state: &ControlState, node_id: u64) -> Result<Vec<KeyId>, Refusal> {
-    let region = &state.member(node_id).ok_or(Refusal::MemberNotFound)?.node.region;
-    let can_hold_keys = |entry: &MemberEntry| entry.standing == MemberStanding::Present && !entry.node.witness;
-    if !state.members().any(|other| other.node.region != *region && can_hold_keys(other)) {
-        return Err(Refusal::LastMember);
+/// Describes a key that `region` holds.
+fn held_key(set: &KeySet, region: &RegionName, state: &ControlState, probed: &Probed<'_>) -> pb::HeldKey {
+    let others = || set.holders.iter().filter(|(other, _)| *other != region);
+    let able = others().filter(|(other, it)| it.status == HolderStatus::Ready && probed.is_usable(state, set, other));
+    pb::HeldKey {
+        key_id: set.key_id.to_string(),
+        primary: set.primary == *region,
+        other_regions: texts(others().map(|(other, _)| other)),
+        successors: texts(able.map(|(other, _)| other)),
     }
-    let (alone, movable): (Vec<&Arc<KeySet>>, Vec<_>) =
-        state.key_sets().filter(|set| set.primary == *region).partition(|set| set.holders.len() == 1);
-    if movable.is_empty() { Ok(alone.iter().map(|set| set.key_id).collect()) } else { Err(Refusal::KeysRemain) }
 }
 
 /// Returns the members on record. Until the founding members are, returns those of this node's configuration.
@@ -304,59 +326,4 @@ fn shown(member: &pb::AddMemberRequest) -> Elements<'static> {
         .number(Member::NODE_ID, member.node_id)
         .text(Member::ADDRESS, member.address.clone())
         .flag(Member::WITNESS, member.witness)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use kms_core::control::{ControlChange, Holder, InitialProperties};
-    use kms_types::{AccountId, KeySpec, KeyUsage, Origin};
-
-    fn region(number: u64) -> RegionName {
-        RegionName::parse(&format!("us-east-{number}")).unwrap()
-    }
-
-    /// Returns a state with these members, `true` for a witness, and keys with these holders, the primary first.
-    fn state(members: &[(u64, bool)], keys: &[(u8, &[u64])]) -> ControlState {
-        let mut state = ControlState::default();
-        for (node_id, witness) in members {
-            let node =
-                NewMember { node_id: *node_id, region: region(*node_id), address: "h:1".to_owned(), witness: *witness };
-            let entry = MemberEntry { node, standing: MemberStanding::Present, since: Timestamp::default() };
-            state.absorb(&ControlChange::PutMember(Arc::new(entry)));
-        }
-        for (number, holders) in keys {
-            let holder =
-                |node_id: &u64| (region(*node_id), Holder::new(Timestamp::default(), InitialProperties::default()));
-            state.absorb(&ControlChange::PutKeySet(Arc::new(KeySet {
-                key_id: key(*number),
-                account: AccountId::parse("111122223333").unwrap(),
-                spec: KeySpec::SymmetricDefault,
-                usage: KeyUsage::EncryptDecrypt,
-                origin: Origin::AwsKms,
-                created_at: Timestamp::default(),
-                primary: region(holders[0]),
-                epoch: 1,
-                holders: holders.iter().map(holder).collect(),
-                rotation: None,
-                on_demand_rotations: 0,
-                materials: Vec::new(),
-            })));
-        }
-        state
-    }
-
-    fn key(number: u8) -> KeyId {
-        KeyId::parse(&format!("mrk-{number:032x}")).unwrap()
-    }
-
-    #[test]
-    fn keys_are_given_up_only_when_the_region_can_leave_without_them() {
-        let two = [(1, false), (2, false)];
-        assert_eq!(keys_to_give_up(&state(&two, &[(7, &[1]), (8, &[2]), (9, &[2, 1])]), 1), Ok(vec![key(7)]));
-        assert_eq!(keys_to_give_up(&state(&two, &[(7, &[1]), (9, &[1, 2])]), 1), Err(Refusal::KeysRemain));
-        assert_eq!(keys_to_give_up(&state(&two, &[]), 3), Err(Refusal::MemberNotFound));
-        let last = state(&[(1, false), (2, true)], &[(7, &[1])]);
-        assert_eq!(keys_to_give_up(&last, 1), Err(Refusal::LastMember), "a witness cannot hold keys");
-    }
 }

@@ -1,11 +1,11 @@
 //! `meridian.cluster.v1.Recovery`: what this Region has after the loss of a majority, and the survivors' new group.
 
+use super::copies::{Survey, texts};
 use super::pages;
 use super::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_control::{GiveUpError, LogPosition, SurveyedMember};
-use kms_core::control::{HolderStatus, KeySet};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::recovery_server::Recovery;
 use kms_types::{KeyId, RegionName, Timestamp};
@@ -24,12 +24,18 @@ impl RecoveryService {
         Self { handles }
     }
 
-    /// Returns a page of the keys whose primary Region, or all of whose Regions, are lost.
-    fn affected_keys(&self, lost: &BTreeSet<RegionName>, after: Option<&KeyId>) -> (Vec<pb::AffectedKey>, bool) {
-        let state = self.handles.control.state();
-        let later = state.key_sets().filter(|set| after.is_none_or(|after| set.key_id > *after));
-        let affected = later.filter(|set| lost.contains(&set.primary)).map(|set| affected_key(set, lost));
-        pages::fill(affected, usize::MAX, pages::PAGE_BYTES_MAX)
+    /// Returns a page of the keys whose primary Region is lost, or of whose material no survivor has a usable copy.
+    async fn affected_keys(&self, lost: &BTreeSet<RegionName>, after: Option<KeyId>) -> (Vec<pb::AffectedKey>, bool) {
+        let survey = Survey::take(&self.handles, &BTreeSet::new()).await;
+        let affected = survey.copies().after_loss_of(lost);
+        let described =
+            affected.iter().filter(|(set, _)| Some(set.key_id) > after).map(|(set, usable_in)| pb::AffectedKey {
+                key_id: set.key_id.to_string(),
+                account: set.account.to_string(),
+                primary_region: set.primary.to_string(),
+                living_regions: texts(usable_in),
+            });
+        pages::fill(described, usize::MAX, pages::PAGE_BYTES_MAX)
     }
 }
 
@@ -45,7 +51,11 @@ impl Recovery for RecoveryService {
         };
         let control = &self.handles.control;
         let survey = control.survey().map_err(|error| Status::internal(error.to_string()))?;
-        let (affected_keys, truncated) = self.affected_keys(&lost, after.as_ref());
+        let (affected_keys, truncated) = if request.with_keys || !lost.is_empty() {
+            self.affected_keys(&lost, after).await
+        } else {
+            (Vec::new(), false)
+        };
         Ok(Response::new(pb::SurveyResponse {
             region: self.handles.service.region().to_string(),
             node_id: self.handles.node_id,
@@ -91,17 +101,6 @@ fn refusal(error: &GiveUpError) -> Status {
         | GiveUpError::InDoubt(_) => Status::failed_precondition(text),
         GiveUpError::Passing(_) | GiveUpError::NotFormedYet => Status::unavailable(text),
         GiveUpError::Stopped | GiveUpError::Failed(_) => Status::internal(text),
-    }
-}
-
-fn affected_key(set: &KeySet, lost: &BTreeSet<RegionName>) -> pb::AffectedKey {
-    let has_key = set.holders.iter().filter(|(_, holder)| holder.status == HolderStatus::Ready);
-    let living = has_key.map(|(region, _)| region).filter(|region| !lost.contains(*region));
-    pb::AffectedKey {
-        key_id: set.key_id.to_string(),
-        account: set.account.to_string(),
-        primary_region: set.primary.to_string(),
-        living_regions: living.map(ToString::to_string).collect(),
     }
 }
 

@@ -27,6 +27,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 #[derive(Debug)]
 pub(crate) struct Handles {
@@ -45,6 +46,8 @@ pub(crate) struct Handles {
     /// The requests in work, over both APIs.
     pub(crate) admission: Arc<Admission>,
     pub(crate) keks: Arc<KekRotation>,
+    /// Cancelled when this node has left the cluster and has destroyed its Region KEKs.
+    pub(crate) keks_destroyed: CancellationToken,
     /// The last complete backup.
     pub(crate) backups: Backups,
     /// The directory of principals.

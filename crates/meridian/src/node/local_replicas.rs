@@ -1,26 +1,36 @@
 //! What this Region reports to others about its replicas.
 
+use super::closure::Closure;
 use super::missing_material::MissingMaterial;
+use crate::config::NodeConfig;
+use futures::future::BoxFuture;
+use kms_control::InventoryPage;
+use kms_core::copies::StoredKey;
 use kms_service::{KeyRoom, PublishedState, ReplicaReport};
 use kms_types::KeyId;
 use std::sync::Arc;
+
+/// Most keys and material versions in one page of the inventory, together. Each takes about 40 bytes.
+const PAGE_ENTRIES_MAX: usize = 25_000;
 
 /// Answers from the published state: only what is on stable storage here.
 #[derive(Debug)]
 pub(crate) struct LocalReplicas {
     pub(crate) published: Arc<PublishedState>,
     pub(crate) missing: Arc<MissingMaterial>,
+    pub(crate) closure: Arc<Closure>,
     /// Most keys of one account in this Region.
     pub(crate) keys_per_account: usize,
 }
 
 impl LocalReplicas {
-    pub(crate) fn new(
-        published: &Arc<PublishedState>,
-        missing: &Arc<MissingMaterial>,
-        keys_per_account: usize,
-    ) -> Self {
-        Self { published: Arc::clone(published), missing: Arc::clone(missing), keys_per_account }
+    pub(crate) fn new(config: &NodeConfig, published: &Arc<PublishedState>, missing: &Arc<MissingMaterial>) -> Self {
+        Self {
+            published: Arc::clone(published),
+            missing: Arc::clone(missing),
+            closure: Arc::new(Closure::open(&config.data_dir)),
+            keys_per_account: config.quotas.keys_per_account,
+        }
     }
 
     /// Returns the room of the account that owns the key, also before this Region has created its replica.
@@ -47,6 +57,26 @@ impl kms_control::LocalReplicas for LocalReplicas {
             room: self.room(key_id),
             access: entry.map(|e| e.replica_access()),
         }
+    }
+
+    fn inventory(&self, after: Option<KeyId>, with_single_region: bool) -> InventoryPage {
+        // The IDs of multi-Region keys follow the greatest UUID.
+        let after = after.max((!with_single_region).then(|| KeyId::from_uuid([u8::MAX; 16])));
+        self.published.read(|regional, _| {
+            let (mut keys, mut entries) = (Vec::new(), 0_usize);
+            for record in regional.keys_after(after.as_ref()) {
+                if entries >= PAGE_ENTRIES_MAX {
+                    return InventoryPage { keys, truncated: true };
+                }
+                entries += 1 + record.materials.len();
+                keys.push((record.key_id, StoredKey::of(record)));
+            }
+            InventoryPage { keys, truncated: false }
+        })
+    }
+
+    fn set_closed(&self, closed: bool) -> BoxFuture<'_, ()> {
+        Box::pin(self.closure.set(closed))
     }
 
     fn missing_material(&self) -> kms_control::MissingMaterial {

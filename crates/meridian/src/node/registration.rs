@@ -18,6 +18,15 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
+    pub(super) fn new(
+        region: RegionName,
+        role: RegionRole,
+        signer: &Arc<RegionSigner>,
+        keyring: &Arc<Keyring>,
+    ) -> Self {
+        Self { region, role, signer: Arc::clone(signer), keyring: Arc::clone(keyring) }
+    }
+
     /// Returns whether the list of Regions has this Region's sealing key, so that the Region gets key material.
     pub(crate) fn is_done(&self, control: &ControlNode) -> bool {
         control.state().region(&self.region).is_some_and(|line| line.sealing_public_key == self.sealing_public_key())
@@ -40,7 +49,7 @@ impl Registration {
     }
 
     /// Returns whether the entry has this Region's keys, but no operator has confirmed them.
-    pub(super) fn is_unconfirmed(&self, line: &RegionEntry) -> bool {
+    pub(crate) fn is_unconfirmed(&self, line: &RegionEntry) -> bool {
         line.recovery.unconfirmed.as_ref().is_some_and(|new| {
             let signing =
                 if new.signing_public_key.is_empty() { &line.signing_public_key } else { &new.signing_public_key };

@@ -73,8 +73,9 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
         return error.into();
     }
     tracing::warn!(region = %config.region, "this Region has left the cluster; its keys are destroyed now");
-    if let Err(failure) = begin(config) {
-        tracing::error!(error = format!("{failure:#}"), "the Region KEKs could not be destroyed yet");
+    match begin(config) {
+        Ok(()) => handles.keks_destroyed.cancel(),
+        Err(failure) => tracing::error!(error = format!("{failure:#}"), "the Region KEKs could not be destroyed yet"),
     }
     let event = ServiceEvent::ChangeMembership { region: &config.region, change: MembershipChange::Removed };
     if let Err(failure) = handles.audit.report(event).await {
@@ -127,6 +128,7 @@ fn destroy(config: &NodeConfig) -> anyhow::Result<()> {
     for place in [region_keys::directory(&config.data_dir), store] {
         erase(&place).with_context(|| format!("{} could not be destroyed; start the node again", place.display()))?;
     }
+    super::closure::forget(&config.data_dir)?;
     Ok(File::open(&config.data_dir)?.sync_all()?)
 }
 

@@ -3,8 +3,8 @@
 use super::{Step, put};
 use crate::control::{
     ADDRESS_BYTES_MAX, ControlChange, ControlEffect, ControlState, DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey,
-    HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX, Refusal,
-    RegionEntry, RegionRecovery, ReportDestroyed, RestoreKeySet,
+    FormatLevel, HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember,
+    RELEASED_MAX, Refusal, RegionEntry, RegionRecovery, ReportDestroyed, RestoreKeySet,
 };
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -15,14 +15,24 @@ impl ControlState {
         let changes = match body {
             MembershipBody::Record(founders) => self.record_members(at, founders)?,
             MembershipBody::Add(member) => self.add_member(at, member)?,
-            MembershipBody::Replace { node_id, by } => self.replace_member(at, *node_id, by)?,
-            MembershipBody::BeginRemoval { node_id } => self.begin_removal(at, *node_id)?,
+            MembershipBody::Replace { node_id, by, relies_on } => {
+                self.relying_on(relies_on, self.replace_member(at, *node_id, by)?)?
+            }
+            MembershipBody::BeginRemoval { node_id, relies_on } => {
+                self.relying_on(relies_on, self.begin_removal(at, *node_id)?)?
+            }
             MembershipBody::ReleaseReplicas { node_id, keys } => return self.release_replicas(*node_id, keys),
             MembershipBody::GiveUpKeys { node_id, keys } => return self.give_up_keys(*node_id, keys),
             MembershipBody::FinishRemoval { node_id } => self.finish_removal(at, *node_id)?,
             MembershipBody::DeclareLost { nodes, expected_epoch } => self.declare_lost(at, nodes, *expected_epoch)?,
         };
         Ok((changes, Vec::new()))
+    }
+
+    /// Refuses changes whose plan counts on a member that has left since. A repeated command has no changes.
+    fn relying_on(&self, nodes: &BTreeSet<u64>, changes: Vec<ControlChange>) -> Result<Vec<ControlChange>, Refusal> {
+        let is_present = |node_id| self.members.get(node_id).is_some_and(|it| it.standing == MemberStanding::Present);
+        if changes.is_empty() || nodes.iter().all(is_present) { Ok(changes) } else { Err(Refusal::MembersChanged) }
     }
 
     fn record_members(&self, at: Timestamp, founders: &[NewMember]) -> Result<Vec<ControlChange>, Refusal> {
@@ -103,7 +113,7 @@ impl ControlState {
         Ok(released)
     }
 
-    /// Deletes the keys that no other Region holds. The primary of any other key can move, so that key stays.
+    /// Ends the keys that no other Region holds, and hands the others over.
     fn give_up_keys(&self, node_id: u64, keys: &BTreeSet<KeyId>) -> Step {
         if keys.len() > RELEASED_MAX {
             return Err(Refusal::Malformed);
@@ -111,8 +121,25 @@ impl ControlState {
         let entry = self.members.get(&node_id).filter(|entry| entry.standing != MemberStanding::Removed);
         let region = &entry.ok_or(Refusal::MemberNotFound)?.node.region;
         let sets = keys.iter().filter_map(|key_id| self.key_sets.get(key_id));
-        let alone = sets.filter(|set| set.primary == *region && set.holders.len() == 1);
-        Ok(alone.map(|set| (ControlChange::DeleteKeySet(set.key_id), ControlEffect::Reconcile(set.key_id))).unzip())
+        let change = |set: &Arc<KeySet>| {
+            let change =
+                if set.holders.len() == 1 { ControlChange::DeleteKeySet(set.key_id) } else { self.hand_over(set)? };
+            Some((change, ControlEffect::Reconcile(set.key_id)))
+        };
+        Ok(sets.filter(|set| set.primary == *region).filter_map(change).unzip())
+    }
+
+    /// Makes a replica Region the primary one, preferably one that is present and has reported its replica.
+    fn hand_over(&self, set: &KeySet) -> Option<ControlChange> {
+        if self.format_level < FormatLevel::COPIES {
+            return None;
+        }
+        let stays = |region| self.member_of(region).is_some_and(|entry| !self.is_being_removed(entry));
+        let replicas = set.holders.iter().filter(|(region, _)| **region != set.primary && stays(region));
+        let (to, _) =
+            replicas.max_by_key(|(region, it)| (self.takes_keys(region), it.status == HolderStatus::Ready))?;
+        let moved = KeySet { primary: to.clone(), epoch: set.epoch.saturating_add(1), ..set.clone() };
+        Some(ControlChange::PutKeySet(Arc::new(moved)))
     }
 
     fn finish_removal(&self, at: Timestamp, node_id: u64) -> Result<Vec<ControlChange>, Refusal> {

@@ -102,6 +102,12 @@ pub struct StatusResponse {
     pub snapshot_received_bytes: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "71")]
     pub snapshot_total_bytes: ::core::option::Option<u64>,
+    /// How often a new group was formed after the loss of a majority.
+    #[prost(uint64, tag = "80")]
+    pub group_epoch: u64,
+    /// The Region has new keys that an operator must confirm (TrustSealingKey).
+    #[prost(bool, tag = "81")]
+    pub awaits_trust: bool,
     /// Accounts in the principals file, ascending. Commands about users and roles use it by default if there is only one.
     #[prost(string, repeated, tag = "90")]
     pub accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -412,6 +418,193 @@ pub mod cluster_server {
                 "/meridian.cluster.v1.Cluster/Sync" => call.unary(it, |it, request| Box::pin(it.sync(request))),
                 "/meridian.cluster.v1.Cluster/AcceptRestored" => {
                     call.unary(it, |it, request| Box::pin(it.accept_restored(request)))
+                }
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountCopiesRequest {}
+/// Keys whose deletion is scheduled in all their Regions do not count, nor do keys that never had material.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CountCopiesResponse {
+    /// The lowest number of usable copies of any material version. Absent if no key counts.
+    #[prost(uint64, optional, tag = "1")]
+    pub least_copies: ::core::option::Option<u64>,
+    /// Keys with a version that no Region has a usable copy of: their number, and the first 100.
+    #[prost(uint64, tag = "2")]
+    pub without_copy_count: u64,
+    #[prost(string, repeated, tag = "3")]
+    pub without_copy: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other keys with a version that only silent Regions can have: their number, and the first 100.
+    #[prost(uint64, tag = "4")]
+    pub unknown_count: u64,
+    #[prost(string, repeated, tag = "5")]
+    pub unknown: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "6")]
+    pub silent: ::prost::alloc::vec::Vec<SilentRegion>,
+}
+/// A member whose keys are unknown.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SilentRegion {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub cause: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanLossRequest {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(enumeration = "Departure", tag = "2")]
+    pub departure: i32,
+}
+/// A part of the plan. Only the last one has the summary.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanLossResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<PlannedKey>,
+    /// Single-Region keys, which are all lost.
+    #[prost(string, repeated, tag = "2")]
+    pub single_region_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "3")]
+    pub summary: ::core::option::Option<LossSummary>,
+}
+/// A multi-Region key that the Region holds.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlannedKey {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// Whether the Region is the key's primary Region.
+    #[prost(bool, tag = "2")]
+    pub primary: bool,
+    /// The other Regions that hold the key, with or without a usable copy.
+    #[prost(string, repeated, tag = "3")]
+    pub other_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them that have a usable copy of every version.
+    #[prost(string, repeated, tag = "4")]
+    pub usable_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of these that can become the primary Region now.
+    #[prost(string, repeated, tag = "5")]
+    pub successors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other holders that do not answer.
+    #[prost(string, repeated, tag = "6")]
+    pub unknown_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the key or some of its material is lost, unless a Region in `unknown_regions` has it.
+    #[prost(bool, tag = "7")]
+    pub lost: bool,
+    #[prost(string, repeated, tag = "8")]
+    pub lost_material_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LossSummary {
+    /// The Region does not answer, so its single-Region keys are unknown.
+    #[prost(bool, tag = "1")]
+    pub has_unlisted_keys: bool,
+    /// Identifies what is lost. It is the operator's consent in RemoveMember and ReplaceMember.
+    #[prost(string, tag = "2")]
+    pub loss_hash: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub silent: ::prost::alloc::vec::Vec<SilentRegion>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitDestructionRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AwaitDestructionResponse {}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Departure {
+    /// The Region is removed.
+    Region = 0,
+    /// Its node is replaced, and the new node has the same root key.
+    Disk = 1,
+    /// Its node is replaced, and the new node has another root key.
+    DiskAndRootKey = 2,
+}
+impl Departure {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Region => "DEPARTURE_REGION",
+            Self::Disk => "DEPARTURE_DISK",
+            Self::DiskAndRootKey => "DEPARTURE_DISK_AND_ROOT_KEY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEPARTURE_REGION" => Some(Self::Region),
+            "DEPARTURE_DISK" => Some(Self::Disk),
+            "DEPARTURE_DISK_AND_ROOT_KEY" => Some(Self::DiskAndRootKey),
+            _ => None,
+        }
+    }
+}
+pub mod copies_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct CopiesClient(rpc::Client);
+    impl CopiesClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn count_copies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountCopiesRequest>,
+        ) -> rpc::Reply<'_, super::CountCopiesResponse> {
+            self.0.unary("/meridian.cluster.v1.Copies/CountCopies", request)
+        }
+        pub fn plan_loss(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanLossRequest>,
+        ) -> rpc::Reply<'_, tonic::Streaming<super::PlanLossResponse>> {
+            self.0.server_streaming("/meridian.cluster.v1.Copies/PlanLoss", request)
+        }
+        pub fn await_destruction(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AwaitDestructionRequest>,
+        ) -> rpc::Reply<'_, tonic::Streaming<super::AwaitDestructionResponse>> {
+            self.0.server_streaming("/meridian.cluster.v1.Copies/AwaitDestruction", request)
+        }
+    }
+}
+pub mod copies_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Copies";
+    pub trait Copies: Send + Sync + 'static {
+        fn count_copies(
+            &self,
+            request: tonic::Request<super::CountCopiesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::CountCopiesResponse>>> + Send;
+        fn plan_loss(
+            &self,
+            request: tonic::Request<super::PlanLossRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::PlanLossResponse>>>> + Send;
+        fn await_destruction(
+            &self,
+            request: tonic::Request<super::AwaitDestructionRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AwaitDestructionResponse>>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Copies>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.cluster.v1.Copies/CountCopies" => {
+                    call.unary(it, |it, request| Box::pin(it.count_copies(request)))
+                }
+                "/meridian.cluster.v1.Copies/PlanLoss" => {
+                    call.server_streaming(it, |it, request| Box::pin(it.plan_loss(request)))
+                }
+                "/meridian.cluster.v1.Copies/AwaitDestruction" => {
+                    call.server_streaming(it, |it, request| Box::pin(it.await_destruction(request)))
                 }
 
                 _ => rpc::unknown_method(),
@@ -811,9 +1004,11 @@ pub mod identity_server {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SurveyRequest {
-    /// Regions that are lost; empty for an answer without keys.
+    /// Regions that are lost. If there are none, the answer has keys only with `with_keys`.
     #[prost(string, repeated, tag = "1")]
     pub lost_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "3")]
+    pub with_keys: bool,
     /// Continue after this key ID.
     #[prost(string, tag = "2")]
     pub after_key_id: ::prost::alloc::string::String,
@@ -841,7 +1036,7 @@ pub struct SurveyResponse {
     /// Numbers of the members that this Region has given up and not removed yet.
     #[prost(uint64, repeated, tag = "8")]
     pub given_up: ::prost::alloc::vec::Vec<u64>,
-    /// Multi-Region keys whose primary Region is lost, or whose Regions are all lost, by key ID.
+    /// Multi-Region keys whose primary Region is lost, or of whose material no survivor has a usable copy, by key ID.
     #[prost(message, repeated, tag = "9")]
     pub affected_keys: ::prost::alloc::vec::Vec<AffectedKey>,
     /// More keys are affected. Call again with the last key ID.
@@ -886,7 +1081,7 @@ pub struct AffectedKey {
     pub account: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub primary_region: ::prost::alloc::string::String,
-    /// Regions that have the key and are not lost. Empty if the key is lost.
+    /// Surviving Regions with a usable copy of all of the key's material. Without one, the key or a part of it may be lost.
     #[prost(string, repeated, tag = "4")]
     pub living_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -2076,7 +2271,7 @@ pub struct HeldKey {
     /// The other Regions that hold the key.
     #[prost(string, repeated, tag = "3")]
     pub other_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Those of them that answer and have all key material, so that the primary can move there.
+    /// Those of them that answer and have the newest key material, so that the primary can move there.
     #[prost(string, repeated, tag = "4")]
     pub successors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
@@ -2104,16 +2299,27 @@ pub struct ReplaceMemberRequest {
     /// The new one. Region and role stay the same.
     #[prost(message, optional, tag = "2")]
     pub by: ::core::option::Option<AddMemberRequest>,
+    /// The `loss_hash` of the plan that the operator agreed to (Copies.PlanLoss). The node refuses the change if other keys
+    /// would be lost. Empty to accept any loss.
+    #[prost(string, tag = "10")]
+    pub loss_hash: ::prost::alloc::string::String,
+    /// The new node has another root key than the former one.
+    #[prost(bool, tag = "11")]
+    pub new_root_key: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplaceMemberResponse {}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMemberRequest {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
-    /// Delete the keys that no other Region holds. Without this, such keys prevent the removal.
+    /// Accept the loss of the keys and material that no other Region has a usable copy of. Without this, they prevent the
+    /// removal.
     #[prost(bool, tag = "2")]
     pub lose_keys: bool,
+    /// With `lose_keys`: as in ReplaceMemberRequest.
+    #[prost(string, tag = "3")]
+    pub loss_hash: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMemberResponse {}

@@ -266,6 +266,50 @@ pub mod read_index_response {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct InventoryRequest {
+    /// Continue after this key ID.
+    #[prost(string, tag = "1")]
+    pub after_key_id: ::prost::alloc::string::String,
+    /// List single-Region keys too.
+    #[prost(bool, tag = "2")]
+    pub with_single_region: bool,
+    /// As in AppendEntriesRequest.
+    #[prost(uint64, tag = "10")]
+    pub to_node_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InventoryResponse {
+    /// By key ID.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<StoredKey>,
+    /// More keys exist. Call again with the last key ID.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredKey {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// When the key resource was created.
+    #[prost(uint64, tag = "2")]
+    pub created_at_ms: u64,
+    /// The versions whose material is in the store, 32 bytes each.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub material_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "4")]
+    pub awaits_deletion: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClosedRequest {
+    #[prost(bool, tag = "1")]
+    pub closed: bool,
+    /// As in AppendEntriesRequest.
+    #[prost(uint64, tag = "10")]
+    pub to_node_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetClosedResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaReportRequest {
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
@@ -534,6 +578,18 @@ pub mod peer_client {
         ) -> rpc::Reply<'_, super::ReplicaReportResponse> {
             self.0.unary("/meridian.peer.v1.Peer/ReplicaReport", request)
         }
+        pub fn inventory(
+            &mut self,
+            request: impl tonic::IntoRequest<super::InventoryRequest>,
+        ) -> rpc::Reply<'_, super::InventoryResponse> {
+            self.0.unary("/meridian.peer.v1.Peer/Inventory", request)
+        }
+        pub fn set_closed(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetClosedRequest>,
+        ) -> rpc::Reply<'_, super::SetClosedResponse> {
+            self.0.unary("/meridian.peer.v1.Peer/SetClosed", request)
+        }
         pub fn probe(
             &mut self,
             request: impl tonic::IntoRequest<super::ProbeRequest>,
@@ -590,6 +646,14 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ReplicaReportRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ReplicaReportResponse>>> + Send;
+        fn inventory(
+            &self,
+            request: tonic::Request<super::InventoryRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::InventoryResponse>>> + Send;
+        fn set_closed(
+            &self,
+            request: tonic::Request<super::SetClosedRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::SetClosedResponse>>> + Send;
         fn probe(
             &self,
             request: tonic::Request<super::ProbeRequest>,
@@ -625,6 +689,8 @@ pub mod peer_server {
                 "/meridian.peer.v1.Peer/ReplicaReport" => {
                     call.unary(it, |it, request| Box::pin(it.replica_report(request)))
                 }
+                "/meridian.peer.v1.Peer/Inventory" => call.unary(it, |it, request| Box::pin(it.inventory(request))),
+                "/meridian.peer.v1.Peer/SetClosed" => call.unary(it, |it, request| Box::pin(it.set_closed(request))),
                 "/meridian.peer.v1.Peer/Probe" => call.unary(it, |it, request| Box::pin(it.probe(request))),
                 "/meridian.peer.v1.Peer/FetchState" => {
                     call.server_streaming(it, |it, request| Box::pin(it.fetch_state(request)))

@@ -257,6 +257,9 @@ pub struct KeptProperties {
 /// Changes the members of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeMembers {
+    /// For a replacement or a removal: node numbers of members that must be present, ascending. Needs format level 7.
+    #[prost(uint64, repeated, tag = "20")]
+    pub relies_on: ::prost::alloc::vec::Vec<u64>,
     #[prost(oneof = "change_members::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<change_members::Change>,
 }
@@ -317,7 +320,7 @@ pub struct ReleaseReplicas {
     #[prost(string, repeated, tag = "2")]
     pub key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Deletes keys that only the Region of this node holds.
+/// Ends keys that only the Region of this node holds. From format level 7 on, hands its other keys to another holder.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GiveUpKeys {
     #[prost(uint64, tag = "1")]
@@ -1608,6 +1611,7 @@ pub enum RefusalKind {
     LastMember = 103,
     TooManyMembers = 104,
     KeyWasDestroyed = 105,
+    MembersChanged = 120,
 }
 impl RefusalKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1654,6 +1658,7 @@ impl RefusalKind {
             Self::LastMember => "REFUSAL_KIND_LAST_MEMBER",
             Self::TooManyMembers => "REFUSAL_KIND_TOO_MANY_MEMBERS",
             Self::KeyWasDestroyed => "REFUSAL_KIND_KEY_WAS_DESTROYED",
+            Self::MembersChanged => "REFUSAL_KIND_MEMBERS_CHANGED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1697,6 +1702,7 @@ impl RefusalKind {
             "REFUSAL_KIND_LAST_MEMBER" => Some(Self::LastMember),
             "REFUSAL_KIND_TOO_MANY_MEMBERS" => Some(Self::TooManyMembers),
             "REFUSAL_KIND_KEY_WAS_DESTROYED" => Some(Self::KeyWasDestroyed),
+            "REFUSAL_KIND_MEMBERS_CHANGED" => Some(Self::MembersChanged),
             _ => None,
         }
     }

@@ -4,6 +4,7 @@ use crate::exit::Failure;
 use kms_core::survivors::{self, Answer, EntryId, Unclear};
 use kms_proto::cluster::v1::{AffectedKey, LogPosition, SurveyResponse, SurveyedMember};
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
 
 /// Digits of a plan's hash: few enough to type, and enough that two plans differ.
 const HASH_DIGITS: usize = 16;
@@ -27,6 +28,8 @@ pub(super) struct Plan {
     pub(super) lost: Vec<SurveyedMember>,
     /// Keys whose primary Region, or all of whose Regions, are lost.
     pub(super) keys: Vec<AffectedKey>,
+    /// Why each silent Region did not answer this command.
+    pub(super) causes: BTreeMap<String, String>,
 }
 
 /// Returns a rank by which positions in the log are compared.
@@ -50,7 +53,7 @@ impl Finding {
                 let mut others: Vec<SurveyResponse> = survivors.iter().filter_map(of).collect();
                 let lost = lost.iter().filter_map(|node_id| last_known(*node_id, &answers)).collect();
                 let leader = others.remove(0);
-                Ok(Self::Lost(Box::new(Plan { leader, others, lost, keys: Vec::new() })))
+                Ok(Self::Lost(Box::new(Plan { leader, others, lost, keys: Vec::new(), causes: BTreeMap::new() })))
             }
         }
     }

@@ -86,6 +86,13 @@ fn print_members(plan: &Plan) {
     });
     let header = ["REGION", "PART", "LAST ENTRY", "APPLIED", "LAST ANSWER"];
     output::line(output::table(&header, survivors.chain(lost)));
+    plan.lost.iter().for_each(|member| output::line(cause(plan, &member.region)));
+}
+
+/// Says why a Region counts as lost.
+fn cause(plan: &Plan, region: &str) -> String {
+    let unlisted = || format!("Region {region}: no survivor reaches it, and the cluster file does not name it");
+    plan.causes.get(region).cloned().unwrap_or_else(unlisted)
 }
 
 /// Describes what the survivors do not have.
@@ -111,9 +118,12 @@ fn may_be_lost(plan: &Plan) -> Vec<String> {
     }
     let keys: Vec<&AffectedKey> = plan.keys.iter().filter(|key| key.living_regions.is_empty()).collect();
     if keys.is_empty() {
-        sentences.push("Multi-Region keys: none. Each has a surviving Region.".to_owned());
+        sentences.push("Multi-Region keys: none. Each has a usable copy in a surviving Region.".to_owned());
     } else {
-        sentences.push(format!("Multi-Region keys that no surviving Region has, without backups: {}", keys.len()));
+        sentences.push(format!(
+            "Multi-Region keys of which no surviving Region has a usable copy, without backups: {}",
+            keys.len()
+        ));
         sentences.extend(keys.iter().take(KEYS_LISTED_MAX).map(|key| format!("  {}", key.key_id)));
         sentences.extend(more(keys.len()));
     }
@@ -184,6 +194,7 @@ fn as_json(plan: &Plan) -> Value {
             "region": member.region,
             "node_id": member.node_id,
             "last_known_index": member.last_known.map(|last| last.index),
+            "cause": cause(plan, &member.region),
             "last_answer": member.last_seen_ms.map(time),
         })
     });

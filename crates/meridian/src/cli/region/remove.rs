@@ -10,12 +10,13 @@ use crate::cli::client::{Client, within};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::confirm::confirm;
 use crate::cli::fault_tolerance::{Change, MayLose};
+use crate::cli::loss::PlannedLoss;
 use crate::cli::node_directory::region_name;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_proto::cluster::v1::{
-    HeldKey, ListHeldKeysRequest, ListKeysRequest, MemberStatus, RemoveMemberRequest, StatusRequest,
+    AwaitDestructionRequest, AwaitDestructionResponse, Departure, MemberStatus, RemoveMemberRequest, StatusRequest,
 };
 use kms_types::RegionName;
 use plan::Plan;
@@ -32,11 +33,14 @@ const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause between two checks.
 const CHECK_PAUSE: Duration = Duration::from_millis(200);
 
+/// The stream in which a node reports the destruction of its keys.
+type Destruction = tonic::Streaming<AwaitDestructionResponse>;
+
 /// Remove a Region from the cluster, and destroy the keys that it held.
 ///
 /// Shows a plan first: which primaries move and where to, which keys lose a replica, and which would be lost. Keys that no
-/// other Region holds prevent the removal unless --lose-keys is given. Works for a Region that does not answer, as long as a
-/// majority does. Repeating the command continues where it was interrupted.
+/// other Region has a usable copy of prevent the removal unless --lose-keys is given, which accepts the loss in the plan and
+/// no other. Works for a Region that does not answer, as long as a majority does. Repeating the command continues where it was interrupted.
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
     /// Region.
@@ -63,6 +67,11 @@ pub(super) struct RemoveArgs {
 pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format) -> anyhow::Result<()> {
     let (site, region) = (Site::of(cluster), &args.region);
     let client = Client::new(cluster.find()?)?;
+    if let Some(to) = &args.to
+        && client.known(to)? == *region
+    {
+        return Err(Failure::usage("--to must name another Region than the one that is removed").into());
+    }
     let mut members = Members::new(&client, Some(region));
     let answer = members.ask_for_plan().await?;
     // The newest node of the Region.
@@ -74,7 +83,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
         return match (args.plan, args.no_wait) {
             (true, _) => Err(Failure::failed(format!("the removal of {region} has begun already")).into()),
             (false, true) => removal.report_begun(),
-            (false, false) => removal.complete(&mut members, None).await,
+            (false, false) => removal.complete(&mut members, removal.watch().await, None).await,
         };
     }
     let may_lose = if member.voter {
@@ -82,9 +91,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
     } else {
         MayLose::unchanged(voters(&answer))
     };
-    let single_region = single_region_keys(&client, member).await;
-    let held = settled_keys(&client, &mut members, &args).await?;
-    let plan = Plan::new(member, &held, args.to.as_deref(), single_region);
+    let plan = Plan::new(member, settled(&client, &mut members, &args).await?, args.to.as_deref());
     if args.plan && format == Format::Json {
         return output::json(&json!({ "plan": plan.json(may_lose) }));
     }
@@ -97,29 +104,39 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
     }
     plan.check(args.lose_keys)?;
     confirm(&plan.question(), args.yes)?;
-    begin(&client, &mut members, member, &args, held).await?;
-    if args.no_wait { removal.report_begun() } else { removal.complete(&mut members, Some((plan, may_lose))).await }
+    let watch = removal.watch().await;
+    begin(&client, &mut members, member, &args, &plan.planned).await?;
+    if args.no_wait {
+        return removal.report_begun();
+    }
+    removal.complete(&mut members, watch, Some((plan, may_lose))).await
 }
 
-/// Moves the primaries away and begins the removal. Clients may create keys meanwhile, which are moved as well.
+/// Moves the primaries away and begins the removal. Clients may change keys meanwhile. The command continues as long as
+/// no more is lost than in the plan `agreed`.
 async fn begin(
     client: &Client,
     members: &mut Members<'_>,
     member: &MemberStatus,
     args: &RemoveArgs,
-    mut held: Vec<HeldKey>,
+    agreed: &PlannedLoss,
 ) -> anyhow::Result<()> {
-    let request = RemoveMemberRequest { node_id: member.node_id, lose_keys: args.lose_keys };
-    for round in 1..=ROUNDS_MAX {
-        primaries::move_away(client, &args.region, &held, args.to.as_deref()).await?;
+    let mut now = agreed.clone();
+    for round in 1.. {
+        primaries::move_away(client, &args.region, &now.keys, args.to.as_deref()).await?;
         let through = members.through().await?;
         let mut service = client.members(&through)?;
+        let loss_hash = now.hash.clone();
+        let request = RemoveMemberRequest { node_id: member.node_id, lose_keys: args.lose_keys, loss_hash };
         let Err(refused) = within(&through, client.change_timeout(), service.remove_member(request)).await else {
-            return Ok(());
+            break;
         };
-        held = settled_keys(client, members, args).await?;
-        let can_move = |key: &HeldKey| key.primary && !key.successors.is_empty();
-        if refused.is_unavailable() || round == ROUNDS_MAX || !held.iter().any(can_move) {
+        if refused.is_unavailable() || round == ROUNDS_MAX {
+            return Err(refused.into());
+        }
+        let before = std::mem::replace(&mut now, settled(client, members, args).await?);
+        now.check_within(agreed)?;
+        if now.hash == before.hash && !now.keys.iter().any(|key| key.primary && !key.successors.is_empty()) {
             return Err(refused.into());
         }
     }
@@ -142,8 +159,21 @@ impl Removal<'_> {
         Ok(())
     }
 
+    /// Asks the node to report the destruction of its keys. `None` if it does not answer.
+    async fn watch(&self) -> Option<Destruction> {
+        let mut copies = self.client.copies(self.region).ok().filter(|_| self.member.reachable)?;
+        within(self.region, self.client.answer_timeout(), copies.await_destruction(AwaitDestructionRequest {}))
+            .await
+            .ok()
+    }
+
     /// Waits until the Region has left, and removes what only members have.
-    async fn complete(&self, members: &mut Members<'_>, shown: Option<(Plan, MayLose)>) -> anyhow::Result<()> {
+    async fn complete(
+        &self,
+        members: &mut Members<'_>,
+        watch: Option<Destruction>,
+        shown: Option<(Plan, MayLose)>,
+    ) -> anyhow::Result<()> {
         let mut progress = Progress::new(self.site.patience());
         loop {
             let text = match members.ask().await {
@@ -163,13 +193,13 @@ impl Removal<'_> {
             Site::Development(_) => Some(true),
             // It had left before this command, which knows nothing of its node.
             Site::Machines(_) if self.member.standing == "removed" => None,
-            Site::Machines(_) => Some(self.member.reachable && self.node_ends().await),
+            Site::Machines(_) => Some(is_destroyed(watch).await && self.node_ends().await),
         };
         self.site.forget(self.region).await?;
         self.report(shown, has_ended)
     }
 
-    /// Returns whether the removed node ends, which it does after destroying its keys.
+    /// Returns whether the removed node stops answering.
     async fn node_ends(&self) -> bool {
         let started = Instant::now();
         let Ok(mut operator) = self.client.operator(self.region) else { return false };
@@ -193,13 +223,19 @@ impl Removal<'_> {
             Some(true) if !self.member.reachable => output::line("Its node has ended, and its keys are deleted."),
             Some(true) => output::line("Its node has destroyed the keys that it held, and has ended."),
             Some(false) => output::line(
-                "Its node did not answer, so the keys on its disk still exist. Destroy the disk and the root key by hand. \
-                 If the node starts again and reaches another Region, it destroys them itself.",
+                "Whether its node has destroyed its keys is unknown: the node has not reported it. Destroy its disk and its \
+                 root key by hand.",
             ),
             None => {}
         }
         Ok(())
     }
+}
+
+/// Returns whether the node reports that it has destroyed its keys. A node that only stops answering may have kept them.
+async fn is_destroyed(watch: Option<Destruction>) -> bool {
+    let Some(mut watch) = watch else { return false };
+    matches!(tokio::time::timeout(END_TIMEOUT, watch.message()).await, Ok(Ok(Some(_))))
 }
 
 /// Returns what is left to do until a member has left the cluster.
@@ -214,51 +250,17 @@ fn missing(member: &MemberStatus) -> Option<String> {
     }
 }
 
-/// Returns the single-Region keys of a Region, which only its own node can list. `None` when it does not answer.
-async fn single_region_keys(client: &Client, member: &MemberStatus) -> Option<Vec<String>> {
-    if member.role == "witness" {
-        return Some(Vec::new());
-    }
-    let region = RegionName::parse(&member.region).ok().filter(|_| member.reachable)?;
-    let (mut keys, mut after_key_id) = (Vec::new(), String::new());
-    loop {
-        let mut operator = client.operator(&region).ok()?;
-        let request = ListKeysRequest { limit: 0, after_key_id, multi_region_only: false };
-        let page = within(&region, client.answer_timeout(), operator.list_keys(request)).await.ok()?;
-        after_key_id = page.keys.last().map(|key| key.key_id.clone()).unwrap_or_default();
-        keys.extend(page.keys.into_iter().filter(|key| !key.multi_region).map(|key| key.key_id));
-        if !page.truncated {
-            return Some(keys);
-        }
-    }
-}
-
-/// Returns the Region's keys once each primary has its successor, or as they are at the deadline. A new replica or new
-/// material works in its Region before the other Regions have the report of it.
-async fn settled_keys(client: &Client, members: &mut Members<'_>, args: &RemoveArgs) -> anyhow::Result<Vec<HeldKey>> {
+/// Returns the plan once it has settled, or as it is at the deadline. A new replica or new material works in its Region
+/// a moment before all Regions have it.
+async fn settled(client: &Client, members: &mut Members<'_>, args: &RemoveArgs) -> anyhow::Result<PlannedLoss> {
     let deadline = Instant::now() + SUCCESSOR_TIMEOUT.min(client.change_timeout() / 2);
     loop {
-        let held = held_keys(client, members, &args.region).await?;
-        if Instant::now() >= deadline || !held.iter().any(|key| plan::lacks_successor(key, args.to.as_deref())) {
-            return Ok(held);
+        let through = members.through().await?;
+        let planned = PlannedLoss::ask(client, &through, &args.region, Departure::Region).await?;
+        if Instant::now() >= deadline || !planned.keys.iter().any(|key| plan::may_improve(key, args.to.as_deref())) {
+            return Ok(planned);
         }
         tokio::time::sleep(CHECK_PAUSE).await;
-    }
-}
-
-/// Returns the multi-Region keys that a Region holds.
-async fn held_keys(client: &Client, members: &mut Members<'_>, region: &RegionName) -> anyhow::Result<Vec<HeldKey>> {
-    let (mut keys, mut after_key_id) = (Vec::<HeldKey>::new(), String::new());
-    loop {
-        let through = members.through().await?;
-        let mut service = client.members(&through)?;
-        let request = ListHeldKeysRequest { region: region.to_string(), after_key_id };
-        let page = within(&through, client.answer_timeout(), service.list_held_keys(request)).await?;
-        after_key_id = page.keys.last().map(|key| key.key_id.clone()).unwrap_or_default();
-        keys.extend(page.keys);
-        if !page.truncated {
-            return Ok(keys);
-        }
     }
 }
 

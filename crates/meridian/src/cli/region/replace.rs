@@ -75,7 +75,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         let by = AddMemberRequest { region: region.to_string(), node_id, address, witness: former.role == "witness" };
         let through = members.through().await?;
         let mut service = client.members(&through)?;
-        let request = ReplaceMemberRequest { node_id: former.node_id, by: Some(by) };
+        let request = ReplaceMemberRequest { node_id: former.node_id, by: Some(by), ..Default::default() };
         within(&through, client.change_timeout(), service.replace_member(request)).await?;
         until_out(&client, &mut members, former, site).await?;
         node_id

@@ -1,26 +1,21 @@
 //! What the cluster can still lose, from the answers of its Regions.
 
 use super::StatusAnswer;
+use super::group::Group;
+use super::redundancy::Redundancy;
 use crate::cli::clock_differences;
 use crate::cli::describe::time;
-use crate::cli::fault_tolerance::Voters;
 use kms_proto::cluster::v1::StatusResponse;
 
 /// How much more the cluster can lose, and what keeps it from being whole.
 pub(super) struct Outlook {
     /// Regions that answered this command.
     pub(super) answering: usize,
-    /// Voters of the control log.
-    voters: usize,
-    /// Voters that the leader reaches and that take part in elections, itself included.
-    taking_part: usize,
-    /// The Region that leads.
-    leader: Option<String>,
+    pub(super) group: Group,
+    pub(super) redundancy: Redundancy,
     single_region_keys: u64,
-    /// The smallest number of Regions that can serve a key with its newest material.
-    pub(super) least_living_holders: Option<u64>,
-    /// Regions that the leader does not reach.
-    pub(super) cut_off: Vec<String>,
+    /// Regions with new keys that no operator has confirmed.
+    untrusted: Vec<String>,
     /// Regions that take no part in elections yet.
     pub(super) joining: Vec<String>,
     /// Why they do not, as sentences.
@@ -44,33 +39,18 @@ pub(super) struct Outlook {
 }
 
 impl Outlook {
-    pub(super) fn of(answers: &[StatusAnswer]) -> Self {
+    pub(super) fn of(answers: &[StatusAnswer], redundancy: Redundancy) -> Self {
         let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-        // A deposed leader that is cut off may still call itself one; the later term is right.
-        let leader = answered.iter().filter(|status| status.raft_role == "leader").max_by_key(|status| status.term);
-        // The leader hears from a majority. Without one, the Region that has applied most knows most of the keys.
-        let best_informed = leader.or_else(|| answered.iter().max_by_key(|status| status.applied_index));
-        let (voters, taking_part, cut_off) = match leader {
-            Some(leader) => {
-                let voters: Vec<_> = leader.peers.iter().filter(|peer| peer.voter).collect();
-                let reached = voters.iter().filter(|peer| peer.reachable && !peer.joining).count();
-                let cut_off = voters.iter().filter(|peer| !peer.reachable).map(|peer| peer.region.clone()).collect();
-                (voters.len() + 1, reached + usize::from(!leader.joining), cut_off)
-            }
-            None => (answers.len(), answered.iter().filter(|status| !status.joining).count(), Vec::new()),
-        };
         let of_regions = |matches: &dyn Fn(&StatusResponse) -> bool| -> Vec<String> {
             answered.iter().filter(|status| matches(status)).map(|status| status.region.clone()).collect()
         };
         let not_installed = answered.iter().filter(|status| status.keys_not_installed > 0);
         Self {
             answering: answered.len(),
-            voters,
-            taking_part,
-            leader: leader.map(|status| status.region.clone()),
+            group: Group::of(answers),
+            redundancy,
             single_region_keys: answered.iter().map(|status| status.single_region_key_count).sum(),
-            least_living_holders: best_informed.and_then(|status| status.least_living_holders),
-            cut_off,
+            untrusted: of_regions(&|status| status.awaits_trust),
             joining: of_regions(&|status| status.joining),
             doubts: answered.iter().filter(|status| status.joining).map(|status| doubt(status)).collect(),
             not_installed: not_installed.map(|status| (status.region.clone(), status.keys_not_installed)).collect(),
@@ -84,24 +64,14 @@ impl Outlook {
         }
     }
 
-    /// Returns whether a Region leads.
-    pub(super) fn leads(&self) -> bool {
-        self.leader.is_some()
-    }
-
-    /// Regions that may still be lost before no majority is left; `None` when none is left now.
-    pub(super) fn spare_for_control(&self) -> Option<usize> {
-        Voters { all: self.voters, living: self.taking_part }.may_lose()
-    }
-
     /// Returns the first problem of the cluster; `None` if there is none. Regions that did not respond are reported
     /// elsewhere.
     pub(super) fn problem(&self) -> Option<String> {
-        let Some(leader) = &self.leader else {
-            return Some("no Region leads: shared properties cannot be changed now".to_owned());
-        };
-        if !self.cut_off.is_empty() {
-            return Some(format!("the leader {leader} does not reach {}", self.cut_off.join(", ")));
+        if let Some(problem) = self.group.problem() {
+            return Some(problem);
+        }
+        if !self.untrusted.is_empty() {
+            return Some(format!("these Regions wait for `meridian region trust`: {}", self.untrusted.join(", ")));
         }
         if !self.joining.is_empty() {
             return Some(format!("these Regions take no part in elections yet: {}", self.joining.join(", ")));
@@ -111,9 +81,11 @@ impl Outlook {
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
-        let mut sentences = vec![self.control(), self.cryptography()];
-        if let (Some(leader), false) = (&self.leader, self.cut_off.is_empty()) {
-            sentences.push(format!("The leader {leader} does not reach {}.", self.cut_off.join(", ")));
+        let mut sentences = vec![self.group.headline()];
+        sentences.extend(self.redundancy.sentences());
+        sentences.extend(self.group.details());
+        for region in &self.untrusted {
+            sentences.push(format!("{region} has new keys. Confirm them with `meridian region trust {region}`."));
         }
         sentences.extend(self.doubts.iter().cloned());
         for (region, keys) in &self.not_installed {
@@ -145,45 +117,6 @@ impl Outlook {
         }
         sentences.extend(self.backups.iter().cloned());
         sentences
-    }
-
-    fn control(&self) -> String {
-        let Self { voters, taking_part, .. } = self;
-        match (self.spare_for_control(), self.leads()) {
-            (None, _) => format!(
-                "Control changes (replicas, rotations, promotions) have stopped: {taking_part} of {voters} Regions are up \
-                 and a majority is needed."
-            ),
-            (Some(_), false) => "Control changes wait for a leader to be elected.".to_owned(),
-            (Some(0), true) => format!(
-                "Control changes work with {taking_part} of {voters} Regions; no further Region can be lost before they \
-                 stop."
-            ),
-            (Some(spare), true) => format!(
-                "Control changes work with {taking_part} of {voters} Regions; {spare} more can be lost before they stop."
-            ),
-        }
-    }
-
-    fn cryptography(&self) -> String {
-        match self.least_living_holders {
-            None => "Cryptography: there is no multi-Region key yet.".to_owned(),
-            Some(0) => {
-                "Cryptography has stopped for at least one multi-Region key: no Region within reach has its newest \
-                        material."
-                    .to_owned()
-            }
-            Some(1) => {
-                "Cryptography: at least one multi-Region key has its newest material in one living Region only; no \
-                        further Region can be lost before cryptography with it stops."
-                    .to_owned()
-            }
-            Some(holders) => format!(
-                "Cryptography: every multi-Region key is in at least {holders} living Regions; {} more can be lost \
-                 before cryptography with one stops.",
-                holders.saturating_sub(1)
-            ),
-        }
     }
 }
 
@@ -259,9 +192,9 @@ mod tests {
             .iter()
             .map(|region| StatusResponse {
                 region: (*region).to_owned(),
+                node_id: peer_status(region).node_id,
                 raft_role: if *region == REGIONS[0] { "leader" } else { "follower" }.to_owned(),
                 peers: REGIONS.iter().filter(|peer| *peer != region).map(|peer| peer_status(peer)).collect(),
-                least_living_holders: Some(3),
                 ..StatusResponse::default()
             })
             .collect();
@@ -269,56 +202,101 @@ mod tests {
         statuses.into_iter().map(|status| (RegionName::parse(&status.region).unwrap(), Ok(status))).collect()
     }
 
+    fn outlook_of(answers: &[StatusAnswer]) -> Outlook {
+        Outlook::of(answers, Redundancy(Ok(Default::default())))
+    }
+
     fn peer_status(region: &str) -> PeerStatus {
-        PeerStatus { region: region.to_owned(), voter: true, reachable: true, ..PeerStatus::default() }
+        let node_id = REGIONS.iter().position(|known| *known == region).unwrap() as u64;
+        PeerStatus { region: region.to_owned(), node_id, voter: true, reachable: true, ..PeerStatus::default() }
     }
 
     #[test]
     fn a_whole_cluster_has_one_region_to_spare() {
-        let outlook = Outlook::of(&answers(|_| ()));
-        assert_eq!((outlook.spare_for_control(), outlook.problem()), (Some(1), None));
+        let outlook = outlook_of(&answers(|_| ()));
+        assert_eq!((outlook.group.spare(), outlook.problem()), (Some(1), None));
     }
 
     #[test]
     fn a_region_that_answers_but_is_cut_off_from_the_leader_cannot_be_counted_on() {
-        let outlook = Outlook::of(&answers(|statuses| statuses[0].peers[1].reachable = false));
-        assert_eq!(outlook.spare_for_control(), Some(0));
+        let outlook = outlook_of(&answers(|statuses| statuses[0].peers[1].reachable = false));
+        assert_eq!(outlook.group.spare(), Some(0));
         assert_eq!(outlook.problem().unwrap(), "the leader us-east-1 does not reach ap-southeast-1");
     }
 
     #[test]
     fn a_region_that_takes_no_part_in_elections_cannot_be_counted_on() {
-        let outlook = Outlook::of(&answers(|statuses| {
+        let outlook = outlook_of(&answers(|statuses| {
             statuses[0].peers[0].joining = true;
             statuses[1].joining = true;
         }));
-        assert_eq!(outlook.spare_for_control(), Some(0));
+        assert_eq!(outlook.group.spare(), Some(0));
         assert!(outlook.problem().unwrap().contains("eu-west-1"));
+    }
+
+    #[test]
+    fn a_region_in_another_group_is_a_problem_whichever_group_has_the_later_term() {
+        for term in [0, 9] {
+            let outlook = outlook_of(&answers(|statuses| {
+                statuses[0].term = 5;
+                statuses[1] =
+                    StatusResponse { raft_role: "leader".to_owned(), term, peers: Vec::new(), ..statuses[1].clone() };
+            }));
+            assert!(outlook.problem().unwrap().contains("not in the group"), "term {term}");
+        }
+    }
+
+    #[test]
+    fn a_region_that_waits_for_trust_is_a_problem() {
+        let outlook = outlook_of(&answers(|statuses| statuses[2].awaits_trust = true));
+        assert!(outlook.problem().unwrap().contains("region trust`: ap-southeast-1"));
+    }
+
+    #[test]
+    fn regions_that_only_this_command_does_not_reach_still_count() {
+        let mut answers = answers(|statuses| statuses[2].leader_region = REGIONS[0].to_owned());
+        let silence = |answer: &mut StatusAnswer| answer.1 = Err(crate::exit::Failure::unavailable("silent"));
+        answers[..2].iter_mut().for_each(silence);
+        assert!(outlook_of(&answers).sentences()[0].starts_with("Control changes work with 3 of 3"));
+        answers.iter_mut().for_each(silence);
+        assert_eq!(outlook_of(&answers).sentences()[0], "Control changes: unknown, because no Region answers.");
+    }
+
+    #[test]
+    fn empty_disks_without_a_majority_are_named_with_the_way_out() {
+        let outlook = outlook_of(&answers(|statuses| {
+            statuses[0].raft_role = "candidate".to_owned();
+            statuses[0].applied_index = 9;
+            statuses[0].peers.iter_mut().for_each(|peer| peer.joining = true);
+            statuses[1..].iter_mut().for_each(|status| (status.joining, status.doubt) = (true, "new-disk".to_owned()));
+        }));
+        let sentences = outlook.sentences().join("\n");
+        assert!(sentences.contains("1 of 3 Regions take part") && sentences.contains("recover plan"), "{sentences}");
     }
 
     #[test]
     fn missing_material_is_a_problem_and_a_missing_import_is_none() {
         let waiting = answers(|statuses| statuses[2].keys_behind = 1);
-        assert_eq!(Outlook::of(&waiting).problem(), None);
+        assert_eq!(outlook_of(&waiting).problem(), None);
         let behind = answers(|statuses| statuses[2].keys_not_installed = 4);
-        assert!(Outlook::of(&behind).problem().unwrap().contains("4 multi-Region keys"));
+        assert!(outlook_of(&behind).problem().unwrap().contains("4 multi-Region keys"));
     }
 
     #[test]
     fn the_leader_of_the_later_term_is_right() {
-        let outlook = Outlook::of(&answers(|statuses| {
+        let outlook = outlook_of(&answers(|statuses| {
             statuses[1].raft_role = "leader".to_owned();
             statuses[1].term = 7;
             statuses[1].peers[0].reachable = false;
         }));
-        assert_eq!(outlook.cut_off, ["us-east-1"]);
+        assert_eq!(outlook.group.cut_off, ["us-east-1"]);
     }
 
     #[test]
     fn a_region_that_receives_a_snapshot_is_named_with_its_progress() {
         let progress = "eu-west-1 is catching up: it has received 3 of 12 KiB of the shared state.";
         let says_so =
-            |answers: &[StatusAnswer]| Outlook::of(answers).sentences().iter().any(|sentence| sentence == progress);
+            |answers: &[StatusAnswer]| outlook_of(answers).sentences().iter().any(|sentence| sentence == progress);
         assert!(!says_so(&answers(|_| ())));
         assert!(says_so(&answers(|statuses| {
             statuses[1].snapshot_received_bytes = Some(4_000);
@@ -328,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_missing_backup_matters_only_if_a_key_needs_it() {
-        let sentences = Outlook::of(&answers(|statuses| {
+        let sentences = outlook_of(&answers(|statuses| {
             statuses[0].last_backup_at_ms = Some(0);
             statuses[1].single_region_key_count = 2;
         }))
@@ -342,18 +320,18 @@ mod tests {
 
     #[test]
     fn an_upgrade_that_is_not_finished_is_reported_and_no_problem() {
-        let outlook = Outlook::of(&answers(|statuses| {
+        let outlook = outlook_of(&answers(|statuses| {
             (statuses[0].format_level, statuses[0].readable_format_level) = (Some(5), Some(6));
         }));
         let sentences = outlook.sentences().join("\n");
         assert!(sentences.contains("format level 5 is in force, and 6 is the latest"), "{sentences}");
         assert_eq!(outlook.problem(), None);
-        assert!(!Outlook::of(&answers(|_| ())).sentences().join("\n").contains("upgrade"));
+        assert!(!outlook_of(&answers(|_| ())).sentences().join("\n").contains("upgrade"));
     }
 
     #[test]
     fn a_restored_region_is_named_with_the_way_out() {
-        let outlook = Outlook::of(&answers(|statuses| {
+        let outlook = outlook_of(&answers(|statuses| {
             statuses[1].joining = true;
             statuses[1].doubt = "older-store".to_owned();
             statuses[1].doubt_reason = "its store may be an older copy".to_owned();

@@ -6,7 +6,7 @@ use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use futures::{StreamExt as _, TryStreamExt as _};
-use kms_proto::cluster::v1::HeldKey;
+use kms_proto::cluster::v1::PlannedKey;
 use kms_proto::kms::v1::PromoteRequest;
 use kms_types::RegionName;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 pub(super) async fn move_away(
     client: &Client,
     from: &RegionName,
-    held: &[HeldKey],
+    held: &[PlannedKey],
     to: Option<&str>,
 ) -> anyhow::Result<()> {
     let moves: Vec<(&str, &str)> = held

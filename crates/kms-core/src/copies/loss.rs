@@ -1,0 +1,184 @@
+//! What is lost when Regions or their disks are given up, and whether an operator has agreed to that.
+
+use super::{Availability, Copies, Report, activated};
+use crate::control::{FormatLevel, HolderStatus, KeySet, MembershipBody, RELEASED_MAX, Refusal};
+use kms_types::{KeyId, KeyMaterialId, RegionName};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What the cluster gives up of a Region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Departure {
+    /// The disk. With its root key, the Region opens its boxes in the control log again.
+    Disk,
+    /// The disk and the root key. The Region stays a holder of its keys.
+    DiskAndRootKey,
+    /// The Region itself.
+    Region,
+}
+
+/// The effect of a departure on the keys of the departing Regions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LossPlan {
+    /// Every multi-Region key that a departing Region holds, by key ID.
+    pub keys: Vec<AffectedKey>,
+    /// What no staying Region has a usable copy of.
+    pub loss: Loss,
+}
+
+/// A multi-Region key that a departing Region holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AffectedKey {
+    /// The key.
+    pub key_id: KeyId,
+    /// Whether its primary Region departs.
+    pub primary_departs: bool,
+    /// The staying Regions that hold the key, with or without a usable copy.
+    pub holders: Vec<RegionName>,
+    /// Those of them that have a usable copy of every version.
+    pub usable_in: Vec<RegionName>,
+    /// Those of these that can become the primary Region now.
+    pub successors: Vec<RegionName>,
+    /// The holders that do not answer.
+    pub unknown_in: Vec<RegionName>,
+}
+
+/// The keys and material versions that an operator must agree to lose.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Loss {
+    /// Multi-Region keys with their lost versions. A key that ends without ever having had material has none.
+    pub multi_region: BTreeMap<KeyId, BTreeSet<KeyMaterialId>>,
+    /// Single-Region keys.
+    pub single_region: BTreeSet<KeyId>,
+    /// Whether a departing Region does not answer, so that its single-Region keys are unknown.
+    pub has_unlisted: bool,
+}
+
+impl Loss {
+    /// Returns whether nothing is lost.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the part of this loss that `agreed` does not cover. Consent to unlisted keys covers every single-Region
+    /// key.
+    #[must_use]
+    pub fn beyond(&self, agreed: &Self) -> Self {
+        let is_new = |(key_id, versions): &(&KeyId, &BTreeSet<KeyMaterialId>)| {
+            agreed.multi_region.get(key_id).is_none_or(|known| !versions.is_subset(known))
+        };
+        let multi_region = self.multi_region.iter().filter(is_new);
+        let single_region = self.single_region.difference(&agreed.single_region).filter(|_| !agreed.has_unlisted);
+        Self {
+            multi_region: multi_region.map(|(key_id, versions)| (*key_id, versions.clone())).collect(),
+            single_region: single_region.copied().collect(),
+            has_unlisted: self.has_unlisted && !agreed.has_unlisted,
+        }
+    }
+}
+
+impl<'a> Copies<'a> {
+    /// Returns what the departure of these Regions means for their keys. Their inventories must include their
+    /// single-Region keys.
+    #[must_use]
+    pub fn plan(&self, departing: &BTreeSet<RegionName>, departure: Departure) -> LossPlan {
+        let mut plan = LossPlan::default();
+        for set in self.control.key_sets().filter(|set| departing.iter().any(|region| set.is_held_by(region))) {
+            let key = self.affected(set, departing);
+            let is_lost = |material_id: &&KeyMaterialId| {
+                let is_usable = |region| self.of(&set.key_id, material_id, region) == Availability::Usable;
+                !key.holders.iter().any(is_usable) && self.ends_with(set, material_id, departing, departure)
+            };
+            let lost: BTreeSet<KeyMaterialId> = activated(set).filter(is_lost).copied().collect();
+            if !lost.is_empty() || (departure == Departure::Region && key.holders.is_empty()) {
+                plan.loss.multi_region.insert(set.key_id, lost);
+            }
+            plan.keys.push(key);
+        }
+        let is_witness = |region: &&RegionName| self.control.member_of(region).is_some_and(|it| it.node.witness);
+        for region in departing.iter().filter(|region| !is_witness(region)) {
+            match self.inventories.get(region) {
+                Some(keys) => plan.loss.single_region.extend(keys.keys().filter(|key_id| !key_id.is_multi_region())),
+                None => plan.loss.has_unlisted = true,
+            }
+        }
+        plan
+    }
+
+    /// Returns the keys that need attention after these Regions were lost: those whose primary Region is lost, and those
+    /// that no survivor has whole. Each comes with the survivors that have it whole.
+    #[must_use]
+    pub fn after_loss_of(&self, lost: &BTreeSet<RegionName>) -> Vec<(&'a KeySet, Vec<RegionName>)> {
+        let keys = self.control.key_sets().filter(|set| !self.is_being_deleted(set));
+        let keys = keys.map(|set| (set.as_ref(), self.affected(set, lost).usable_in));
+        keys.filter(|(set, usable_in)| lost.contains(&set.primary) || usable_in.is_empty()).collect()
+    }
+
+    /// Returns the members whose copies a plan counts on. A change that names them is refused if one of them has left
+    /// since, so that two Regions cannot each be removed because the other one has the keys.
+    #[must_use]
+    pub fn relied_on(&self, departing: &RegionName) -> BTreeSet<u64> {
+        if self.control.format_level() < FormatLevel::COPIES {
+            return BTreeSet::new();
+        }
+        let counts = |region: &RegionName| region != departing && self.inventories.contains_key(region);
+        self.control.staying_nodes().filter(|(_, region)| counts(region)).map(|(node_id, _)| node_id).collect()
+    }
+
+    /// Returns the commands that begin the removal of a node's Region, in order. `plan` is the plan of that departure,
+    /// and an operator must have agreed to its loss.
+    ///
+    /// # Errors
+    /// The refusal that the last command would get, so that no key is given up in vain.
+    pub fn removal(&self, plan: &LossPlan, node_id: u64) -> Result<Vec<MembershipBody>, Refusal> {
+        let region = &self.control.member(node_id).ok_or(Refusal::MemberNotFound)?.node.region;
+        if !self.control.staying_nodes().any(|(_, other)| other != region) {
+            return Err(Refusal::LastMember);
+        }
+        let hands_over = self.control.format_level() >= FormatLevel::COPIES;
+        let primaries = || plan.keys.iter().filter(|key| key.primary_departs);
+        if primaries().any(|key| !key.successors.is_empty() || !(hands_over || key.holders.is_empty())) {
+            return Err(Refusal::KeysRemain);
+        }
+        let keys: Vec<KeyId> = primaries().map(|key| key.key_id).collect();
+        let give_up = |some: &[KeyId]| MembershipBody::GiveUpKeys { node_id, keys: some.iter().copied().collect() };
+        let begin = MembershipBody::BeginRemoval { node_id, relies_on: self.relied_on(region) };
+        Ok(keys.chunks(RELEASED_MAX).map(give_up).chain([begin]).collect())
+    }
+
+    fn affected(&self, set: &KeySet, departing: &BTreeSet<RegionName>) -> AffectedKey {
+        let staying = |wanted: &dyn Fn(&RegionName) -> bool| -> Vec<RegionName> {
+            set.holders.keys().filter(|region| !departing.contains(*region) && wanted(region)).cloned().collect()
+        };
+        let is_ready = |region: &RegionName| set.holders.get(region).is_some_and(|it| it.status == HolderStatus::Ready);
+        let is_unknown = |region: &RegionName| {
+            let report = self.report(&set.key_id, None, region);
+            super::availability(self.control, &set.key_id, region, report) == Availability::Unknown
+        };
+        AffectedKey {
+            key_id: set.key_id,
+            primary_departs: departing.contains(&set.primary),
+            holders: staying(&|_| true),
+            usable_in: staying(&|region| self.has_whole_key(set, region)),
+            successors: staying(&|region| self.has_whole_key(set, region) && is_ready(region)),
+            unknown_in: staying(&is_unknown),
+        }
+    }
+
+    /// Returns whether a departing Region may have a version, on its disk or as a box, and has neither afterwards.
+    fn ends_with(
+        &self,
+        set: &KeySet,
+        material_id: &KeyMaterialId,
+        departing: &BTreeSet<RegionName>,
+        departure: Departure,
+    ) -> bool {
+        set.holders.iter().filter(|(region, _)| departing.contains(*region)).any(|(region, holder)| {
+            let has_box = !set.is_external() && !holder.unopened.contains(material_id);
+            let on_disk = self.report(&set.key_id, Some(material_id), region) != Report::Lacks;
+            let keys_are_kept = self.control.region(region).is_some_and(|it| !it.recovery.wrapped_keys.is_empty());
+            let opens_box_again = has_box && keys_are_kept && departure == Departure::Disk;
+            (has_box || on_disk) && !opens_box_again
+        })
+    }
+}

@@ -1,0 +1,197 @@
+//! Usable copies, the plans that count them, and the commands of a removal.
+
+use super::{Log, a, activate, b, key, material};
+use kms_core::control::{
+    ControlBody, ControlChange, FormatLevel, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
+};
+use kms_core::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
+use kms_types::{KeyId, Origin, RegionName, RotationType};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+fn c() -> RegionName {
+    RegionName::parse("ap-southeast-1").unwrap()
+}
+
+/// Returns the members 1 in `a()`, 2 in `b()` and 3 in `c()`. The first two hold a key with the versions 1 and 2.
+fn log() -> Log {
+    let mut log = Log::with_key(true);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+    let node = |(region, node_id)| NewMember { node_id, region, address: "host:1".to_owned(), witness: false };
+    let founders = [a(), b(), c()].into_iter().zip(1..).map(node).collect();
+    log.does(&a(), ControlBody::Membership(MembershipBody::Record(founders)));
+    log.does(&a(), log.stage(2, RotationType::OnDemand));
+    log.does(&a(), activate(2, 1));
+    log
+}
+
+fn give_up(log: &mut Log, nodes: &[u64]) {
+    let nodes = nodes.iter().copied().collect();
+    log.does(&c(), ControlBody::Membership(MembershipBody::DeclareLost { nodes, expected_epoch: 0 }));
+}
+
+/// Returns the answers of Regions that have these versions of the key. `c()` answers without keys.
+fn answers(log: &Log, versions: &[(RegionName, &[u8])]) -> Inventories {
+    let answer = |(region, versions): &(RegionName, &[u8])| {
+        let materials = versions.iter().copied().map(material).collect();
+        let stored = StoredKey { created_at: log.added_at(region), materials, awaits_deletion: false };
+        (region.clone(), BTreeMap::from([(key(), stored)]))
+    };
+    versions.iter().map(answer).chain([(c(), BTreeMap::new())]).collect()
+}
+
+fn stored<'a>(inventories: &'a mut Inventories, region: &RegionName) -> &'a mut StoredKey {
+    inventories.get_mut(region).unwrap().get_mut(&key()).unwrap()
+}
+
+fn plan(log: &Log, inventories: &Inventories, region: RegionName, departure: Departure) -> LossPlan {
+    Copies { control: &log.state, inventories }.plan(&BTreeSet::from([region]), departure)
+}
+
+fn lost(plan: &LossPlan) -> Option<Vec<u8>> {
+    plan.loss.multi_region.get(&key()).map(|versions| versions.iter().map(|id| id.as_bytes()[0]).collect())
+}
+
+fn remove(log: &mut Log, inventories: &Inventories, node_id: u64, region: RegionName) {
+    let plan = plan(log, inventories, region, Departure::Region);
+    for command in (Copies { control: &log.state, inventories }).removal(&plan, node_id).unwrap() {
+        log.does(&c(), ControlBody::Membership(command));
+    }
+}
+
+#[test]
+fn only_a_present_holder_that_has_the_material_and_keeps_it_has_a_usable_copy() {
+    let mut log = log();
+    let of = |log: &Log, inventories: &Inventories, version, region| {
+        Copies { control: &log.state, inventories }.of(&key(), &material(version), &region)
+    };
+    let mut inventories = answers(&log, &[(b(), &[1])]);
+    assert_eq!(of(&log, &inventories, 1, a()), Availability::Unknown);
+    assert_eq!(of(&log, &inventories, 1, b()), Availability::Usable);
+    assert_eq!(of(&log, &inventories, 2, b()), Availability::Absent(Absence::NoMaterial));
+    assert_eq!(of(&log, &inventories, 1, c()), Availability::Absent(Absence::NotHeld));
+    stored(&mut inventories, &b()).awaits_deletion = true;
+    assert_eq!(of(&log, &inventories, 1, b()), Availability::Absent(Absence::AwaitsDeletion));
+    stored(&mut inventories, &b()).created_at = super::at(0);
+    assert_eq!(of(&log, &inventories, 1, b()), Availability::Absent(Absence::NoMaterial), "an earlier replica");
+    give_up(&mut log, &[1]);
+    assert_eq!(of(&log, &answers(&log, &[(a(), &[1])]), 1, a()), Availability::Absent(Absence::GivenUp));
+}
+
+#[test]
+fn a_removal_loses_each_version_without_a_usable_copy_elsewhere() {
+    let mut log = log();
+    let removal = |log: &Log, inventories: &Inventories| plan(log, inventories, a(), Departure::Region);
+    let mut whole = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    assert!(removal(&log, &whole).loss.is_empty());
+    assert_eq!(removal(&log, &whole).keys[0].successors, [b()]);
+    assert_eq!(lost(&removal(&log, &answers(&log, &[(a(), &[1, 2]), (b(), &[2])]))), Some(vec![1]));
+    let silent = removal(&log, &answers(&log, &[(a(), &[1, 2])]));
+    assert_eq!((lost(&silent), &silent.keys[0].unknown_in), (Some(vec![1, 2]), &vec![b()]));
+    stored(&mut whole, &b()).awaits_deletion = true;
+    assert_eq!(lost(&removal(&log, &whole)), Some(vec![1, 2]));
+    stored(&mut whole, &b()).awaits_deletion = false;
+    give_up(&mut log, &[2]);
+    assert_eq!(lost(&removal(&log, &whole)), Some(vec![1, 2]));
+}
+
+#[test]
+fn a_new_disk_loses_what_no_box_returns() {
+    let mut log = log();
+    let alone = answers(&log, &[(a(), &[1, 2])]);
+    assert_eq!(lost(&plan(&log, &alone, a(), Departure::Disk)), Some(vec![1, 2]), "its own keys are not kept yet");
+    let keep = RecoveryBody::KeepKeys { sealing_public_key: vec![1], wrapped: vec![1], store_lost: false };
+    log.does(&a(), ControlBody::Recovery(keep));
+    assert_eq!(lost(&plan(&log, &alone, a(), Departure::Disk)), None);
+    assert_eq!(lost(&plan(&log, &alone, a(), Departure::DiskAndRootKey)), Some(vec![1, 2]));
+
+    let imported = KeySet { origin: Origin::External, ..KeySet::clone(log.state.key_set(&key()).unwrap()) };
+    log.state.absorb(&ControlChange::PutKeySet(Arc::new(imported)));
+    let one_import = answers(&log, &[(a(), &[2]), (b(), &[])]);
+    assert_eq!(lost(&plan(&log, &one_import, a(), Departure::Disk)), Some(vec![2]), "version 1 is in no Region");
+}
+
+#[test]
+fn the_single_region_keys_of_a_silent_region_are_unknown() {
+    let (log, single) = (log(), KeyId::single_region([1; 16]));
+    let mut inventories = answers(&log, &[(a(), &[1, 2])]);
+    let unlisted = plan(&log, &inventories, b(), Departure::Region).loss;
+    assert_eq!(unlisted, Loss { has_unlisted: true, ..Loss::default() });
+    let one = stored(&mut inventories, &a()).clone();
+    inventories.insert(b(), BTreeMap::from([(single, one)]));
+    let listed = plan(&log, &inventories, b(), Departure::Region).loss;
+    assert_eq!(listed.single_region, BTreeSet::from([single]));
+    assert!(listed.beyond(&unlisted).is_empty() && listed.beyond(&listed).is_empty());
+    assert_eq!((unlisted.beyond(&listed), listed.beyond(&Loss::default())), (unlisted, listed));
+}
+
+#[test]
+fn lost_regions_that_share_a_key_are_removed_one_after_the_other() {
+    let mut log = log();
+    give_up(&mut log, &[1, 2]);
+    let inventories = answers(&log, &[]);
+    remove(&mut log, &inventories, 1, a());
+    let set = log.state.key_set(&key()).unwrap();
+    assert_eq!((&set.primary, set.epoch), (&b(), 2), "with its root key, the other Region can still return");
+    let release = MembershipBody::ReleaseReplicas { node_id: 1, keys: BTreeSet::from([key()]) };
+    log.does(&c(), ControlBody::Membership(release));
+    remove(&mut log, &inventories, 2, b());
+    assert!(log.state.key_set(&key()).is_none());
+}
+
+#[test]
+fn no_key_is_given_up_while_the_region_cannot_leave() {
+    let mut log = log();
+    let inventories = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    let removal = |log: &Log, node_id| {
+        let plan = plan(log, &inventories, a(), Departure::Region);
+        Copies { control: &log.state, inventories: &inventories }.removal(&plan, node_id)
+    };
+    assert_eq!(removal(&log, 1), Err(Refusal::KeysRemain), "the primary can move");
+    assert_eq!(removal(&log, 9), Err(Refusal::MemberNotFound));
+    give_up(&mut log, &[2, 3]);
+    assert_eq!(removal(&log, 1), Err(Refusal::LastMember));
+}
+
+#[test]
+fn a_change_is_refused_if_a_region_that_its_plan_counts_on_has_left() {
+    let mut log = log();
+    let inventories = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    let relies_on = Copies { control: &log.state, inventories: &inventories }.relied_on(&a());
+    let by = NewMember { node_id: 4, region: a(), address: "host:1".to_owned(), witness: false };
+    let replace = ControlBody::Membership(MembershipBody::Replace { node_id: 1, by, relies_on });
+    assert_eq!(replace.level(), FormatLevel::COPIES);
+    remove(&mut log, &inventories, 2, b());
+    log.refuses(&c(), replace, Refusal::MembersChanged);
+}
+
+#[test]
+fn a_recovery_names_the_keys_that_no_survivor_has_whole() {
+    let log = log();
+    let living = |inventories: &Inventories, lost: &[RegionName]| {
+        let keys = Copies { control: &log.state, inventories }.after_loss_of(&lost.iter().cloned().collect());
+        keys.into_iter().map(|(_, usable_in)| usable_in).next()
+    };
+    assert_eq!(living(&answers(&log, &[(b(), &[1, 2])]), &[a()]), Some(vec![b()]));
+    assert_eq!(living(&answers(&log, &[(a(), &[1, 2])]), &[b()]), None);
+    assert_eq!(living(&answers(&log, &[(a(), &[2])]), &[b()]), Some(Vec::new()));
+    assert_eq!(living(&answers(&log, &[(a(), &[]), (b(), &[])]), &[]), Some(Vec::new()), "empty disks");
+}
+
+#[test]
+fn status_counts_the_version_with_the_fewest_usable_copies() {
+    let log = log();
+    let count = |inventories: &Inventories| {
+        let found = Copies { control: &log.state, inventories }.redundancy();
+        (found.least_copies, found.without_copy.len(), found.unknown.len())
+    };
+    let mut whole = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    assert_eq!(count(&whole), (Some(2), 0, 0));
+    assert_eq!(count(&answers(&log, &[(a(), &[1, 2]), (b(), &[2])])), (Some(1), 0, 0));
+    assert_eq!(count(&answers(&log, &[(a(), &[2]), (b(), &[2])])), (Some(0), 1, 0));
+    assert_eq!(count(&answers(&log, &[(b(), &[2])])), (Some(0), 0, 1));
+    stored(&mut whole, &a()).awaits_deletion = true;
+    assert_eq!(count(&whole), (Some(1), 0, 0));
+    stored(&mut whole, &b()).awaits_deletion = true;
+    assert_eq!(count(&whole), (None, 0, 0));
+}

@@ -1,0 +1,150 @@
+//! Whether the Regions form one group that can commit changes, from the answers of all of them.
+
+use super::StatusAnswer;
+use crate::cli::fault_tolerance::Voters;
+use kms_proto::cluster::v1::StatusResponse;
+
+/// The state of the control log's group.
+pub(super) struct Group {
+    /// The voters, and those that take part in elections. `None` if no Region answers.
+    voters: Option<Voters>,
+    /// The Region that leads.
+    pub(super) leader: Option<String>,
+    /// Regions that the leader does not reach.
+    pub(super) cut_off: Vec<String>,
+    /// Regions that answer and do not belong to the leader's group.
+    pub(super) strangers: Vec<String>,
+    /// Regions that give no vote because their disks are empty.
+    empty: Vec<String>,
+    /// Regions of which nothing is known: neither this command nor the best informed Region reaches them.
+    unknown: Vec<String>,
+}
+
+/// Returns the Region that knows most: the newest leader, or else the one that has applied most.
+pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&StatusResponse> {
+    let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    // A deposed leader that is cut off may still call itself one; the later term is right.
+    answered.max_by_key(|it| (it.group_epoch, leads(it).then_some(it.term), it.applied_index))
+}
+
+fn leads(status: &StatusResponse) -> bool {
+    status.raft_role == "leader"
+}
+
+impl Group {
+    pub(super) fn of(answers: &[StatusAnswer]) -> Self {
+        let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
+        let names = |wanted: &dyn Fn(&StatusResponse) -> bool| -> Vec<String> {
+            answered.iter().filter(|status| wanted(status)).map(|status| status.region.clone()).collect()
+        };
+        let best = best_informed(answers);
+        let peers = best.map(|best| best.peers.as_slice()).unwrap_or_default();
+        let voting = || peers.iter().filter(|peer| peer.voter);
+        let is_reached = |region: &str| peers.iter().any(|peer| peer.region == region && peer.reachable);
+        let is_silent = |region: &str| !answered.iter().any(|status| status.region == region);
+        // The leader need not answer this command. Its followers know it.
+        let leader = best.and_then(|best| {
+            let follows = is_reached(&best.leader_region) && is_silent(&best.leader_region);
+            if leads(best) { Some(best.region.clone()) } else { follows.then(|| best.leader_region.clone()) }
+        });
+        let voters = best.map(|best| {
+            // A Region with an empty disk knows no voters.
+            let all = if leader.is_some() || voting().next().is_some() { voting().count() + 1 } else { answers.len() };
+            let others = voting().filter(|peer| peer.reachable && !peer.joining).count();
+            Voters { all, living: others + usize::from(!best.joining) }
+        });
+        let leading = best.filter(|best| leads(best));
+        let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable).map(|peer| peer.region.clone());
+        let unknown = answers.iter().map(|(region, _)| region.as_str()).filter(|it| is_silent(it) && !is_reached(it));
+        Self {
+            voters,
+            leader,
+            cut_off: cut_off.collect(),
+            strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
+            empty: names(&|status| status.doubt == "new-disk"),
+            unknown: unknown.map(str::to_owned).collect(),
+        }
+    }
+
+    /// Regions that may still be lost before no majority is left; `None` when none is known to be left now.
+    pub(super) fn spare(&self) -> Option<usize> {
+        self.voters?.may_lose()
+    }
+
+    /// Returns the first problem of the group; `None` if there is none.
+    pub(super) fn problem(&self) -> Option<String> {
+        let Some(leader) = &self.leader else {
+            return Some("no Region leads: shared properties cannot be changed now".to_owned());
+        };
+        if !self.strangers.is_empty() {
+            return Some(format!(
+                "these Regions are not in the group that {leader} leads: {}",
+                self.strangers.join(", ")
+            ));
+        }
+        (!self.cut_off.is_empty()).then(|| format!("the leader {leader} does not reach {}", self.cut_off.join(", ")))
+    }
+
+    /// Says whether control changes work.
+    pub(super) fn headline(&self) -> String {
+        let Some(Voters { all, living }) = self.voters else {
+            return "Control changes: unknown, because no Region answers.".to_owned();
+        };
+        match (self.spare(), self.leader.is_some()) {
+            (None, _) if self.unknown.is_empty() => format!(
+                "Control changes (replicas, rotations, promotions) have stopped: {living} of {all} Regions take part in \
+                 elections and a majority is needed."
+            ),
+            (None, _) => format!(
+                "Control changes (replicas, rotations, promotions) have stopped in the Regions that answer: {living} of \
+                 {all} Regions take part in elections and a majority is needed. The state of {} is unknown.",
+                self.unknown.join(", ")
+            ),
+            (Some(_), false) => "Control changes wait for a leader to be elected.".to_owned(),
+            (Some(0), true) => format!(
+                "Control changes work with {living} of {all} Regions; no further Region can be lost before they stop."
+            ),
+            (Some(spare), true) => {
+                format!(
+                    "Control changes work with {living} of {all} Regions; {spare} more can be lost before they stop."
+                )
+            }
+        }
+    }
+
+    /// Describes what keeps the group from being whole.
+    pub(super) fn details(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        match &self.leader {
+            Some(leader) => {
+                if !self.cut_off.is_empty() {
+                    sentences.push(format!("The leader {leader} does not reach {}.", self.cut_off.join(", ")));
+                }
+                if !self.strangers.is_empty() {
+                    sentences.push(format!(
+                        "The Regions form more than one group: the group that {leader} leads does not include {}. Stop the \
+                         nodes of the group that you give up, and replace them with `meridian region replace`.",
+                        self.strangers.join(", ")
+                    ));
+                }
+            }
+            None if self.spare().is_none() && !self.empty.is_empty() => sentences.push(format!(
+                "Regions with empty disks give no vote, so no leader can be elected: {}. `meridian recover plan` shows how \
+                 the cluster continues.",
+                self.empty.join(", ")
+            )),
+            None => {}
+        }
+        sentences
+    }
+}
+
+/// Returns whether a Region that answers is in another group than the leader. A Region that is joining has not learnt
+/// the members yet.
+fn is_stranger(status: &StatusResponse, leader: &StatusResponse) -> bool {
+    let seen = leader.peers.iter().find(|peer| peer.node_id == status.node_id && peer.region == status.region);
+    let knows_leader = status.joining || status.peers.iter().any(|peer| peer.node_id == leader.node_id);
+    // A deposed leader steps down as soon as it hears of the later term.
+    let leads_too = leads(status) && seen.is_some_and(|peer| peer.reachable) && status.term >= leader.term;
+    status.region != leader.region && (seen.is_none() || !knows_leader || leads_too)
+}

@@ -1,0 +1,100 @@
+//! How many Regions the multi-Region keys can still lose.
+
+use super::{StatusAnswer, group};
+use crate::cli::client::{Client, within};
+use crate::cli::loss::list_of;
+use kms_proto::cluster::v1::{CountCopiesRequest, CountCopiesResponse};
+
+/// The usable copies as one Region has counted them, or why they are unknown.
+pub(super) struct Redundancy(pub(super) Result<CountCopiesResponse, String>);
+
+impl Redundancy {
+    /// Asks the Region that knows most.
+    pub(super) async fn ask(client: &Client, answers: &[StatusAnswer]) -> Self {
+        let count = async {
+            let best = group::best_informed(answers).ok_or_else(|| anyhow::anyhow!("no Region answers"))?;
+            anyhow::ensure!(best.doubt.is_empty() || best.key_set_count > 0, "no Region that answers is up to date");
+            if best.readable_format_level < Some(kms_core::control::FormatLevel::COPIES.0) {
+                return Ok(CountCopiesResponse { least_copies: best.least_living_holders, ..Default::default() });
+            }
+            let region = client.known(&best.region)?;
+            let mut copies = client.copies(&region)?;
+            Ok(within(&region, client.answer_timeout(), copies.count_copies(CountCopiesRequest {})).await?)
+        };
+        Self(count.await.map_err(|cause| format!("{cause:#}")))
+    }
+
+    /// Returns how many Regions may be lost; `None` if that is unknown or no key counts.
+    pub(super) fn spare(&self) -> Option<u64> {
+        Some(self.0.as_ref().ok()?.least_copies?.saturating_sub(1))
+    }
+
+    pub(super) fn sentences(&self) -> Vec<String> {
+        let counted = match &self.0 {
+            Ok(counted) => counted,
+            Err(cause) => return vec![format!("Cryptography: unknown ({cause}).")],
+        };
+        let mut sentences = Vec::new();
+        if counted.without_copy_count > 0 {
+            let keys = list_of(counted.without_copy_count, &counted.without_copy);
+            sentences.push(format!(
+                "Cryptography: no Region has a usable copy of some material of these multi-Region keys ({keys}). Import the \
+                 material again, or restore a backup."
+            ));
+        }
+        if counted.unknown_count > 0 {
+            let keys = list_of(counted.unknown_count, &counted.unknown);
+            let silent: Vec<String> = counted.silent.iter().map(|it| format!("{}: {}", it.region, it.cause)).collect();
+            sentences.push(format!(
+                "Cryptography: unknown for these multi-Region keys ({keys}). Only Regions that do not answer may have some \
+                 of their material ({}).",
+                silent.join("; ")
+            ));
+        }
+        if sentences.is_empty() {
+            sentences.push(headline(counted.least_copies));
+        }
+        sentences
+    }
+}
+
+fn headline(least_copies: Option<u64>) -> String {
+    match least_copies {
+        None => "Cryptography: no multi-Region key is in use.".to_owned(),
+        Some(0) => "Cryptography: no Region within reach has the material of at least one multi-Region key.".to_owned(),
+        Some(1) => {
+            "Cryptography: at least one multi-Region key has a usable copy in one living Region only; no further \
+                    Region can be lost before cryptography with it stops."
+                .to_owned()
+        }
+        Some(copies) => format!(
+            "Cryptography: every multi-Region key is in at least {copies} living Regions; {} more can be lost before \
+             cryptography with one stops.",
+            copies.saturating_sub(1)
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kms_proto::cluster::v1::SilentRegion;
+
+    #[test]
+    fn silence_is_unknown_and_not_a_fact_about_keys() {
+        let unknown = Redundancy(Err("no Region answers".to_owned()));
+        assert_eq!(
+            (unknown.sentences().join(""), unknown.spare()),
+            ("Cryptography: unknown (no Region answers).".into(), None)
+        );
+        let silent = Redundancy(Ok(CountCopiesResponse {
+            least_copies: Some(0),
+            unknown_count: 1,
+            unknown: vec!["mrk-1".to_owned()],
+            silent: vec![SilentRegion { region: "eu-west-1".to_owned(), cause: "refused".to_owned() }],
+            ..Default::default()
+        }));
+        let [sentence] = &silent.sentences()[..] else { panic!("one sentence") };
+        assert!(sentence.contains("unknown for") && sentence.contains("(eu-west-1: refused)"), "{sentence}");
+    }
+}
