@@ -188,6 +188,7 @@ impl Member {
     pub const FIRST_SEQUENCE: Self = Self("firstSequence");
     pub const FORMAT_LEVEL: Self = Self("formatLevel");
     pub const FROM_REGION: Self = Self("fromRegion");
+    pub const RESTORED_ITEMS: Self = Self("restoredItems");
     pub const KEY_IDS: Self = Self("keyIds");
     pub const KEYS: Self = Self("keys");
     pub const LAST_SEQUENCE: Self = Self("lastSequence");

@@ -15,6 +15,7 @@ mod outcome;
 mod recent;
 mod recovery;
 mod residency;
+mod restore;
 mod state;
 
 pub use audit_break::{AUDIT_BREAKS_MAX, AuditBreak, AuditBreakReason, AuditHead, DeclareAuditBreak};
@@ -27,12 +28,13 @@ pub use destroyed::{DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey, ReportDes
 pub use format_level::FormatLevel;
 pub use history::{HOLDINGS_MAX, Holding, HoldingEnd, KeyHistory, Mark};
 pub use journal::{JOURNAL_MAX, JournalEntry, SharedChange};
-pub use key_set::{Activation, Holder, HolderStatus, KeySet, MaterialVersion, SealedBox};
+pub use key_set::{Activation, BOXES_MAX, Holder, HolderStatus, KeySet, MaterialVersion, SealedBox};
 pub use membership::{
-    ADDRESS_BYTES_MAX, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX, RestoreKeySet,
+    ADDRESS_BYTES_MAX, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX,
 };
 pub use outcome::{Applied, ControlChange, ControlEffect, ControlOutcome, Refusal};
 pub use recent::{RECENT_PROPOSALS, RecentProposals};
 pub use recovery::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};
 pub use residency::{ACCEPTED_MAX, ResidencyRule, ResidencyRules, Subject};
+pub use restore::{KeyEnd, RestoreKeySet, RestoreMaterial};
 pub use state::{ControlState, FORMER_SIGNING_KEYS_MAX, RegionEntry, RegionRole};

@@ -6,9 +6,11 @@
 
 mod loss;
 mod redundancy;
+mod resealing;
 
 pub use loss::{AffectedKey, Departure, Loss, LossPlan};
 pub use redundancy::Redundancy;
+pub use resealing::Resealing;
 
 use crate::control::{ControlState, KeySet, MemberStanding};
 use crate::regional::{KeyRecord, RegionalState};

@@ -35,6 +35,7 @@ pub mod copies;
 pub mod orders;
 pub mod reconcile;
 pub mod regional;
+pub mod restore;
 pub mod schedule;
 pub mod state_matrix;
 pub mod steady_clock;

@@ -14,7 +14,7 @@ use crate::aead::{Cipher, NONCE_BYTES, TAG_BYTES};
 use crate::kdf::fields;
 use crate::sealing::{SealingKey, SealingPublicKey};
 use crate::secret::Secret;
-use crate::{CryptoError, Entropy, KeyMaterial, spec_code};
+use crate::{CryptoError, Entropy, KeyMaterial, SecretAccessKey, SecretInfo, spec_code};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use sha2::{Digest, Sha256};
@@ -54,6 +54,20 @@ impl BackupIdentity {
     #[must_use]
     pub fn recipient(&self) -> BackupRecipient {
         BackupRecipient(self.0.public())
+    }
+
+    /// Opens the secret of an access key that a backup has sealed to the recipient, and seals it to a Region.
+    ///
+    /// # Errors
+    /// [`CryptoError::Refused`] when the box does not open, [`CryptoError::Entropy`] when the random source fails.
+    pub fn reseal_access_key(
+        &self,
+        info: &SecretInfo<'_>,
+        sealed: &[u8],
+        to: &SealingPublicKey,
+        entropy: &dyn Entropy,
+    ) -> Result<Vec<u8>, CryptoError> {
+        SecretAccessKey::open(&self.0, info, sealed)?.seal(to, info, entropy)
     }
 
     /// Returns the private key as a line of text. Use it only for writing its file (mode 0600).

@@ -1,10 +1,10 @@
-//! Encodes the messages of backup files: the header, the keys, and the end.
+//! Encodes the messages of backup files: the header, the shared rows, the keys, and the end.
 //!
 //! Decoding accepts exactly the bytes that encoding writes. The rows of a key are encoded as in the store.
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, control_codec, regional_codec, state::v1 as pb};
-use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::{ControlChange, KeySet};
 use kms_core::regional::RegionalChange;
 use kms_types::{ClusterId, RegionName, Timestamp};
@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 const HEADER: Format = Format("backup header");
 const KEY: Format = Format("key in a backup");
+const SHARED: Format = Format("shared rows in a backup");
 const END: Format = Format("end of a backup");
 
 /// The bytes that a Region signs begin with this label. The SHA-256 of the file before its last record follows.
@@ -161,6 +162,33 @@ fn decode_key_set(key_id: &kms_types::KeyId, value: &[u8]) -> Result<Arc<KeySet>
         ControlChange::PutKeySet(set) => Ok(set),
         _ => Err(KEY.error("key set")),
     }
+}
+
+/// Encodes shared rows.
+#[must_use]
+pub fn encode_shared(shared: &SharedBackup) -> Vec<u8> {
+    let rows = shared.rows().map(|change| control_codec::change_to_row(&change));
+    let rows = rows.map(|row| pb::BackupRow { key: row.key, value: row.value.unwrap_or_default() });
+    pb::BackupShared { format: VERSION, rows: rows.collect() }.encode_to_vec()
+}
+
+/// Returns whether the message of a record has shared rows, and not a key.
+#[must_use]
+pub fn is_shared(bytes: &[u8]) -> bool {
+    pb::BackupShared::decode(bytes).is_ok_and(|message| !message.rows.is_empty())
+}
+
+/// Decodes shared rows.
+///
+/// # Errors
+/// [`FormatError`] when [`encode_shared`] would not write these bytes.
+pub fn decode_shared(bytes: &[u8]) -> Result<SharedBackup, FormatError> {
+    let m: pb::BackupShared = SHARED.message(bytes)?;
+    SHARED.version(m.format)?;
+    let shared =
+        m.rows.iter().map(|row| control_codec::row_to_change(&row.key, &row.value)).collect::<Result<_, _>>()?;
+    SHARED.canonical(bytes, &encode_shared(&shared))?;
+    Ok(shared)
 }
 
 /// Encodes the end of a file.

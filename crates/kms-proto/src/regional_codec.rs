@@ -24,6 +24,7 @@ pub use crate::format::Row;
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, state::v1 as pb};
+use kms_core::backup::BackupOrigin;
 use kms_core::regional::{AliasRecord, NewMaterial, RegionalChange, Restoration};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use prost::Message;
@@ -84,7 +85,12 @@ pub fn change_to_row(change: &RegionalChange) -> Row {
         }
         RegionalChange::DeleteLastUse(key_id) => Row { key: last_use_key(key_id), value: None },
         RegionalChange::PutRestoration(key_id, restoration) => {
-            let message = pb::KeyRestoration { format: VERSION, complete: *restoration == Restoration::Complete };
+            let backups = restoration.backups.iter().map(|origin| pb::key_restoration::Backup {
+                taken_at_ms: origin.taken_at.millis(),
+                store_since_ms: origin.store_since.millis(),
+            });
+            let message =
+                pb::KeyRestoration { format: VERSION, complete: restoration.complete, backups: backups.collect() };
             Row { key: of_key(RESTORATION_PREFIX, key_id), value: Some(message.encode_to_vec()) }
         }
         RegionalChange::DeleteRestoration(key_id) => Row { key: of_key(RESTORATION_PREFIX, key_id), value: None },
@@ -137,7 +143,11 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<RegionalChange, FormatE
         Some((&RESTORATION_PREFIX, rest)) => {
             let message: pb::KeyRestoration = RESTORATION.message(value)?;
             RESTORATION.version(message.format)?;
-            let restoration = if message.complete { Restoration::Complete } else { Restoration::Begun };
+            let backups = message.backups.iter().map(|origin| BackupOrigin {
+                taken_at: Timestamp::from_millis(origin.taken_at_ms),
+                store_since: Timestamp::from_millis(origin.store_since_ms),
+            });
+            let restoration = Restoration { complete: message.complete, backups: backups.collect() };
             RegionalChange::PutRestoration(parse_key_id(rest)?, restoration)
         }
         Some((&UNREPORTED_PREFIX, rest)) => {

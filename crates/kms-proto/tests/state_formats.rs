@@ -14,6 +14,8 @@ mod membership;
 mod readable;
 #[path = "state_formats/recovery.rs"]
 mod recovery;
+#[path = "state_formats/restore.rs"]
+mod restore;
 #[path = "state_formats/samples.rs"]
 mod samples;
 #[path = "state_formats/strategies.rs"]

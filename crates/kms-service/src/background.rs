@@ -2,9 +2,12 @@
 
 mod destroyed;
 mod due;
+mod former_keys;
 mod recovery;
 mod review;
 mod synchronise;
+
+pub use former_keys::FormerKeys;
 
 /// Progress of a piece of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,9 +1,11 @@
 //! Reads for a backup what this Region has of its keys. Requests continue meanwhile.
 
 use crate::{KeyringError, KmsError, Service};
-use kms_core::backup::KeyBackup;
+use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::control::identity::{IdentityChange, RecipientBoxes};
+use kms_core::control::{ControlChange, RegionEntry};
 use kms_core::regional::{KeyRecord, LocalMaterial, RegionalBody};
-use kms_crypto::KeyMaterial;
+use kms_crypto::{BackupRecipient, KeyMaterial};
 use kms_types::{KeyId, KeyMaterialId};
 use std::sync::Arc;
 
@@ -12,6 +14,37 @@ impl Service {
     #[must_use]
     pub fn keys_for_backup(&self) -> Vec<KeyBackup> {
         self.published().read(KeyBackup::all)
+    }
+
+    /// Returns the users, roles and residency rules.
+    #[must_use]
+    pub fn shared_for_backup(&self) -> SharedBackup {
+        self.published().read(|_, control| SharedBackup::of(control))
+    }
+
+    /// Returns a shared row as a backup has it: the only box of an access key is sealed to the recipient. An access key
+    /// whose secret this Region cannot open has none.
+    ///
+    /// # Errors
+    /// [`KmsError::Internal`] if the random source fails.
+    pub fn shared_row_for_backup(
+        &self,
+        mut row: ControlChange,
+        recipient: &BackupRecipient,
+    ) -> Result<ControlChange, KmsError> {
+        if let ControlChange::Identity(IdentityChange::PutAccessKey(key)) = &mut row {
+            let own = self.published().read(|_, control| control.region(self.region()).cloned());
+            let boxes = match self.keyring().open_secret_access_key(&key.id, &key.boxes).ok().zip(own) {
+                Some((secret, own)) => {
+                    let to =
+                        RegionEntry { sealing_public_key: recipient.as_bytes().to_vec(), ..RegionEntry::clone(&own) };
+                    self.keyring().seal_secret_access_key(&key.id, &secret, [&to])?
+                }
+                None => RecipientBoxes::new(),
+            };
+            Arc::make_mut(key).boxes = boxes;
+        }
+        Ok(row)
     }
 
     /// Unwraps the material of a key whose rows were read before. Returns `None` if the key has been destroyed since.

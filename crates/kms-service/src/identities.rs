@@ -131,7 +131,7 @@ impl Identities {
             | IdentityChange::PutSessionKey(_)
             | IdentityChange::DeleteSessionKey(_) => self.load_roles(state, keyring),
             // Comes with the deletion of its user or role.
-            IdentityChange::PutFormer(_) => {}
+            IdentityChange::PutFormer(_) | IdentityChange::PutRestoredAsOf(_) => {}
         }
     }
 

@@ -188,7 +188,7 @@ fn checked_document(text: &str) -> Result<String, PolicyError> {
 }
 
 /// Returns the Regions that serve requests.
-fn serving(control: &ControlState) -> Vec<Arc<RegionEntry>> {
+pub(crate) fn serving(control: &ControlState) -> Vec<Arc<RegionEntry>> {
     control.regions().filter(|entry| entry.role == RegionRole::Full).cloned().collect()
 }
 

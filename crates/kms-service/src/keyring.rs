@@ -7,7 +7,7 @@ mod sessions;
 mod tokens;
 
 use crate::{KmsError, RegionalLog};
-use kms_core::control::SealedBox;
+use kms_core::control::{KeySet, SealedBox};
 use kms_core::regional::NewMaterial;
 use kms_crypto::{
     AsymmetricKey, CryptoError, DataKeyPair, Entropy, KekEpoch, KeyMaterial, MacKey, MessageCipher, RegionKek,
@@ -16,7 +16,7 @@ use kms_crypto::{
 use kms_types::{ClusterId, KeyId, KeyMaterialId, KeySpec, RegionName, Timestamp};
 use parking_lot::Mutex;
 use prepared::{Prepared, PreparedKeys};
-pub(crate) use secrets::SecretName;
+pub use secrets::SecretName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -157,6 +157,23 @@ impl Keyring {
     ) -> Result<KeyMaterial, KeyringError> {
         let info = self.seal_info(key_id, material_id, &sealed.source, &self.region);
         Ok(self.sealing.load().open(&info, &sealed.bytes, spec)?)
+    }
+
+    /// Opens a box with a former sealing key of this Region, and seals its material to the present one.
+    ///
+    /// # Errors
+    /// [`KeyringError::Crypto`] if the box does not open.
+    pub fn reopen(
+        &self,
+        former: &SealingKey,
+        set: &KeySet,
+        material_id: &KeyMaterialId,
+    ) -> Result<SealedBox, KeyringError> {
+        let sealed = set.material(material_id).and_then(|version| version.boxes.get(&self.region));
+        let sealed = sealed.ok_or(KeyringError::Missing)?;
+        let info = self.seal_info(&set.key_id, material_id, &sealed.source, &self.region);
+        let material = former.open(&info, &sealed.bytes, set.spec)?;
+        self.seal(&set.key_id, &material, &self.region, self.sealing_public_key().as_bytes())
     }
 
     /// Reads and unwraps material from this Region's store.

@@ -287,11 +287,12 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let admission = Arc::new(Admission::new(config.limits.requests_max));
     let (metrics, front_traces) = (metrics::CallMetrics::of_api(), traces.clone());
     let api = Arc::new(api::Front { api, metrics, traces: front_traces, admission: Arc::clone(&admission) });
-    let call_log = Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone()));
     let handles = Handles {
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
         started,
+        backups: Backups::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?,
+        call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),
         service,
         control,
         pending,
@@ -300,10 +301,8 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         signer,
         audit,
         admission,
-        call_log,
         keks,
         keks_destroyed: CancellationToken::new(),
-        backups: Backups::open(Arc::clone(&store))?,
         identity,
         caught_up: CaughtUp::default(),
         review,

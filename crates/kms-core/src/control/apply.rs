@@ -5,6 +5,7 @@ mod import;
 mod membership;
 mod recovery;
 mod residency;
+mod restore;
 
 use super::{
     ActivateMaterial, Activation, AddReplica, Applied, ControlBody, ControlChange, ControlCommand, ControlEffect,
@@ -33,7 +34,7 @@ impl ControlState {
             Ok((changes, effects)) => (ControlOutcome::Done, changes, effects),
             Err(refusal) => (ControlOutcome::Refused(refusal), Vec::new(), Vec::new()),
         };
-        let histories = self.histories_after(&changes, mark);
+        let histories = self.histories_after(&changes, mark, &command.body);
         changes.extend(histories);
         if outcome == ControlOutcome::Done {
             changes.extend(self.journal_changes(position.index, command));

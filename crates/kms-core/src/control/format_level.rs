@@ -4,6 +4,7 @@
 //! has been committed, and that requires every member to support the level. Once a higher level is committed, no member
 //! can return to a version that does not support it.
 
+use super::identity::IdentityBody;
 use super::{
     AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, MembershipBody,
     PutResidencyRules, RecoveryBody,
@@ -76,6 +77,9 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
+            Self::Identity(IdentityBody::Restore(_)) | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => {
+                FormatLevel::COPIES
+            }
             // Always allowed: the proposer has asked every member.
             Self::RaiseFormat(_)
             | Self::RegisterRegion(_)

@@ -30,6 +30,8 @@ pub struct KeyHistory {
     pub dropped: u64,
     /// When the key was permanently deleted.
     pub deleted: Option<Mark>,
+    /// Whether the key set has returned from a backup.
+    pub restored: bool,
     /// Holdings in the order in which they began; for one command by material and Region.
     pub holdings: Vec<Holding>,
 }
@@ -60,6 +62,18 @@ pub enum HoldingEnd {
     ImportRemoved,
     /// Imported material was withdrawn before it became current.
     Withdrawn,
+    /// An operator gave the key up with its only Region. It can return from a backup.
+    KeyGivenUp,
+}
+
+/// The kind of command that changes a key set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cause {
+    Ordinary,
+    /// The removal of a Region.
+    Removal,
+    /// The return of the key set from a backup.
+    Restore,
 }
 
 impl HoldingEnd {
@@ -71,6 +85,7 @@ impl HoldingEnd {
             Self::KeyDeleted => "KEY_DELETED",
             Self::ImportRemoved => "IMPORT_REMOVED",
             Self::Withdrawn => "WITHDRAWN",
+            Self::KeyGivenUp => "KEY_GIVEN_UP",
         }
     }
 }
@@ -78,16 +93,23 @@ impl HoldingEnd {
 impl KeyHistory {
     /// Returns the history after a command that changed `old` into `new`, or `None` if the command adds nothing to it.
     #[must_use]
-    pub fn after(before: Option<&Self>, old: Option<&KeySet>, new: Option<&KeySet>, mark: Mark) -> Option<Self> {
+    pub(super) fn after(
+        before: Option<&Self>,
+        old: Option<&KeySet>,
+        new: Option<&KeySet>,
+        mark: Mark,
+        cause: Cause,
+    ) -> Option<Self> {
         let mut history = match (before, old.or(new)) {
             (Some(before), _) => before.clone(),
             (None, Some(set)) => Self::of_older_key(set, old.is_some()),
             (None, None) => return None,
         };
         match new {
-            None => history.end_all(mark),
+            None => history.end_all(mark, cause == Cause::Removal),
             Some(new) => history.compare(old, new, mark),
         }
+        history.restored |= cause == Cause::Restore;
         history.drop_oldest();
         (before != Some(&history)).then_some(history)
     }
@@ -128,14 +150,16 @@ impl KeyHistory {
             reconstructed: exists,
             dropped: 0,
             deleted: None,
+            restored: false,
             holdings: if exists { known.collect() } else { Vec::new() },
         }
     }
 
-    fn end_all(&mut self, mark: Mark) {
-        self.deleted = Some(mark);
+    fn end_all(&mut self, mark: Mark, is_given_up: bool) {
+        self.deleted = (!is_given_up).then_some(mark);
+        let end = if is_given_up { HoldingEnd::KeyGivenUp } else { HoldingEnd::KeyDeleted };
         for holding in self.holdings.iter_mut().filter(|holding| holding.ended.is_none()) {
-            holding.ended = Some((mark, HoldingEnd::KeyDeleted));
+            holding.ended = Some((mark, end));
         }
     }
 

@@ -143,6 +143,9 @@ pub enum IdentityBody {
         /// The new boxes.
         boxes: RecipientBoxes,
     },
+    /// Stores a row from a backup: a user, a role, an access key, a deleted principal, or the time of the backup. Needs
+    /// [`super::FormatLevel::COPIES`].
+    Restore(IdentityChange),
 }
 
 /// See [`IdentityBody::CreatePrincipal`].
@@ -194,4 +197,6 @@ pub enum IdentityChange {
     DeleteSessionKey(u64),
     /// A user or role was deleted; the line stays.
     PutFormer(Arc<FormerPrincipal>),
+    /// The directory has returned from a backup of this time.
+    PutRestoredAsOf(Timestamp),
 }

@@ -92,7 +92,7 @@ impl SharedChange {
                 | MembershipBody::GiveUpKeys { .. }
                 | MembershipBody::DeclareLost { .. },
             ) => Self::ChangeMembers,
-            ControlBody::RestoreKeySet(_) => Self::RestoreKeySet,
+            ControlBody::RestoreKeySet(_) | ControlBody::Recovery(RecoveryBody::RestoreMaterial(_)) => Self::RestoreKeySet,
             ControlBody::RegisterRegion(_)
             // The leader does these automatically.
             | ControlBody::Membership(_)

@@ -6,6 +6,10 @@ use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, Regi
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+/// Most sealed boxes of a key set. Each takes up to 1.5 KB in the key set's row. A row above the store's limit of 16 MiB
+/// would stop every Region that applies it.
+pub const BOXES_MAX: usize = 10_000;
+
 /// A multi-Region key: one primary and any number of replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySet {

@@ -3,7 +3,7 @@
 //! This table says what the operators have decided. The leader of the control log brings Raft's membership in line with
 //! it, one change after another, so a crash at any point is repaired by comparing again.
 
-use super::{ControlState, KeySet};
+use super::ControlState;
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -124,10 +124,6 @@ pub enum MembershipBody {
         expected_epoch: u64,
     },
 }
-
-/// A key that was lost with its whole cluster and returns from a backup. Its only holder is the proposing Region.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RestoreKeySet(pub Arc<KeySet>);
 
 impl ControlState {
     /// Returns every node that is or was a member, by node number. Empty until the founding members are recorded.

@@ -1,6 +1,6 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
-use super::{InitialProperties, SealedBox};
+use super::{InitialProperties, RestoreMaterial, SealedBox};
 use crate::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,9 @@ use std::fmt;
 pub struct RegionRecovery {
     /// The Region's own keys, wrapped under its root key. Empty until the Region has stored them here.
     pub wrapped_keys: Vec<u8>,
+    /// Its wrapped keys from before an operator confirmed new ones, oldest first. A former root key that is found again
+    /// opens them, and they open the boxes that no other Region could seal again.
+    pub former_wrapped_keys: Vec<Vec<u8>>,
     /// New keys that the Region registered instead of the present ones. They have no effect until an operator confirms
     /// them.
     pub unconfirmed: Option<UnconfirmedKeys>,
@@ -133,6 +136,8 @@ pub enum RecoveryBody {
         /// The properties.
         kept: KeptProperties,
     },
+    /// Adds material versions, boxes and a holder from the proposing Region's backup.
+    RestoreMaterial(Box<RestoreMaterial>),
 }
 
 /// See [`RecoveryBody::ResealMaterial`].

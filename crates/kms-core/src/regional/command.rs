@@ -148,9 +148,7 @@ pub enum RegionalBody {
     },
     /// Applies the properties that the control log has kept since a copy of the store was made.
     AdoptProperties(Box<Adoption>),
-    /// Brings back from a backup what this Region has lost of a key: a single-Region key itself, or the aliases, grants
-    /// and imported material of a multi-Region key. Changes nothing that exists, and is refused once the whole key has
-    /// returned.
+    /// Brings back from a backup what this Region has lost of a key, as [`crate::restore`] has planned it.
     RestoreKey(Box<RestoreKey>),
     /// Brings an existing key, alias or grant to its last state in the backup folder. Keeps each property that a caller
     /// has changed since the folder was read.

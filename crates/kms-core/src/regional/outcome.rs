@@ -116,7 +116,7 @@ pub enum RegionalChange {
     PutLastUse(KeyId, Arc<LastUse>),
     /// Deletes the last use together with its key.
     DeleteLastUse(KeyId),
-    /// Records how much of a key has returned from a backup.
+    /// Records which backups have returned to a key.
     PutRestoration(KeyId, Restoration),
     /// Deletes this record together with its key.
     DeleteRestoration(KeyId),

@@ -161,7 +161,7 @@ impl RegionalState {
     }
 
     /// Returns the grant with the same name and parameters as another one, if that has a name.
-    pub(super) fn grant_like(&self, other: &GrantRecord) -> Option<&Arc<GrantRecord>> {
+    pub(crate) fn grant_like(&self, other: &GrantRecord) -> Option<&Arc<GrantRecord>> {
         self.grants.same_as(other)
     }
 
@@ -171,10 +171,10 @@ impl RegionalState {
         self.keys.get(key_id)?.last_use.as_deref()
     }
 
-    /// Returns how much of a key has returned from a backup; `None` if nothing has.
+    /// Returns which backups have returned to a key; `None` if none has.
     #[must_use]
-    pub fn restoration(&self, key_id: &KeyId) -> Option<Restoration> {
-        self.restorations.get(key_id).copied()
+    pub fn restoration(&self, key_id: &KeyId) -> Option<&Restoration> {
+        self.restorations.get(key_id)
     }
 
     /// Returns the destroyed single-Region keys that the control log does not have on record yet.
@@ -309,7 +309,7 @@ impl RegionalState {
                 }
             }
             RegionalChange::PutRestoration(key_id, restoration) => {
-                self.restorations.insert(*key_id, *restoration);
+                self.restorations.insert(*key_id, restoration.clone());
             }
             RegionalChange::DeleteRestoration(key_id) => {
                 self.restorations.remove(key_id);
@@ -337,7 +337,8 @@ impl RegionalState {
         let grants = self.grants.iter().map(|g| RegionalChange::PutGrant(Arc::clone(g)));
         let uses =
             self.keys.iter().filter_map(|(id, rows)| Some(RegionalChange::PutLastUse(*id, rows.last_use.clone()?)));
-        let restorations = self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, *r));
+        let restorations =
+            self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, r.clone()));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
         let held = self.held.iter().map(|date| RegionalChange::PutHeldDate(*date));
         keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported).chain(held)

@@ -3,8 +3,9 @@
 use super::directory::register;
 use super::{Log, a, b, key};
 use kms_core::control::{
-    ControlBody, DestroyedKey, FormatLevel, Holder, KeySet, MemberStanding, MembershipBody, NewMember, Refusal,
-    RegionRole, ReportDestroyed, RestoreKeySet, UpdatePrimary,
+    ControlBody, ControlChange, DestroyedKey, FormatLevel, Holder, KeptProperties, KeyEnd, KeySet, MemberStanding,
+    MembershipBody, NewMember, RecoveryBody, Refusal, RegionRole, ReportDestroyed, RestoreKeySet, RestoreMaterial,
+    UpdatePrimary,
 };
 use kms_types::{KeyId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,4 +220,53 @@ fn destroyed_single_region_keys_are_on_record() {
     let recorded: Vec<DestroyedKey> = log.state.destroyed_keys().cloned().collect();
     assert_eq!(recorded.iter().map(|key| (key.key_id, key.region.clone())).collect::<Vec<_>>(), [(key_id, b())]);
     log.refuses(&b(), ControlBody::ReportDestroyed(ReportDestroyed(BTreeSet::from([key()]))), Refusal::Malformed);
+}
+
+/// Returns a log in which the only Region of the key was given up, and the key set with which it can return to `b()`.
+fn given_up(level: FormatLevel) -> (Log, ControlBody) {
+    let mut log = log();
+    log.does(&a(), ControlBody::RaiseFormat(level));
+    let mut set = KeySet::clone(log.state.key_set(&key()).unwrap());
+    log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: set.holders[&b()].added_at });
+    log.does(&b(), change(MembershipBody::GiveUpKeys { node_id: 1, keys: BTreeSet::from([key()]) }));
+    set.holders = BTreeMap::from([(b(), Holder::new(super::at(1), super::InitialProperties::default()))]);
+    set.materials.iter_mut().for_each(|material| material.boxes.retain(|region, _| *region == b()));
+    (log, ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(KeySet { primary: b(), ..set }))))
+}
+
+#[test]
+fn a_key_that_was_given_up_is_not_deleted_and_returns() {
+    let (mut log, restore) = given_up(FormatLevel::COPIES);
+    let history = log.state.history(&key()).unwrap();
+    assert_eq!((history.deleted, log.state.key_end(&key())), (None, Some(KeyEnd::GivenUp)));
+    log.does(&b(), restore);
+    log.does(&b(), ControlBody::DeleteKeySet { key_id: key() });
+    assert_eq!(log.state.key_end(&key()), Some(KeyEnd::Deleted));
+}
+
+#[test]
+fn a_key_that_an_earlier_version_gave_up_returns_after_the_upgrade() {
+    let (mut log, restore) = given_up(FormatLevel::MEMBERS);
+    let deleted = log.state.history(&key()).unwrap().deleted.unwrap();
+    assert_eq!(log.state.key_end(&key()), Some(KeyEnd::GivenUp), "the journal has the command");
+    log.refuses(&b(), restore.clone(), Refusal::KeyWasDestroyed);
+    log.does(&b(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+
+    log.state.absorb(&ControlChange::DeleteJournal(deleted.index));
+    assert_eq!(log.state.key_end(&key()), Some(KeyEnd::Deleted), "the Region has never left");
+    log.does(&b(), change(MembershipBody::DeclareLost { nodes: BTreeSet::from([1]), expected_epoch: 0 }));
+    assert_eq!(log.state.key_end(&key()), Some(KeyEnd::Uncertain));
+    log.does(&b(), restore);
+}
+
+#[test]
+fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
+    let mut log = Log::with_key(false);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+    let mut versions = log.state.key_set(&key()).unwrap().materials.clone();
+    versions[0].material_id = kms_types::KeyMaterialId::from_bytes([99; 32]);
+    for (joins, versions) in [(Some(KeptProperties::default()), Vec::new()), (None, versions)] {
+        let body = RestoreMaterial { key_id: key(), versions, on_demand_rotations: 0, joins, primary_epoch: None };
+        log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), Refusal::NoReplica);
+    }
 }

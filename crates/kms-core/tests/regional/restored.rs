@@ -1,13 +1,16 @@
 //! Keys that return from a backup, and the record of destroyed keys.
 
-use super::{Region, account, alias, at, create, create_alias, delete_at, key, material, multi};
-use kms_core::backup::KeyBackup;
-use kms_core::control::ControlState;
+use super::{Region, account, alias, at, create, create_alias, delete_at, key, material};
+use kms_core::backup::{BackupOrigin, KeyBackup, StoreHistory};
+use kms_core::control::{ControlChange, ControlState, FormatLevel};
 use kms_core::regional::{
     GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial, RegionalBody,
-    RegionalRefusal as Refusal, Restoration, RestoreKey,
+    RegionalChange, RegionalRefusal as Refusal, RestoreKey, RotateMaterial,
 };
-use kms_types::{GrantId, GrantOperation, KeyId, NameEpoch, Origin, Timestamp};
+use kms_core::restore::{Action, Consent, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Terms};
+use kms_types::{
+    GrantId, GrantOperation, KeyId, KeyMaterialId, NameEpoch, Origin, RegionName, RotationType, Timestamp,
+};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,78 +30,190 @@ pub(super) fn grant(key_id: KeyId, n: u8) -> Arc<GrantRecord> {
     })
 }
 
-/// Returns what a backup has of the only key of a Region, and the command that brings it back.
-fn restore_of(region: &Region) -> RestoreKey {
-    let [key] = KeyBackup::all(&region.state, &ControlState::default()).try_into().unwrap();
-    let KeyBackup { record, aliases, last_use, grants, .. } = key;
-    let record = record.returning(at(region.now), None);
-    let present = record.materials.iter().filter(|version| version.is_present());
-    let materials = present.map(|version| material(version.material_id.as_bytes()[0])).collect();
-    RestoreKey { record, materials, aliases, grants, last_use, complete: true }
+/// A backup of a store that was lost.
+struct Backup {
+    terms: Terms,
+    parts: Vec<KeyBackup>,
 }
 
-fn restore(body: &RestoreKey) -> RegionalBody {
-    RegionalBody::RestoreKey(Box::new(body.clone()))
-}
-
-#[test]
-fn a_lost_key_returns_as_it_was_and_only_once() {
-    let mut before = Region::with_keys(1);
-    before.does(create_alias(alias("a"), key(1)));
-    let backup = RestoreKey { grants: vec![grant(key(1), 1)], ..restore_of(&before) };
-    let mut region = Region::with_keys(0);
-    region.does(restore(&backup));
-    assert_eq!(region.key(1), before.key(1));
-    assert_eq!(region.state.aliases_of(&key(1)).collect::<Vec<_>>(), [&alias("a")]);
-    assert_eq!(
-        (region.state.grant_count_of(&key(1)), region.state.restoration(&key(1))),
-        (1, Some(Restoration::Complete))
-    );
-
-    region.does(RegionalBody::DeleteAlias(account(), alias("a")));
-    region.does(RegionalBody::DisableKey(key(1)));
-    region.refuses(restore(&backup), Refusal::KeyExists);
-    assert_eq!(region.key(1).lifecycle, Lifecycle::Disabled, "what has changed since stays");
-}
-
-#[test]
-fn an_existing_key_and_names_in_use_stay() {
-    let before = Region::with_keys(1);
-    let backup = restore_of(&before);
-    let mut region = Region::with_keys(1);
-    region.refuses(restore(&backup), Refusal::KeyExists);
-
-    let mut before = before;
-    before.does(create_alias(alias("a"), key(1)));
-    let backup = restore_of(&before);
-    let mut region = Region::with_keys(0);
-    region.does(create(2));
-    region.does(create_alias(alias("a"), key(2)));
-    region.does(restore(&backup));
-    assert_eq!(region.state.alias(&account(), &alias("a")).unwrap().target, key(2));
-}
-
-#[test]
-fn a_key_with_many_grants_returns_in_parts() {
-    let backup = RestoreKey { complete: false, ..restore_of(&Region::with_keys(1)) };
-    let mut region = Region::with_keys(0);
-    for (n, complete) in [(1, false), (1, false), (2, true)] {
-        region.does(restore(&RestoreKey { grants: vec![grant(key(1), n)], complete, ..backup.clone() }));
+fn back_up(region: &Region, taken_at: u64) -> Backup {
+    let keys = KeyBackup::all(&region.state, &ControlState::default());
+    let origin = BackupOrigin { taken_at: at(taken_at), store_since: at(0) };
+    Backup {
+        terms: Terms::new(origin, Some(at(1_000))),
+        parts: keys.into_iter().flat_map(KeyBackup::into_parts).collect(),
     }
-    assert_eq!(region.state.grant_count_of(&key(1)), 2);
-    region.refuses(restore(&RestoreKey { grants: vec![grant(key(1), 3)], ..backup }), Refusal::KeyExists);
+}
+
+/// Takes every step as a node does. Returns the first plan of each part.
+fn restore_at(level: FormatLevel, consent: Consent, region: &mut Region, backup: &Backup) -> Vec<KeyReport> {
+    let (mut control, here) = (ControlState::default(), RegionName::parse("us-east-1").unwrap());
+    control.absorb(&ControlChange::PutFormatLevel(level));
+    let restorer = Restorer::new(&here, backup.terms.clone(), &region.state, &control);
+    let (mut reports, mut last_grant) = (Vec::new(), None);
+    for key in &backup.parts {
+        let offer = Offer { key, grants_after: last_grant.filter(|_| key.part > 0), consent };
+        last_grant = key.grants.last().map(|grant| grant.grant_id);
+        for round in 0.. {
+            assert!(round < 5, "the steps do not end");
+            let present = Present {
+                regional: &region.state,
+                control: &control,
+                now: at(region.now),
+                in_principals_file: &|_| false,
+            };
+            let plan = restorer.plan(&offer, &present);
+            reports.extend((round == 0).then_some(plan.report));
+            let Some(step) = plan.step else { break };
+            let wrap = |id: &KeyMaterialId| Ok(material(id.as_bytes()[0]));
+            let Ok(Action::Submit(body)) = step.action(|_, _| Err(()), wrap) else {
+                unreachable!("a single-Region key")
+            };
+            region.does(body);
+        }
+    }
+    reports
+}
+
+fn restore(region: &mut Region, backup: &Backup) -> KeyReport {
+    restore_at(FormatLevel::LATEST, Consent::Given, region, backup).remove(0)
+}
+
+fn rotate(n: u8) -> RegionalBody {
+    let (material, rotation_type) = (material(n), RotationType::OnDemand);
+    RegionalBody::RotateMaterial(RotateMaterial {
+        key_id: key(1),
+        material,
+        rotation_type,
+        next_rotation_at: None,
+        on_demand_limit: 25,
+    })
+}
+
+/// Returns an older and a newer backup of a key that was rotated and restricted in between, and the Region.
+fn two_backups() -> (Backup, Backup, Region) {
+    let mut region = Region::with_keys(1);
+    region.does(create_alias(alias("old"), key(1)));
+    (0..250).for_each(|n| region.state.absorb(&RegionalChange::PutGrant(grant(key(1), n))));
+    let older = back_up(&region, 100);
+    region.does(rotate(2));
+    region.does(RegionalBody::DeleteAlias(account(), alias("old")));
+    region.does(create_alias(alias("new"), key(1)));
+    for n in [0, 120, 249] {
+        region.does(RegionalBody::DeleteGrant { key_id: key(1), grant_id: GrantId::from_bytes([n; 32]) });
+    }
+    region.does(RegionalBody::PutKeyPolicy(key(1), "strict".to_owned(), NameEpoch::FIRST));
+    region.does(RegionalBody::DisableKey(key(1)));
+    (older, back_up(&region, 200), region)
+}
+
+fn rows(region: &Region) -> Vec<KeyBackup> {
+    KeyBackup::all(&region.state, &ControlState::default())
 }
 
 #[test]
-fn a_key_returns_only_with_all_of_its_material() {
-    let backup = restore_of(&Region::with_keys(1));
+fn the_newest_backup_decides_in_any_order() {
+    let (older, newer, last) = two_backups();
+    for order in [[&older, &newer, &older], [&newer, &older, &newer]] {
+        let mut region = Region::with_keys(0);
+        for backup in order {
+            restore(&mut region, backup);
+        }
+        assert_eq!(rows(&region), rows(&last));
+    }
+}
+
+#[test]
+fn what_exists_is_replaced_only_with_consent() {
+    let (older, newer, _) = two_backups();
     let mut region = Region::with_keys(0);
-    region.refuses(restore(&RestoreKey { materials: Vec::new(), ..backup.clone() }), Refusal::WrongKind);
-    let deleting = Lifecycle::PendingDeletion { deletion_date: at(9), window_days: 7 };
-    let record = KeyRecord { lifecycle: deleting, ..backup.record.clone() };
-    region.refuses(restore(&RestoreKey { record, ..backup.clone() }), Refusal::WrongKind);
-    let record = KeyRecord { key_id: multi(), ..backup.record.clone() };
-    region.refuses(restore(&RestoreKey { record, ..backup }), Refusal::KeyNotFound);
+    restore(&mut region, &older);
+    let before = rows(&region);
+    let refused = restore_at(FormatLevel::LATEST, Consent::Withheld, &mut region, &newer);
+    assert_eq!((refused[0].obstacle.clone(), rows(&region)), (Some(Obstacle::Changed), before));
+    restore_at(FormatLevel::LATEST, Consent::NotAsked, &mut region, &newer);
+    assert_eq!(
+        (&*region.key(1).policy, region.key(1).materials.len(), region.state.grant_count_of(&key(1))),
+        ("p", 2, 250)
+    );
+}
+
+#[test]
+fn a_repeated_restore_undoes_nothing() {
+    for level in [FormatLevel::MEMBERS, FormatLevel::LATEST] {
+        let (backup, ..) = two_backups();
+        let mut region = Region::with_keys(0);
+        assert_eq!(restore_at(level, Consent::Given, &mut region, &backup)[0].fate, Fate::Returns);
+        assert_eq!(region.state.restoration(&key(1)).unwrap().backups.is_empty(), level == FormatLevel::MEMBERS);
+        region.does(RegionalBody::DeleteAlias(account(), alias("old")));
+        region.does(RegionalBody::DeleteGrant { key_id: key(1), grant_id: GrantId::from_bytes([200; 32]) });
+        region.does(RegionalBody::DisableKey(key(1)));
+        let before = rows(&region);
+        assert_eq!(restore_at(level, Consent::Given, &mut region, &backup)[0].fate, Fate::Exists);
+        assert_eq!((before[0].grants.len(), rows(&region)), (249, before));
+    }
+}
+
+#[test]
+fn a_backup_changes_nothing_in_the_store_that_made_it() {
+    let (mut older, _, mut region) = two_backups();
+    older.terms.missed_until = None;
+    let before = region.state.clone();
+    assert_eq!((restore(&mut region, &older).fate, &region.state), (Fate::Exists, &before));
+    let mut without = Region::with_keys(0);
+    assert_eq!(restore(&mut without, &older).fate, Fate::Destroyed);
+    older.terms.brought_back.insert(key(1));
+    assert_eq!((restore(&mut without, &older).fate, without.state.grant_count_of(&key(1))), (Fate::Returns, 250));
+}
+
+#[test]
+fn an_older_copy_gets_the_versions_that_it_missed_and_keeps_its_own() {
+    let (_, newer, _) = two_backups();
+    let mut copy = Region::with_keys(1);
+    copy.now = 1_001;
+    copy.does(rotate(3));
+    assert_eq!(restore(&mut copy, &newer).materials, 1);
+    let versions: Vec<_> = copy.key(1).materials.iter().map(|version| version.material_id).collect();
+    assert_eq!(versions, [1, 2, 3].map(|n| material(n).material_id));
+}
+
+#[test]
+fn a_store_knows_which_backups_it_has_missed() {
+    let missed = |history: &StoreHistory, taken_at, since| {
+        history.missed_until(&BackupOrigin { taken_at: at(taken_at), store_since: at(since) })
+    };
+    let mut store = StoreHistory::new(at(10));
+    store.backed_up(at(20));
+    let mut copy = store.clone();
+    store.started(at(25));
+    store.backed_up(at(30));
+    store.started(at(40));
+    assert_eq!([20, 30].map(|taken_at| missed(&store, taken_at, 10)), [None, None]);
+    assert_eq!(missed(&store, 5, 1), Some(at(10)), "the backup of a lost disk");
+    // Neither restarts nor later backups hide the gap.
+    (50..1_000).for_each(|now| copy.started(at(now)));
+    copy.backed_up(at(2_000));
+    assert_eq!([20, 30, 2_000].map(|taken_at| missed(&copy, taken_at, 10)), [None, Some(at(50)), None]);
+}
+
+#[test]
+fn an_alias_whose_name_is_in_use_is_skipped_and_named() {
+    let (backup, ..) = two_backups();
+    let mut region = Region::with_keys(0);
+    region.now = 1_001;
+    region.does(create(2));
+    region.does(create_alias(alias("old"), key(2)));
+    assert_eq!(restore(&mut region, &backup).aliases_left_out, [alias("old")]);
+    assert_eq!(region.state.alias(&account(), &alias("old")).unwrap().target, key(2));
+}
+
+#[test]
+fn the_command_needs_all_material_and_the_state_of_its_plan() {
+    let mut region = Region::with_keys(1);
+    let body = RestoreKey::unchanged(None, None, region.key(1));
+    Region::with_keys(0).refuses(RegionalBody::RestoreKey(Box::new(body.clone())), Refusal::WrongKind);
+    let body = RestoreKey { materials: vec![material(1)], ..body };
+    region.refuses(RegionalBody::RestoreKey(Box::new(body)), Refusal::KeyExists);
 }
 
 #[test]
@@ -106,7 +221,7 @@ fn a_key_whose_deletion_was_scheduled_returns_disabled() {
     let mut before = Region::with_keys(1);
     before.does(delete_at(key(1), Some(30)));
     let mut region = Region::with_keys(0);
-    region.does(restore(&restore_of(&before)));
+    assert!(restore(&mut region, &back_up(&before, 100)).was_pending_deletion);
     assert_eq!(region.key(1).lifecycle, Lifecycle::Disabled);
 }
 
@@ -127,9 +242,9 @@ fn expired_imports_do_not_return() {
         origin: Origin::External,
         lifecycle: Lifecycle::Disabled,
         materials: vec![version(1, 5, false), version(2, 5, true)],
-        ..restore_of(&Region::with_keys(1)).record
+        ..Region::with_keys(1).key(1).clone()
     };
-    let returns = |now: Timestamp| record.returning(now, Some(NameEpoch(3)));
+    let returns = |now: Timestamp| record.returning(now, NameEpoch(3), FormatLevel::LATEST);
     assert_eq!((returns(at(4)).lifecycle, returns(at(4)).materials.len()), (Lifecycle::Disabled, 2));
     let late = returns(at(5));
     assert_eq!((late.lifecycle, late.materials.len(), late.policy_names), (Lifecycle::Enabled, 1, NameEpoch(3)));
@@ -140,14 +255,16 @@ fn expired_imports_do_not_return() {
 #[test]
 fn destroyed_keys_stay_on_record_until_they_are_reported() {
     let mut region = Region::with_keys(2);
-    let backup = restore_of(&Region::with_keys(1));
+    let mut backup = back_up(&Region::with_keys(1), 100);
     for n in [1, 2] {
         region.does(delete_at(key(n), Some(0)));
         region.does(RegionalBody::DestroyKey(key(n)));
     }
     assert_eq!(region.state.unreported().collect::<Vec<_>>(), [&key(1), &key(2)]);
     region.does(RegionalBody::ForgetDestroyed(BTreeSet::from([key(2), key(3)])));
-    region.does(restore(&backup));
+    assert_eq!(restore(&mut region, &backup).fate, Fate::Destroyed);
+    backup.terms.brought_back.insert(key(1));
+    restore(&mut region, &backup);
     assert_eq!(region.state.unreported().len(), 0, "a key that an operator brings back exists again");
     region.does(delete_at(key(1), Some(0)));
     region.does(RegionalBody::DestroyKey(key(1)));

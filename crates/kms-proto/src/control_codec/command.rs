@@ -226,7 +226,8 @@ fn parse_body(body: Body) -> Result<ControlBody, FormatError> {
         | Body::ChangeRole(_)
         | Body::DeleteRole(_)
         | Body::CreateSessionKey(_)
-        | Body::ResealSessionKey(_)) => ControlBody::Identity(identity::parse_body(F, body)?),
+        | Body::ResealSessionKey(_)
+        | Body::RestoreDirectoryRow(_)) => ControlBody::Identity(identity::parse_body(F, body)?),
         Body::SignCheckpoint(m) => ControlBody::SignCheckpoint(checkpoint::parse_checkpoint(F, m)?),
         Body::CountersignCheckpoint(m) => ControlBody::CountersignCheckpoint(checkpoint::parse_countersign(F, m)?),
         Body::Recovery(m) => ControlBody::Recovery(recovery::parse_command(F, m)?),

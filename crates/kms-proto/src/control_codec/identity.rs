@@ -22,12 +22,14 @@ const PRINCIPAL_PREFIX: u8 = 0x20;
 /// The type in the key of a user's row, between account and name.
 const USER: &[u8] = b"u";
 const ACCESS_KEY_PREFIX: u8 = 0x21;
+const RESTORED_PREFIX: u8 = 0x25;
 
 /// First bytes of the rows of the directory.
-pub(super) const PREFIXES: RangeInclusive<u8> = PRINCIPAL_PREFIX..=former::PREFIX;
+pub(super) const PREFIXES: RangeInclusive<u8> = PRINCIPAL_PREFIX..=RESTORED_PREFIX;
 
 const PRINCIPAL: Format = Format("principal");
 const ACCESS_KEY: Format = Format("access key");
+const RESTORED: Format = Format("time of a restored directory");
 
 pub(super) fn body(body: &IdentityBody) -> Body {
     match body {
@@ -64,6 +66,10 @@ pub(super) fn body(body: &IdentityBody) -> Body {
         }),
         IdentityBody::ResealSessionKey { epoch, boxes } => {
             Body::ResealSessionKey(pb::ResealSessionKey { epoch: *epoch, boxes: recipients(boxes) })
+        }
+        IdentityBody::Restore(change) => {
+            let Row { key, value } = to_row(change);
+            Body::RestoreDirectoryRow(pb::RestoreDirectoryRow { key, value: value.unwrap_or_default() })
         }
     }
 }
@@ -109,6 +115,10 @@ pub(super) fn parse_body(f: Format, body: Body) -> Result<IdentityBody, FormatEr
         Body::ResealSessionKey(m) => {
             IdentityBody::ResealSessionKey { epoch: m.epoch, boxes: parse_recipients(f, m.boxes)? }
         }
+        Body::RestoreDirectoryRow(m) => {
+            let prefix = m.key.first().filter(|prefix| PREFIXES.contains(prefix));
+            IdentityBody::Restore(decode(*f.required(prefix, "kind of row")?, &m.value)?)
+        }
         _ => return Err(f.error("kind of command")),
     })
 }
@@ -129,6 +139,10 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             Row { key: session_key::row_key(entry.epoch), value: Some(session_key::encode(entry)) }
         }
         IdentityChange::DeleteSessionKey(epoch) => Row { key: session_key::row_key(*epoch), value: None },
+        IdentityChange::PutRestoredAsOf(at) => {
+            let message = pb::DirectoryRestored { format: VERSION, as_of_ms: at.millis() };
+            Row { key: vec![RESTORED_PREFIX], value: Some(message.encode_to_vec()) }
+        }
         IdentityChange::PutFormer(line) => {
             Row { key: former::row_key(line.deleted), value: Some(former::encode(line)) }
         }
@@ -141,6 +155,11 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         role::PREFIX => role::decode(value),
         session_key::PREFIX => session_key::decode(value),
         former::PREFIX => former::decode(value),
+        RESTORED_PREFIX => {
+            let message: pb::DirectoryRestored = RESTORED.message(value)?;
+            RESTORED.version(message.format)?;
+            Ok(IdentityChange::PutRestoredAsOf(Timestamp::from_millis(message.as_of_ms)))
+        }
         _ => decode_access_key(value),
     }
 }

@@ -84,7 +84,7 @@ fn parse_holder(m: pb::Holder) -> Result<(RegionName, Holder), FormatError> {
     Ok((F.region(&m.region)?, Holder { added_at: Timestamp::from_millis(m.added_at_ms), status, unopened, kept }))
 }
 
-fn material(version: &MaterialVersion) -> pb::MaterialVersion {
+pub(super) fn material(version: &MaterialVersion) -> pb::MaterialVersion {
     let activation = version.activation.as_ref();
     pb::MaterialVersion {
         material_id: version.material_id.as_bytes().to_vec(),
@@ -101,7 +101,7 @@ fn material(version: &MaterialVersion) -> pb::MaterialVersion {
     }
 }
 
-fn parse_material(m: pb::MaterialVersion) -> Result<MaterialVersion, FormatError> {
+pub(super) fn parse_material(m: pb::MaterialVersion) -> Result<MaterialVersion, FormatError> {
     let activation = m.activation.map(|a| {
         let by = if a.by.is_empty() { None } else { Some(F.region(&a.by)?) };
         Ok(Activation { at: Timestamp::from_millis(a.at_ms), without: F.regions(&a.without)?, by })

@@ -1,9 +1,11 @@
 //! Encodes commands and parts of rows for the recovery of a Region that lost its disk.
 
-use super::parts;
+use super::{key_set, parts};
 use crate::format::Format;
 use crate::{FormatError, state::v1 as pb};
-use kms_core::control::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};
+use kms_core::control::{
+    KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, RestoreMaterial, UnconfirmedKeys,
+};
 use kms_types::{KeyMaterialId, Timestamp};
 use pb::recovery_command::Body;
 use std::collections::BTreeSet;
@@ -34,6 +36,13 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             region: b.region.to_string(),
             registered_at_ms: b.registered_at.millis(),
             boxes: parts::material_boxes(&b.boxes),
+        }),
+        RecoveryBody::RestoreMaterial(b) => Body::RestoreMaterial(pb::RestoreMaterial {
+            key_id: b.key_id.to_string(),
+            versions: b.versions.iter().map(key_set::material).collect(),
+            on_demand_rotations: b.on_demand_rotations,
+            joins: b.joins.as_ref().map(kept),
+            primary_epoch: b.primary_epoch,
         }),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
@@ -69,6 +78,13 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             registered_at: Timestamp::from_millis(m.registered_at_ms),
             boxes: parts::parse_material_boxes(format, m.boxes)?,
         }),
+        Body::RestoreMaterial(m) => RecoveryBody::RestoreMaterial(Box::new(RestoreMaterial {
+            key_id: format.key_id(&m.key_id)?,
+            versions: m.versions.into_iter().map(key_set::parse_material).collect::<Result<_, _>>()?,
+            on_demand_rotations: m.on_demand_rotations,
+            joins: m.joins.map(|kept| parse_kept(format, kept)).transpose()?,
+            primary_epoch: m.primary_epoch,
+        })),
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -82,6 +98,7 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
 pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery> {
     let message = pb::RegionRecovery {
         wrapped_sealing_key: recovery.wrapped_keys.clone(),
+        former_wrapped_keys: recovery.former_wrapped_keys.clone(),
         unconfirmed: recovery.unconfirmed.as_ref().map(|key| pb::UnconfirmedKey {
             sealing_public_key: key.sealing_public_key.clone(),
             signing_public_key: key.signing_public_key.clone(),
@@ -96,6 +113,7 @@ pub(super) fn parse_of_region(value: Option<pb::RegionRecovery>) -> RegionRecove
     let Some(value) = value else { return RegionRecovery::default() };
     RegionRecovery {
         wrapped_keys: value.wrapped_sealing_key,
+        former_wrapped_keys: value.former_wrapped_keys,
         unconfirmed: value.unconfirmed.map(|key| UnconfirmedKeys {
             sealing_public_key: key.sealing_public_key,
             signing_public_key: key.signing_public_key,

@@ -153,6 +153,7 @@ fn history(value: &KeyHistory) -> pb::KeyHistory {
         reconstructed: value.reconstructed,
         dropped: value.dropped,
         deleted: value.deleted.map(mark),
+        restored: value.restored,
         holdings: value.holdings.iter().map(holding).collect(),
     }
 }
@@ -165,6 +166,7 @@ fn parse_history(value: pb::KeyHistory) -> Result<KeyHistory, FormatError> {
         reconstructed: value.reconstructed,
         dropped: value.dropped,
         deleted: value.deleted.map(parse_mark),
+        restored: value.restored,
         holdings: value.holdings.into_iter().map(parse_holding).collect::<Result<_, _>>()?,
     })
 }
@@ -183,6 +185,7 @@ fn holding(value: &Holding) -> pb::Holding {
         HoldingEnd::KeyDeleted => pb::HoldingEnd::KeyDeleted,
         HoldingEnd::ImportRemoved => pb::HoldingEnd::ImportRemoved,
         HoldingEnd::Withdrawn => pb::HoldingEnd::Withdrawn,
+        HoldingEnd::KeyGivenUp => pb::HoldingEnd::KeyGivenUp,
     });
     pb::Holding {
         region: value.region.to_string(),
@@ -201,6 +204,7 @@ fn parse_holding(value: pb::Holding) -> Result<Holding, FormatError> {
         Ok(pb::HoldingEnd::KeyDeleted) => Some(HoldingEnd::KeyDeleted),
         Ok(pb::HoldingEnd::ImportRemoved) => Some(HoldingEnd::ImportRemoved),
         Ok(pb::HoldingEnd::Withdrawn) => Some(HoldingEnd::Withdrawn),
+        Ok(pb::HoldingEnd::KeyGivenUp) => Some(HoldingEnd::KeyGivenUp),
         Err(_) => return Err(HISTORY.error("end of a holding")),
     };
     let ended = match (value.ended, end) {

@@ -46,6 +46,7 @@ fn any_command() -> impl Strategy<Value = ControlCommand> {
     prop_oneof![
         2 => strategies::command(),
         6 => select(known),
+        2 => crate::restore::body().prop_map(samples::command),
         2 => (strategies::key_set(), 0_u8..9).prop_map(|(set, flaw)| samples::command(restored(set, flaw))),
         1 => (0_u32..12).prop_map(|level| samples::command(ControlBody::RaiseFormat(FormatLevel(level)))),
     ]

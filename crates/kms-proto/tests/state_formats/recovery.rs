@@ -54,6 +54,7 @@ fn line(signing_public_key: Vec<u8>) -> ControlChange {
         former_signing_keys: Vec::new(),
         recovery: RegionRecovery {
             wrapped_keys: vec![8; 6],
+            former_wrapped_keys: Vec::new(),
             unconfirmed: Some(unconfirmed),
             store_lost_at: Some(at(4)),
         },
@@ -105,9 +106,18 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
             since,
         },
     );
-    (strategies::bytes(), option::of(unconfirmed), option::of(strategies::time())).prop_map(
-        |(wrapped_keys, unconfirmed, store_lost_at)| RegionRecovery { wrapped_keys, unconfirmed, store_lost_at },
+    (
+        strategies::bytes(),
+        proptest::collection::vec(strategies::bytes(), 0..3),
+        option::of(unconfirmed),
+        option::of(strategies::time()),
     )
+        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at)| RegionRecovery {
+            wrapped_keys,
+            former_wrapped_keys,
+            unconfirmed,
+            store_lost_at,
+        })
 }
 
 pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {

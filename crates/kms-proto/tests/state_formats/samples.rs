@@ -61,11 +61,12 @@ impl Sample {
 /// Returns every sample with the name of its file.
 pub(crate) fn all() -> Vec<(String, Sample)> {
     let bodies = bodies().into_iter().chain(signed_bodies()).chain(residency_bodies()).chain(identity::bodies());
-    let bodies = bodies.chain(recovery::bodies()).chain(membership::bodies());
+    let bodies = bodies.chain(recovery::bodies()).chain(membership::bodies()).chain(crate::restore::bodies());
     let commands = bodies.map(|(name, body)| (format!("command-{name}"), Sample::Command(command(body))));
     let outcomes = outcomes().into_iter().map(|(name, o)| (format!("outcome-{name}"), Sample::Outcome(o)));
     let control = control_rows().into_iter().chain(identity::rows()).chain(recovery::rows()).chain(membership::rows());
-    let control = control.map(|(name, c)| (format!("control-row-{name}"), Sample::Control(c)));
+    let control =
+        control.chain(crate::restore::rows()).map(|(name, c)| (format!("control-row-{name}"), Sample::Control(c)));
     let regional = regional_rows().into_iter().map(|(name, c)| (format!("regional-row-{name}"), Sample::Regional(c)));
     let statement = [("residency-statement".to_owned(), Sample::Statement(statement()))];
     commands.chain(outcomes).chain(control).chain(regional).chain(statement).collect()
@@ -344,6 +345,7 @@ pub(crate) fn history() -> KeyHistory {
         reconstructed: false,
         dropped: 0,
         deleted: None,
+        restored: false,
         holdings: vec![
             holding(virginia(), 1, Some(mark(2)), None),
             holding(ireland(), 1, Some(mark(2)), Some((mark(3), HoldingEnd::ReplicaRemoved))),
@@ -453,8 +455,24 @@ fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
         ("grant-plain", RegionalChange::PutGrant(Arc::new(plain_grant()))),
         ("grant-with-names", RegionalChange::PutGrant(Arc::new(GrantRecord { names: NameEpoch(41), ..plain_grant() }))),
         ("last-use", last_use_row()),
-        ("restoration-begun", RegionalChange::PutRestoration(single(), Restoration::Begun)),
-        ("restoration-complete", RegionalChange::PutRestoration(single(), Restoration::Complete)),
+        (
+            "restoration-begun",
+            RegionalChange::PutRestoration(single(), Restoration { complete: false, backups: Vec::new() }),
+        ),
+        (
+            "restoration-complete",
+            RegionalChange::PutRestoration(single(), Restoration { complete: true, backups: Vec::new() }),
+        ),
+        (
+            "restoration-of-backups",
+            RegionalChange::PutRestoration(
+                single(),
+                Restoration {
+                    complete: true,
+                    backups: vec![kms_core::backup::BackupOrigin { taken_at: at(2), store_since: at(1) }],
+                },
+            ),
+        ),
         ("unreported-key", RegionalChange::PutUnreported(single())),
     ];
     keys.chain(others).collect()

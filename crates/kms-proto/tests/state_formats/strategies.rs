@@ -2,6 +2,7 @@
 
 use crate::{identity, membership, recovery};
 use kms_core::RotationSchedule;
+use kms_core::backup::BackupOrigin;
 use kms_core::control::{
     ActivateMaterial, Activation, AddReplica, ControlBody, ControlChange, ControlCommand, ControlOutcome, CreateKeySet,
     Holder, HolderStatus, Holding, HoldingEnd, InitialProperties, JournalEntry, KeyHistory, KeySet, Mark,
@@ -73,6 +74,7 @@ fn body() -> impl Strategy<Value = ControlBody> {
         identity::body(),
         recovery::body(),
         membership::body(),
+        crate::restore::body(),
         residency_rules().prop_map(|rules| {
             let (expected_version, rules, accepted) = (rules.version, rules.rules, rules.accepted);
             ControlBody::PutResidencyRules(PutResidencyRules { expected_version, rules, accepted })
@@ -215,18 +217,24 @@ fn residency_rules() -> impl Strategy<Value = ResidencyRules> {
 }
 
 fn history() -> impl Strategy<Value = KeyHistory> {
-    let ends =
-        vec![HoldingEnd::ReplicaRemoved, HoldingEnd::KeyDeleted, HoldingEnd::ImportRemoved, HoldingEnd::Withdrawn];
+    let ends = vec![
+        HoldingEnd::ReplicaRemoved,
+        HoldingEnd::KeyDeleted,
+        HoldingEnd::ImportRemoved,
+        HoldingEnd::Withdrawn,
+        HoldingEnd::KeyGivenUp,
+    ];
     let holding = (region(), material(), mark(), option::of(mark()), option::of((mark(), select(ends)))).prop_map(
         |(region, material_id, from, installed, ended)| Holding { region, material_id, from, installed, ended },
     );
-    (key(), account(), any::<bool>(), any::<u64>(), option::of(mark()), vec(holding, 0..4)).prop_map(
-        |(key_id, account, reconstructed, dropped, deleted, holdings)| KeyHistory {
+    (key(), account(), any::<(bool, bool)>(), any::<u64>(), option::of(mark()), vec(holding, 0..4)).prop_map(
+        |(key_id, account, (reconstructed, restored), dropped, deleted, holdings)| KeyHistory {
             key_id,
             account,
             reconstructed,
             dropped,
             deleted,
+            restored,
             holdings,
         },
     )
@@ -291,8 +299,10 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
         (key(), select(uses()), time(), any::<[u8; 16]>()).prop_map(|(key_id, operation, at, request_id)| {
             RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id }.into())
         });
-    let restoration = (key(), select(vec![Restoration::Begun, Restoration::Complete]))
-        .prop_map(|(key_id, restoration)| RegionalChange::PutRestoration(key_id, restoration));
+    let origin = (time(), time()).prop_map(|(taken_at, store_since)| BackupOrigin { taken_at, store_since });
+    let restoration = (key(), any::<bool>(), vec(origin, 0..3)).prop_map(|(key_id, complete, backups)| {
+        RegionalChange::PutRestoration(key_id, Restoration { complete, backups })
+    });
     let unreported = key().prop_map(RegionalChange::PutUnreported);
     let held = (key(), proptest::option::of((time(), proptest::option::of(material())))).prop_map(|(key_id, date)| {
         let (at, material_id) = date.unzip();

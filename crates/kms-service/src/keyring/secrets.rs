@@ -9,7 +9,8 @@ use std::fmt;
 
 /// The owner of a secret in the directory. Its text is part of the context of a sealed box.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum SecretName {
+pub enum SecretName {
+    /// The secret of an access key.
     AccessKey(AccessKeyId),
     /// The session token key of an epoch.
     SessionKey(u64),

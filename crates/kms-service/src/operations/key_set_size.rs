@@ -1,10 +1,7 @@
 //! The limit on the sealed material of a multi-Region key.
 
 use crate::KmsError;
-
-/// Most sealed boxes of a key set. Each takes up to 1.5 KB in the key set's row. A row above the store's limit of 16 MiB
-/// would stop every Region that applies it.
-const BOXES_MAX: usize = 10_000;
+use kms_core::control::BOXES_MAX;
 
 /// Checks that a key set can have this many material versions in this many Regions.
 pub(super) fn check_size(versions: usize, regions: usize) -> Result<(), KmsError> {

@@ -1,34 +1,55 @@
 //! Backups, and keys that return from them into a Region with an empty store.
 
 use super::support::{ACCOUNT, Cluster, admin, region};
-use kms_core::backup::{BackupOrigin, Fate};
-use kms_core::control::{ControlBody, FormatLevel};
+use kms_core::backup::{BackupOrigin, SharedBackup};
+use kms_core::control::identity::PrincipalChange;
+use kms_core::control::{ControlBody, FormatLevel, RecoveryBody};
+use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_grant::CreateGrantRequest;
 use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
-use kms_service::{AuditDetails, KmsError, Progress, RestoreTerms, RestoredKey, SealedKey};
-use kms_types::{ClusterId, GrantOperation, KeyId, KeyState, Timestamp};
-use std::collections::BTreeSet;
+use kms_service::operations::update_key_description::UpdateKeyDescriptionRequest;
+use kms_service::{AuditDetails, KmsError, NewPrincipal, Progress, SealedKey};
+use kms_types::{
+    AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId, Timestamp,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 const HERE: &str = "us-east-1";
-const OLD_STORE: u64 = 1;
-const NEW_STORE: u64 = 2;
+const THERE: &str = "eu-west-1";
 
-/// Returns a cluster of one Region whose store exists since this time.
-fn cluster(store_since: u64) -> Cluster {
-    Cluster::with_config(&[HERE], |config| config.uses_tracked_since = Timestamp::from_millis(store_since))
+/// Returns a cluster of one Region.
+fn cluster() -> Cluster {
+    Cluster::new(&[HERE])
 }
 
-fn terms(cluster: &Cluster) -> RestoreTerms {
-    let origin = BackupOrigin { taken_at: cluster.now(), store_since: Timestamp::from_millis(OLD_STORE) };
-    RestoreTerms { origin, new_cluster: false, keys_only: false, brought_back: BTreeSet::new() }
+/// Returns a cluster of two Regions at the latest format level, whose clock is this many days ahead.
+fn two_regions(days: u64) -> Cluster {
+    let cluster = Cluster::new(&[HERE, THERE]);
+    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::LATEST)));
+    cluster.advance_days(days);
+    cluster
+}
+
+/// Returns the terms for a backup that is made now, and whose store is lost afterwards.
+fn terms(cluster: &Cluster) -> Terms {
+    Terms::new(BackupOrigin { taken_at: cluster.now(), store_since: Timestamp::from_millis(1) }, Some(cluster.now()))
+}
+
+fn in_new_cluster(cluster: &Cluster) -> Terms {
+    Terms { new_cluster: true, ..terms(cluster) }
+}
+
+async fn back_up(cluster: &Cluster) -> Vec<SealedKey> {
+    back_up_at(cluster, HERE).await
 }
 
 /// Makes a backup as a node does, and seals it to the Region as an operator's command does.
-async fn back_up(cluster: &Cluster) -> Vec<SealedKey> {
-    let (service, here) = (cluster.at(HERE), region(HERE));
+async fn back_up_at(cluster: &Cluster, at: &str) -> Vec<SealedKey> {
+    let (service, here) = (cluster.at(at), region(at));
     let cluster_id = ClusterId::parse("test-cluster").unwrap();
     let mut sealed = Vec::new();
     for mut key in service.keys_for_backup() {
@@ -43,19 +64,23 @@ async fn back_up(cluster: &Cluster) -> Vec<SealedKey> {
                 source: &here,
                 destination: &here,
             };
-            let public = cluster.keyring(HERE).sealing_public_key();
+            let public = cluster.keyring(at).sealing_public_key();
             (material_id, seal(&public, &info, material, cluster.entropy()).unwrap())
         };
         let boxes = materials.iter().map(seal_one).collect();
         let [key] = key.into_parts().try_into().unwrap();
-        sealed.push(SealedKey { key, boxes });
+        sealed.push(SealedKey { key, boxes, grants_after: None, consent: Consent::Given });
     }
     sealed
 }
 
-async fn restore(cluster: &Cluster, terms: &RestoreTerms, key: &SealedKey) -> Result<RestoredKey, KmsError> {
-    let restore = cluster.at(HERE).restore_from(terms.clone());
-    let plan = restore.plan(&key.key);
+async fn restore(cluster: &Cluster, terms: &Terms, key: &SealedKey) -> Result<KeyReport, KmsError> {
+    restore_at(cluster, HERE, terms, key).await
+}
+
+async fn restore_at(cluster: &Cluster, at: &str, terms: &Terms, key: &SealedKey) -> Result<KeyReport, KmsError> {
+    let restore = cluster.at(at).restore_from(terms.clone());
+    let plan = restore.plan(key).report;
     let restored = restore.restore(&AuditDetails::default(), key).await?;
     assert_eq!(plan, restored, "the plan says what is done");
     Ok(restored)
@@ -86,7 +111,7 @@ async fn delete(cluster: &Cluster, key_id: &str) {
 
 #[tokio::test]
 async fn a_key_returns_into_an_empty_store_with_its_history_alias_and_grants() {
-    let before = cluster(OLD_STORE);
+    let before = cluster();
     let key_id = before.key(HERE).await;
     let old = before.encrypt(HERE, &key_id, "old").await.unwrap();
     before.rotate(HERE, &key_id).await.unwrap();
@@ -95,23 +120,23 @@ async fn a_key_returns_into_an_empty_store_with_its_history_alias_and_grants() {
     give_grant(&before, &key_id, &format!("arn:aws:iam::{ACCOUNT}:user/alice")).await;
     let backup = back_up(&before).await;
 
-    let after = cluster(NEW_STORE);
+    let after = cluster();
     let restored = restore(&after, &terms(&before), &backup[0]).await.unwrap();
-    assert_eq!((restored.fate, restored.aliases, restored.grants), (Fate::Returns, 1, 1));
+    assert_eq!((restored.fate, restored.aliases.len(), restored.grants.len()), (Fate::Returns, 1, 1));
     for (blob, text) in [(&old, "old"), (&new, "new")] {
         assert_eq!(after.decrypt(HERE, blob).await.unwrap(), text);
     }
     after.encrypt(HERE, "alias/a", "by alias").await.unwrap();
     let again = restore(&after, &terms(&before), &backup[0]).await.unwrap();
-    assert_eq!((again.fate, again.aliases, again.grants), (Fate::Exists, 0, 0));
+    assert_eq!((again.fate, again.aliases.len(), again.grants.len()), (Fate::Exists, 0, 0));
 }
 
 #[tokio::test]
 async fn a_key_that_was_destroyed_after_the_backup_returns_only_if_an_operator_says_so() {
-    let cluster = cluster(OLD_STORE);
+    let cluster = cluster();
     let key_id = cluster.key(HERE).await;
     let blob = cluster.encrypt(HERE, &key_id, "text").await.unwrap();
-    let (backup, mut terms) = (back_up(&cluster).await, terms(&cluster));
+    let (backup, mut terms) = (back_up(&cluster).await, Terms { missed_until: None, ..terms(&cluster) });
     assert_eq!(restore(&cluster, &terms, &backup[0]).await.unwrap().fate, Fate::Exists);
     delete(&cluster, &key_id).await;
     assert_eq!(restore(&cluster, &terms, &backup[0]).await.unwrap().fate, Fate::Destroyed);
@@ -123,7 +148,7 @@ async fn a_key_that_was_destroyed_after_the_backup_returns_only_if_an_operator_s
 
 #[tokio::test]
 async fn destroyed_keys_are_reported_once_every_region_can_read_the_report() {
-    let cluster = cluster(OLD_STORE);
+    let cluster = cluster();
     let key_id = cluster.key(HERE).await;
     delete(&cluster, &key_id).await;
     let service = cluster.at(HERE);
@@ -144,7 +169,7 @@ async fn destroyed_keys_are_reported_once_every_region_can_read_the_report() {
 
 #[tokio::test]
 async fn a_multi_region_key_returns_to_a_cluster_that_lost_it() {
-    let before = cluster(OLD_STORE);
+    let before = cluster();
     let key_id = before.multi_region_key(HERE).await;
     let blob = before.encrypt(HERE, &key_id, "text").await.unwrap();
     give_alias(&before, &key_id).await;
@@ -155,11 +180,11 @@ async fn a_multi_region_key_returns_to_a_cluster_that_lost_it() {
     before.at(HERE).disable_key(admin(disable)).await.unwrap();
     let backup = back_up(&before).await;
 
-    let after = cluster(NEW_STORE);
-    let terms = RestoreTerms { new_cluster: true, ..terms(&before) };
+    let after = cluster();
+    let terms = in_new_cluster(&before);
     let restored = restore(&after, &terms, &backup[0]).await.unwrap();
     // Another person may have the name alice now.
-    assert_eq!((restored.fate, restored.grants, restored.grants_left_out), (Fate::Returns, 1, 1));
+    assert_eq!((restored.fate, restored.grants.len(), restored.grants_left_out), (Fate::Returns, 1, 1));
     after.settle().await;
     assert_eq!(after.describe(HERE, "alias/a").await.unwrap().key_state, KeyState::Disabled);
     let enable = kms_service::operations::enable_key::EnableKeyRequest { key_id: key_id.clone() };
@@ -172,34 +197,231 @@ async fn a_multi_region_key_returns_to_a_cluster_that_lost_it() {
 
 #[tokio::test]
 async fn imported_material_returns_with_its_key() {
-    let before = cluster(OLD_STORE);
+    let before = cluster();
     for key_id in [
-        before.external_key(HERE, kms_types::KeySpec::SymmetricDefault).await,
-        before.external_key_set(HERE, kms_types::KeySpec::SymmetricDefault).await,
+        before.external_key(HERE, KeySpec::SymmetricDefault).await,
+        before.external_key_set(HERE, KeySpec::SymmetricDefault).await,
     ] {
         before.door(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
         let blob = before.encrypt(HERE, &key_id, "text").await.unwrap();
         before.settle().await;
         let backup = back_up(&before).await;
         let backup = backup.iter().find(|sealed| sealed.key.record.key_id.as_str() == key_id).unwrap();
-        let after = cluster(NEW_STORE);
-        let restored = restore(&after, &RestoreTerms { new_cluster: true, ..terms(&before) }, backup).await.unwrap();
-        assert_eq!(restored.imports, usize::from(key_id.starts_with("mrk-")));
+        let after = cluster();
+        let restored = restore(&after, &in_new_cluster(&before), backup).await.unwrap();
+        assert_eq!(restored.imports, 1);
         assert_eq!(after.decrypt(HERE, &blob).await.unwrap(), "text");
     }
 }
 
 #[tokio::test]
 async fn keys_alone_return_without_aliases_and_grants_until_the_rest_is_restored() {
-    let before = cluster(OLD_STORE);
+    let before = cluster();
     let key_id = before.key(HERE).await;
     give_alias(&before, &key_id).await;
     let backup = back_up(&before).await;
-    let after = cluster(NEW_STORE);
-    let alone = RestoreTerms { keys_only: true, ..terms(&before) };
-    assert_eq!(restore(&after, &alone, &backup[0]).await.unwrap().aliases, 0);
+    let after = cluster();
+    let alone = Terms { keys_only: true, ..terms(&before) };
+    assert_eq!(restore(&after, &alone, &backup[0]).await.unwrap().aliases, []);
     after.describe(HERE, "alias/a").await.unwrap_err();
     let rest = restore(&after, &terms(&before), &backup[0]).await.unwrap();
-    assert_eq!((rest.fate, rest.aliases), (Fate::Completes, 1));
+    assert_eq!((rest.fate, rest.aliases.len()), (Fate::Completes, 1));
     after.describe(HERE, "alias/a").await.unwrap();
+}
+
+async fn describe_as(cluster: &Cluster, at: &str, key_id: &str, description: &str) {
+    let request = UpdateKeyDescriptionRequest { key_id: key_id.to_owned(), description: description.to_owned() };
+    cluster.at(at).update_key_description(admin(request)).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_backups_of_a_lost_cluster_return_in_any_order_with_each_regions_properties() {
+    let before = two_regions(0);
+    let key_id = before.key_in(&[HERE, THERE]).await;
+    for at in [HERE, THERE] {
+        describe_as(&before, at, &key_id, at).await;
+    }
+    let old = before.encrypt(HERE, &key_id, "old").await.unwrap();
+    let older = (HERE, in_new_cluster(&before), back_up_at(&before, HERE).await);
+    before.advance_days(1);
+    before.rotate(HERE, &key_id).await.unwrap();
+    before.settle().await;
+    let new = before.encrypt(HERE, &key_id, "new").await.unwrap();
+    let newer = (THERE, in_new_cluster(&before), back_up_at(&before, THERE).await);
+    let current = before.describe(HERE, &key_id).await.unwrap().current_key_material_id;
+
+    for (order, replicates) in [([&older, &newer], false), ([&newer, &older], false), ([&older, &newer], true)] {
+        let after = two_regions(2);
+        for (at, terms, backup) in order {
+            if replicates && *at == THERE {
+                after.replicate(HERE, &key_id, THERE).await.unwrap();
+                after.settle().await;
+            }
+            assert_eq!(restore_at(&after, at, terms, &backup[0]).await.unwrap().obstacle, None);
+            after.settle().await;
+        }
+        for at in [HERE, THERE] {
+            assert_eq!(
+                (after.decrypt(at, &old).await.unwrap(), after.decrypt(at, &new).await.unwrap()),
+                ("old".into(), "new".into())
+            );
+            let key = after.describe(at, &key_id).await.unwrap();
+            assert_eq!((key.description.as_str(), key.current_key_material_id), (at, current));
+            assert_eq!(key.multi_region.unwrap().primary, region(HERE));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_was_being_created_is_skipped() {
+    let before = cluster();
+    before.multi_region_key(HERE).await;
+    let mut key = back_up(&before).await.remove(0);
+    let record = Arc::make_mut(&mut key.key.record);
+    (record.lifecycle, record.materials) = (kms_core::regional::Lifecycle::Creating, Vec::new());
+    let after = cluster();
+    let proposed = after.control_commands().len();
+    let restored = restore(&after, &in_new_cluster(&before), &key).await.unwrap();
+    assert_eq!((restored.fate, restored.obstacle, after.control_commands().len()), (Fate::NoMaterial, None, proposed));
+}
+
+#[tokio::test]
+async fn a_backup_without_material_of_a_key_cannot_obtain_it() {
+    let before = two_regions(0);
+    let key_id = before.key_in(&[HERE, THERE]).await;
+    let first = back_up_at(&before, HERE).await;
+    before.rotate(HERE, &key_id).await.unwrap();
+    before.settle().await;
+    let mut other = back_up_at(&before, THERE).await.remove(0);
+    let after = two_regions(1);
+    restore(&after, &in_new_cluster(&before), &first[0]).await.unwrap();
+    let known = other.key.record.materials[0].material_id;
+    other.boxes.remove(&known);
+    restore_at(&after, THERE, &in_new_cluster(&before), &other).await.unwrap_err();
+    Arc::make_mut(&mut other.key.record).materials.remove(0);
+    let refused = restore_at(&after, THERE, &in_new_cluster(&before), &other).await.unwrap();
+    assert_eq!(refused.obstacle, Some(Obstacle::OtherKey));
+    after.settle().await;
+    after.describe(THERE, &key_id).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_key_whose_current_material_is_lost_decrypts_with_the_versions_of_the_backup() {
+    let before = two_regions(0);
+    let key_id = before.multi_region_key(HERE).await;
+    let old = before.encrypt(HERE, &key_id, "old").await.unwrap();
+    let (terms, backup) = (terms(&before), back_up(&before).await);
+    before.rotate(HERE, &key_id).await.unwrap();
+    before.settle().await;
+
+    // The same control log, and a Region that has lost its disk and can open no box.
+    let after = two_regions(0);
+    let proposed = before.control_commands().into_iter().skip(after.control_commands().len());
+    proposed.for_each(|command| assert!(after.propose(HERE, command.body)));
+    let id = KeyId::parse(&key_id).unwrap();
+    let set = after.at(HERE).published().read(|_, control| control.key_set(&id).cloned()).unwrap();
+    let materials = set.materials.iter().map(|version| version.material_id).collect();
+    let report = RecoveryBody::ReportUnopened { key_id: id, added_at: set.holders[&region(HERE)].added_at, materials };
+    assert!(after.propose(HERE, ControlBody::Recovery(report)));
+    after.settle().await;
+    after.decrypt(HERE, &old).await.unwrap_err();
+
+    let restored = restore(&after, &terms, &backup[0]).await.unwrap();
+    assert_eq!((restored.fate, restored.materials, restored.lacks_material), (Fate::Completes, 1, true));
+    assert_eq!(after.decrypt(HERE, &old).await.unwrap(), "old");
+}
+
+#[tokio::test]
+async fn imported_versions_of_another_regions_backup_are_added_to_the_key_set() {
+    let before = two_regions(0);
+    let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
+    before.replicate(HERE, &key_id, THERE).await.unwrap();
+    before.settle().await;
+    let import = async |at, material: &[u8]| {
+        before.door(at, &key_id).await.import(material).await.unwrap();
+        before.settle().await;
+    };
+    import(HERE, &[1; 32]).await;
+    import(THERE, &[1; 32]).await;
+    let older = (in_new_cluster(&before), back_up_at(&before, HERE).await);
+    before.advance_days(1);
+    before.door(HERE, &key_id).await.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    before.settle().await;
+    import(THERE, &[2; 32]).await;
+    before.rotate(HERE, &key_id).await.unwrap();
+    before.settle().await;
+    let new = before.encrypt(THERE, &key_id, "new").await.unwrap();
+    let newer = (in_new_cluster(&before), back_up_at(&before, THERE).await);
+
+    let after = two_regions(2);
+    restore_at(&after, HERE, &older.0, &older.1[0]).await.unwrap();
+    let restored = restore_at(&after, THERE, &newer.0, &newer.1[0]).await.unwrap();
+    assert_eq!((restored.imports, restored.others_must_import, restored.obstacle), (2, true, None));
+    assert_eq!(after.decrypt(THERE, &new).await.unwrap(), "new");
+}
+
+fn user(name: &str) -> PrincipalId {
+    PrincipalId { account: AccountId::parse(ACCOUNT).unwrap(), name: IamName::parse_principal(name).unwrap() }
+}
+
+async fn create_user(cluster: &Cluster, name: &str) {
+    let new = NewPrincipal { id: user(name), path: IamPath::default(), certificate: None, tags: BTreeMap::new() };
+    cluster.at(HERE).create_principal(new).await.unwrap();
+}
+
+/// Plans and restores users as the operator's command does. Returns their fates.
+async fn restore_shared(cluster: &Cluster, (terms, shared): &(Terms, SharedBackup)) -> Vec<SharedFate> {
+    let mut fates = Vec::new();
+    for part in shared.stages().into_iter().flatten() {
+        let restore = cluster.at(HERE).restore_from(terms.clone());
+        let agreed = restore.plan_shared(&part).iter().map(|planned| planned.item.to_string()).collect();
+        for restored in restore.restore_shared(&part, &agreed).await.unwrap() {
+            assert_eq!(restored.obstacle, None, "{}", restored.item);
+            fates.push(restored.fate);
+        }
+    }
+    cluster.at(HERE).restore_from(terms.clone()).finish_shared().await.unwrap();
+    fates
+}
+
+#[tokio::test]
+async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
+    let before = two_regions(0);
+    let service = before.at(HERE);
+    create_user(&before, "alice").await;
+    create_user(&before, "bob").await;
+    let (revoked, _) = service.create_access_key(user("bob"), |_| false).await.unwrap();
+    before.advance_days(1);
+    let older = (in_new_cluster(&before), service.shared_for_backup());
+    let key_id = before.key(HERE).await;
+    let alice = format!("arn:aws:iam::{ACCOUNT}:user/alice");
+    give_grant(&before, &key_id, &alice).await;
+    service.delete_principal(user("alice")).await.unwrap();
+    create_user(&before, "alice").await;
+    give_grant(&before, &key_id, &alice).await;
+    service.delete_access_key(revoked.id.clone()).await.unwrap();
+    let (kept, _) = service.create_access_key(user("bob"), |_| false).await.unwrap();
+    service.change_principal(user("bob"), PrincipalChange::Enabled(false)).await.unwrap();
+    before.advance_days(1);
+    let newer = (in_new_cluster(&before), service.shared_for_backup());
+    let backup = back_up(&before).await;
+
+    for order in [[&older, &newer], [&newer, &older]] {
+        let after = two_regions(3);
+        for backup in order {
+            restore_shared(&after, backup).await;
+        }
+        let directory = after.at(HERE).shared_for_backup().directory;
+        assert!(directory.principals().eq(newer.1.directory.principals()));
+        assert_eq!(directory.access_keys().map(|key| &key.id).collect::<Vec<_>>(), [&kept.id]);
+        let key = directory.access_key(&kept.id).unwrap();
+        after.keyring(THERE).open_secret_access_key(&key.id, &key.boxes).unwrap();
+
+        let landmarks = Some(newer.1.landmarks(backup[0].key.grants.iter().map(|grant| grant.names)));
+        let restored = restore(&after, &Terms { landmarks, ..newer.0.clone() }, &backup[0]).await.unwrap();
+        assert_eq!((restored.grants.len(), restored.grants_left_out), (1, 1), "only the second alice's grant");
+
+        after.at(HERE).delete_principal(user("bob")).await.unwrap();
+        assert!(!restore_shared(&after, &newer).await.contains(&SharedFate::Returns));
+    }
 }

@@ -81,6 +81,8 @@ impl Model {
             | IdentityBody::DeleteRole { .. }
             | IdentityBody::CreateSessionKey { .. }
             | IdentityBody::ResealSessionKey { .. } => self.follow_roles(at, body)?,
+            // Never drawn.
+            IdentityBody::Restore(_) => return None,
         }
         Some(())
     }

@@ -299,6 +299,12 @@ impl<'a> Print<'a> {
                 self.time(body.registered_at);
                 body.boxes.values().for_each(|sealed| self.sealed(sealed));
             }
+            RecoveryBody::RestoreMaterial(body) => {
+                self.put(90);
+                self.key(&body.key_id);
+                self.flag(body.joins.is_some());
+                body.versions.iter().for_each(|version| self.material(version.material_id));
+            }
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.put(25);
                 self.key(key_id);

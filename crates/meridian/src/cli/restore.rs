@@ -17,7 +17,7 @@ use kms_crypto::BackupIdentity;
 use kms_types::KeyId;
 use sending::{Sending, Terms};
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read, Seek as _};
 use std::path::{Path, PathBuf};
 use survey::Survey;
 
@@ -29,9 +29,10 @@ Examples:
   meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows the plan, then asks
 
 First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region keys from
-the other Regions. The restore then adds what existed only on the lost disk: single-Region keys, aliases,
-grants, imported key material. It never changes what exists, and keys that were destroyed after the backup
-stay away. Repeat it after an interruption: it continues.")]
+the other Regions. The restore then adds what the backup has and the cluster lacks: single-Region keys, versions
+of key material, aliases and grants. Keys that were destroyed after the backup are skipped. Backups can be restored
+in any order. The plan names what may have been revoked since the backup. Repeat the command after an
+interruption: it continues. It ends with 0 only if everything has returned that could.")]
 pub(crate) struct RestoreArgs {
     /// The backup.
     file: PathBuf,
@@ -47,11 +48,12 @@ pub(crate) struct RestoreArgs {
     /// Restore single-Region keys only, without aliases and grants.
     #[arg(long)]
     keys_only: bool,
-    /// Bring back a single-Region key although it was destroyed after the backup. May be repeated.
-    #[arg(long, value_name = "KEY-ID", value_parser = single_region_key)]
+    /// Bring back a single-Region key although it was destroyed after the backup, or a multi-Region key that an earlier
+    /// version recorded as deleted when its Region was removed. May be repeated.
+    #[arg(long, value_name = "KEY-ID", value_parser = key_id)]
     destroyed: Vec<KeyId>,
-    /// The whole cluster was lost and created again under its old name. Multi-Region keys return too. Users and roles
-    /// are others than before, so their grants stay away, and names in key policies mean the present ones.
+    /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and
+    /// residency rules return too.
     #[arg(long)]
     new_cluster: bool,
     /// Do not ask for confirmation.
@@ -80,21 +82,32 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let terms = Terms {
         new_cluster: args.new_cluster,
         keys_only: args.keys_only,
+        is_current: false,
         brought_back: args.destroyed.into_iter().collect(),
     };
-    let sending =
-        Sending { client: &client, region: &region, identity: &identity, file: &file, survey: &survey, terms: &terms };
+    let source = || {
+        (&file).rewind()?;
+        Ok(Box::new(BufReader::new(&file)) as Box<dyn Read>)
+    };
+    let sending = Sending {
+        client: &client,
+        region: &region,
+        identity: &identity,
+        source: &source,
+        survey: &survey,
+        terms: &terms,
+    };
     let runtime = super::runtime()?;
     let plan = runtime.block_on(sending.plan())?;
-    if !plan.has_work() {
-        return plan.print(&survey, true, args.output);
+    if plan.has_work() {
+        if !args.yes || args.output == Format::Table {
+            plan.print(&survey, &terms, false, args.output)?;
+        }
+        confirm(&format!("Restore this to {region}?"), args.yes)?;
     }
-    if !args.yes || args.output == Format::Table {
-        plan.print(&survey, false, args.output)?;
-    }
-    confirm(&format!("Restore this to {region}?"), args.yes)?;
-    let restored = runtime.block_on(sending.restore(&plan))?;
-    restored.print(&survey, true, args.output)
+    let report = if sending.has_steps(&plan) { runtime.block_on(sending.restore(&plan))? } else { plan };
+    report.print(&survey, &terms, true, args.output)?;
+    Ok(report.outcome()?)
 }
 
 fn read_identity(path: &Path) -> anyhow::Result<BackupIdentity> {
@@ -103,10 +116,6 @@ fn read_identity(path: &Path) -> anyhow::Result<BackupIdentity> {
     Ok(BackupIdentity::parse(&text).map_err(|error| wrong(error.to_string()))?)
 }
 
-fn single_region_key(text: &str) -> Result<KeyId, String> {
-    let key_id = KeyId::parse(text).map_err(|_invalid| "must be a key ID".to_owned())?;
-    if key_id.is_multi_region() {
-        return Err("a multi-Region key that was destroyed does not return".to_owned());
-    }
-    Ok(key_id)
+fn key_id(text: &str) -> Result<KeyId, String> {
+    KeyId::parse(text).map_err(|_invalid| "must be a key ID".to_owned())
 }

@@ -1,6 +1,7 @@
 //! `meridian.cluster.v1.Backup`: backups of this Region, and keys that return from them, for operators.
 
 mod making;
+mod messages;
 mod restoring;
 
 use super::recording::Call;
@@ -104,7 +105,7 @@ impl Backup for BackupService {
         &self,
         request: Request<pb::RestoreKeysRequest>,
     ) -> Result<Response<pb::RestoreKeysResponse>, Status> {
-        restoring::plan(&self.handles, &request.into_inner()).map(Response::new)
+        restoring::plan(&self.handles, request.get_ref()).await.map(Response::new)
     }
 
     async fn restore_keys(

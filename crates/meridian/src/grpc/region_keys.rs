@@ -53,7 +53,7 @@ impl RegionKeys for RegionKeysService {
         &self,
         request: Request<pb::DescribeSealingKeyRequest>,
     ) -> Result<Response<pb::DescribeSealingKeyResponse>, Status> {
-        sealing_keys::describe(&self.handles, &request.into_inner().region).map(Response::new)
+        sealing_keys::describe(&self.handles, request.get_ref()).await.map(Response::new)
     }
 
     async fn trust_sealing_key(

@@ -3,9 +3,11 @@
 use super::handles::Handles;
 use super::system::SystemEntropy;
 use kms_audit::Signer as _;
-use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
-use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, encode_header, encode_key, signed_bytes};
+use kms_proto::backup_codec::{
+    BackupEnd, BackupHeader, encode_end, encode_header, encode_key, encode_shared, signed_bytes,
+};
 use kms_service::KmsError;
 
 /// Why a backup could not be written.
@@ -17,12 +19,15 @@ pub(crate) enum BackupError {
     Encryption(#[from] CryptoError),
     #[error("the backup could not be signed: {0}")]
     Signature(String),
+    #[error("the backup could not be recorded: {0}")]
+    Record(#[from] kms_store::StoreError),
 }
 
 /// The state of a Region at one moment, without key material.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) header: BackupHeader,
+    pub(crate) shared: SharedBackup,
     pub(crate) keys: Vec<KeyBackup>,
 }
 
@@ -43,7 +48,7 @@ impl Snapshot {
             audit_hash: head.hash.to_string(),
             recipient: recipient.fingerprint(),
         };
-        Self { header, keys: handles.service.keys_for_backup() }
+        Self { header, shared: handles.service.shared_for_backup(), keys: handles.service.keys_for_backup() }
     }
 
     /// Passes the bytes of the file to `sink` in order, each time with the number of keys so far. Returns the digest
@@ -62,6 +67,11 @@ impl Snapshot {
         let (mut sealer, start) = begun.map_err(BackupError::from)?;
         let mut keys = 0_u64;
         sink(&start, keys).await?;
+        for row in self.shared.rows() {
+            let row = handles.service.shared_row_for_backup(row, recipient).map_err(BackupError::from)?;
+            let record = sealer.seal(&encode_shared(&SharedBackup::from_iter([row])), [], entropy);
+            sink(&record.map_err(BackupError::from)?, keys).await?;
+        }
         for mut key in self.keys {
             let materials = handles.service.material_for_backup(&mut key).await;
             let Some(materials) = materials.map_err(BackupError::from)? else { continue };
@@ -71,6 +81,7 @@ impl Snapshot {
                 sink(&sealer.seal(&encode_key(&part), materials, entropy).map_err(BackupError::from)?, keys).await?;
             }
         }
+        handles.backups.made(self.header.origin.taken_at).map_err(BackupError::from)?;
         let digest = sealer.digest();
         let signature = handles.signer.sign(&signed_bytes(&digest));
         let signature = signature.map_err(|error| BackupError::Signature(error.to_string()))?;

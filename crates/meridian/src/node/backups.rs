@@ -1,20 +1,25 @@
-//! The time of the Region's last complete backup, for operators and alerts.
+//! The backups that were made from this store: the last complete one for operators and alerts, and the store's history
+//! for restores.
 //!
-//! Row: version, 1, then the time at which the backup was made, in milliseconds, 8 bytes big endian.
+//! Both rows have a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
+//! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
 
 use crate::exit::Failure;
-use kms_store::{Keyspace, Store};
+use kms_core::backup::StoreHistory;
+use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
 const LAST_KEY: &[u8] = b"backup/last";
+const HISTORY_KEY: &[u8] = b"backup/history";
 const VERSION: u8 = 1;
 
 #[derive(Debug)]
 pub(crate) struct Backups {
     store: Arc<dyn Store>,
     last: Mutex<Option<Timestamp>>,
+    history: Mutex<StoreHistory>,
     /// The last backup that was sent. It counts once the receiver has confirmed that it is on stable storage.
     sent: Mutex<Option<SentBackup>>,
 }
@@ -29,13 +34,38 @@ pub(crate) struct SentBackup {
 }
 
 impl Backups {
-    /// Reads the time from the store.
+    /// Reads the rows, and records this start of the node. `since` identifies the store.
     ///
     /// # Errors
-    /// Fails when the store does, or the row is damaged.
-    pub(crate) fn open(store: Arc<dyn Store>) -> anyhow::Result<Self> {
-        let last = store.get(Keyspace::Node, LAST_KEY)?.map(|row| parse(&row)).transpose()?;
-        Ok(Self { store, last: Mutex::new(last), sent: Mutex::default() })
+    /// Fails when the store does, or a row is damaged.
+    pub(crate) fn open(store: Arc<dyn Store>, since: Timestamp, now: Timestamp) -> anyhow::Result<Self> {
+        let mut history = StoreHistory::new(since);
+        if let Some(row) = store.get(Keyspace::Node, HISTORY_KEY)? {
+            let (last_backup, gaps) = parse(&row)?;
+            history.last_backup = last_backup;
+            history.gaps = gaps.as_chunks().0.iter().map(|[from, until]| (*from, *until)).collect();
+        }
+        let last = store.get(Keyspace::Node, LAST_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last);
+        // Earlier versions record only this.
+        history.backed_up(last.unwrap_or(since));
+        history.started(now);
+        save(store.as_ref(), &history)?;
+        Ok(Self { store, last: Mutex::new(last), history: Mutex::new(history), sent: Mutex::default() })
+    }
+
+    /// Returns the history of the store.
+    pub(crate) fn history(&self) -> StoreHistory {
+        self.history.lock().clone()
+    }
+
+    /// Records that a backup is being made from this store; durable afterwards.
+    ///
+    /// # Errors
+    /// Fails when the store does.
+    pub(crate) fn made(&self, taken_at: Timestamp) -> Result<(), StoreError> {
+        let mut history = self.history.lock();
+        history.backed_up(taken_at);
+        save(self.store.as_ref(), &history)
     }
 
     /// Returns when the last complete backup of the present store was made.
@@ -55,17 +85,27 @@ impl Backups {
     pub(crate) fn confirm(&self, confirmation: &[u8]) -> anyhow::Result<bool> {
         let sent = *self.sent.lock();
         let Some(backup) = sent.filter(|sent| sent.confirmation == *confirmation) else { return Ok(false) };
-        let row = [[VERSION].as_slice(), &backup.taken_at.millis().to_be_bytes()].concat();
-        self.store.put_durably(Keyspace::Node, LAST_KEY, &row)?;
+        self.store.put_durably(Keyspace::Node, LAST_KEY, &row([backup.taken_at]))?;
         *self.last.lock() = Some(backup.taken_at);
         Ok(true)
     }
 }
 
-fn parse(row: &[u8]) -> anyhow::Result<Timestamp> {
-    let millis = row.strip_prefix(&[VERSION]).and_then(|millis| millis.try_into().ok());
-    let millis = millis.ok_or_else(|| Failure::damaged("the time of the last backup is damaged"))?;
-    Ok(Timestamp::from_millis(u64::from_be_bytes(millis)))
+fn save(store: &dyn Store, history: &StoreHistory) -> Result<(), StoreError> {
+    let gaps = history.gaps.iter().flat_map(|(from, until)| [*from, *until]);
+    store.put_durably(Keyspace::Node, HISTORY_KEY, &row([history.last_backup].into_iter().chain(gaps)))
+}
+
+fn row(times: impl IntoIterator<Item = Timestamp>) -> Vec<u8> {
+    [VERSION].into_iter().chain(times.into_iter().flat_map(|time| time.millis().to_be_bytes())).collect()
+}
+
+/// Returns the first time of a row, and the pairs after it.
+fn parse(row: &[u8]) -> anyhow::Result<(Timestamp, Vec<Timestamp>)> {
+    let times = row.strip_prefix(&[VERSION]).filter(|times| times.len() % 16 == 8).unwrap_or_default();
+    let mut times = times.as_chunks().0.iter().map(|millis| Timestamp::from_millis(u64::from_be_bytes(*millis)));
+    let first = times.next().ok_or_else(|| Failure::damaged("the time of the last backup is damaged"))?;
+    Ok((first, times.collect()))
 }
 
 #[cfg(test)]
@@ -73,19 +113,31 @@ mod tests {
     use super::*;
     use kms_store::MemoryStore;
 
+    fn open(store: &Arc<dyn Store>, now: u64) -> Backups {
+        Backups::open(Arc::clone(store), Timestamp::from_millis(1), Timestamp::from_millis(now)).unwrap()
+    }
+
+    #[test]
+    fn the_history_survives_a_restart() {
+        let (store, at) = (Arc::new(MemoryStore::default()) as Arc<dyn Store>, Timestamp::from_millis);
+        open(&store, 5).made(at(7)).unwrap();
+        let history = open(&store, 9).history();
+        assert_eq!((history.last_backup, history.gaps), (at(7), vec![(at(1), at(5)), (at(7), at(9))]));
+    }
+
     #[test]
     fn only_the_backup_that_was_sent_last_can_be_confirmed() {
         let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let backups = Backups::open(Arc::clone(&store)).unwrap();
+        let backups = open(&store, 1);
         assert!(!backups.confirm(&[1; 32]).unwrap());
         for (id, at) in [(1, 7), (2, 258)] {
             backups.sent(SentBackup { confirmation: [id; 32], taken_at: Timestamp::from_millis(at) });
         }
         assert!(!backups.confirm(&[1; 32]).unwrap());
-        assert_eq!(Backups::open(Arc::clone(&store)).unwrap().last(), None);
+        assert_eq!(open(&store, 1).last(), None);
         assert!(backups.confirm(&[2; 32]).unwrap());
         // Frozen: these bytes are in databases in the field.
         assert_eq!(store.get(Keyspace::Node, LAST_KEY).unwrap(), Some(vec![1, 0, 0, 0, 0, 0, 0, 1, 2]));
-        assert_eq!(Backups::open(store).unwrap().last(), Some(Timestamp::from_millis(258)));
+        assert_eq!(open(&store, 1).last(), Some(Timestamp::from_millis(258)));
     }
 }

@@ -19,7 +19,7 @@ use kms_core::control::{
     ControlBody, ControlOutcome, FormatLevel, RecoveryBody, RegionEntry, RegionRole, RegisterRegion,
 };
 use kms_crypto::{Entropy, SealingKey};
-use kms_service::ControlLog as _;
+use kms_service::{ControlLog as _, FormerKeys};
 use kms_store::Store;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +44,8 @@ pub(crate) struct RegionLine {
     refused: Option<Vec<u8>>,
     /// The kept keys that are known to open.
     kept: Option<Vec<u8>>,
+    /// The former kept keys that were tried with the root key, and those that it opened.
+    former: (Vec<Vec<u8>>, FormerKeys),
     /// Whether the line has yet to show that this Region lost its store.
     loss_to_report: bool,
     /// The last failure that was logged.
@@ -73,6 +75,7 @@ impl RegionLine {
             followed: false,
             refused: None,
             kept: None,
+            former: Default::default(),
             loss_to_report: false,
             failure,
             reported_wait: false,
@@ -111,7 +114,9 @@ impl RegionLine {
         let line = self.line();
         if let Some(line) = line.as_ref().filter(|line| registration.is_in(line)) {
             if line.recovery.unconfirmed.is_none() {
-                return self.keep_keys(line).await;
+                let pause = self.keep_keys(line).await?;
+                self.use_former_keys(line).await?;
+                return Ok(pause);
             }
             tracing::error!(
                 "other keys were registered for this Region, and it withdraws them. If it did not lose its disk, its \
@@ -178,6 +183,26 @@ impl RegionLine {
         self.handles.identity.load_all();
         self.handles.pending.add(reconciler::all_multi_region_keys(self.handles.service.published()));
         Ok(true)
+    }
+
+    /// Recovers material that is sealed to a former key of this Region, if the root key of that time is back.
+    async fn use_former_keys(&mut self, line: &RegionEntry) -> anyhow::Result<()> {
+        let (tried, opened) = &mut self.former;
+        for kept in &line.recovery.former_wrapped_keys {
+            if tried.contains(kept) {
+                continue;
+            }
+            let (config, bytes) = (self.config.clone(), kept.clone());
+            if let Some(keys) = blocking::spawn(move || region_keys::open_kept_keys(&config, &bytes)).await?? {
+                opened.add(keys.sealing);
+            }
+            tried.push(kept.clone());
+        }
+        let keys = self.handles.service.reopen_boxes(opened).await?;
+        if keys > 0 {
+            tracing::info!(keys, "the former root key has recovered material of multi-Region keys");
+        }
+        Ok(())
     }
 
     /// Keeps the Region's own keys in the line, for the loss of its disk.

@@ -1,6 +1,7 @@
 //! Commands about the directory of principals. Documents are opaque texts here: the proposer has parsed them, and
 //! a Region that cannot parse one denies the request.
 
+mod restore;
 mod role;
 mod session_key;
 
@@ -46,6 +47,7 @@ impl ControlState {
                 self.create_session_key(at, *epoch, boxes, *end_sessions)
             }
             IdentityBody::ResealSessionKey { epoch, boxes } => self.reseal_session_key(*epoch, boxes),
+            IdentityBody::Restore(row) => self.restore_row(index, row),
         }?;
         let changes = changes.into_iter().map(ControlChange::Identity).collect();
         Ok((changes, Vec::new()))
@@ -147,7 +149,10 @@ impl ControlState {
 
     /// Refuses boxes that are not for exactly the Regions that serve requests, sealed to their present sealing keys.
     fn check_recipients(&self, boxes: &RecipientBoxes) -> Result<(), Refusal> {
-        let serving = self.regions.values().filter(|entry| entry.role == RegionRole::Full).map(|entry| &entry.region);
+        // Earlier versions count Regions that have left, and all members must reach the same state.
+        let counted =
+            self.regions.values().filter(|entry| entry.left_at.is_none() || self.format_level < FormatLevel::COPIES);
+        let serving = counted.filter(|entry| entry.role == RegionRole::Full).map(|entry| &entry.region);
         let current = boxes.iter().all(|(region, sealed)| self.is_recipient(region, sealed));
         if serving.eq(boxes.keys()) && current { Ok(()) } else { Err(Refusal::BoxesMismatch) }
     }

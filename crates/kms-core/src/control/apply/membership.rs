@@ -1,10 +1,10 @@
-//! Members that join, leave and are given up, and keys that return from a backup.
+//! Members that join, leave and are given up, and the record of destroyed keys.
 
-use super::{Step, put};
+use super::Step;
 use crate::control::{
     ADDRESS_BYTES_MAX, ControlChange, ControlEffect, ControlState, DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey,
     FormatLevel, HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, Refusal, RegionEntry, RegionRecovery, ReportDestroyed, RestoreKeySet,
+    RELEASED_MAX, Refusal, RegionEntry, RegionRecovery, ReportDestroyed,
 };
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -180,27 +180,6 @@ impl ControlState {
             changes.push(put_member(&entry.node, MemberStanding::Lost, at));
         }
         Ok(changes)
-    }
-
-    /// Creates a key again that was lost with its whole cluster. A key that was deleted on purpose stays deleted.
-    pub(super) fn restore_key_set(&self, region: &RegionName, at: Timestamp, body: &RestoreKeySet) -> Step {
-        let mut set = KeySet::clone(&body.0);
-        self.check_holds_keys(region)?;
-        if self.key_sets.contains_key(&set.key_id) {
-            return Err(Refusal::KeyExists);
-        }
-        if self.histories.get(&set.key_id).is_some_and(|history| history.deleted.is_some()) {
-            return Err(Refusal::KeyWasDestroyed);
-        }
-        let Some(holder) = set.holders.get_mut(region) else { return Err(Refusal::Malformed) };
-        let HolderStatus::Creating(initial) = &holder.status else { return Err(Refusal::Malformed) };
-        self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
-        holder.added_at = at;
-        let alone = set.holders.len() == 1 && set.primary == *region;
-        if !alone || !set.key_id.is_multi_region() {
-            return Err(Refusal::Malformed);
-        }
-        put(set)
     }
 
     /// Records destroyed keys. A full record drops its oldest entries.

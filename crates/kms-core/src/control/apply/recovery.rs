@@ -11,6 +11,8 @@ use std::sync::Arc;
 
 /// Longest wrapped keys, in bytes. Version 2 has at most 125.
 const WRAPPED_KEY_BYTES_MAX: usize = 1024;
+/// Most former wrapped keys of a Region.
+const FORMER_KEYS_MAX: usize = 8;
 
 impl ControlState {
     pub(super) fn recover(&self, region: &RegionName, at: Timestamp, body: &RecoveryBody) -> Step {
@@ -25,6 +27,7 @@ impl ControlState {
                 self.report_unopened(region, key_id, *added_at, materials)
             }
             RecoveryBody::ResealMaterial(body) => self.reseal_material(region, body),
+            RecoveryBody::RestoreMaterial(body) => self.restore_material(region, at, body),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -78,7 +81,12 @@ impl ControlState {
         let mut entry = old.clone();
         let confirmed = entry.recovery.unconfirmed.take().filter(|keys| keys.are(sealing, signing));
         let confirmed = confirmed.ok_or(Refusal::SealingKeyMismatch)?;
-        entry.recovery.wrapped_keys = Vec::new();
+        let replaced = std::mem::take(&mut entry.recovery.wrapped_keys);
+        if self.format_level >= FormatLevel::COPIES && old.sealing_public_key != sealing && !replaced.is_empty() {
+            let former = &mut entry.recovery.former_wrapped_keys;
+            former.push(replaced);
+            former.drain(..former.len().saturating_sub(FORMER_KEYS_MAX));
+        }
         if !signing.is_empty() {
             (entry.signing_public_key, entry.former_signing_keys) = signing_keys(Some(old), signing);
             entry.recovery.store_lost_at = Some(confirmed.since);

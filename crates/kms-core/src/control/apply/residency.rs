@@ -1,9 +1,10 @@
 //! Residency rules in `apply`: replacing them, enforcing them, and recording the history of keys.
 
 use super::Step;
+use crate::control::history::Cause;
 use crate::control::{
-    ACCEPTED_MAX, ControlChange, ControlState, HolderStatus, KeyHistory, KeySet, Mark, PutResidencyRules, Refusal,
-    ResidencyRules, Subject,
+    ACCEPTED_MAX, ControlBody, ControlChange, ControlState, FormatLevel, HolderStatus, KeyHistory, KeySet, Mark,
+    PutResidencyRules, Refusal, ResidencyRules, Subject,
 };
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::BTreeMap;
@@ -62,7 +63,19 @@ impl ControlState {
     }
 
     /// Returns the updated histories of the keys that the changes affect.
-    pub(super) fn histories_after(&self, changes: &[ControlChange], mark: Mark) -> Vec<ControlChange> {
+    pub(super) fn histories_after(
+        &self,
+        changes: &[ControlChange],
+        mark: Mark,
+        body: &ControlBody,
+    ) -> Vec<ControlChange> {
+        // Earlier versions know only ordinary changes, and all members must reach the same state.
+        let cause = match body {
+            _ if self.format_level < FormatLevel::COPIES => Cause::Ordinary,
+            ControlBody::Membership(_) => Cause::Removal,
+            ControlBody::RestoreKeySet(_) => Cause::Restore,
+            _ => Cause::Ordinary,
+        };
         let concerned = changes.iter().filter_map(|change| match change {
             ControlChange::PutKeySet(set) => Some((set.key_id, Some(set.as_ref()))),
             ControlChange::DeleteKeySet(key_id) => Some((*key_id, None)),
@@ -84,7 +97,7 @@ impl ControlState {
         let after = concerned.filter_map(|(key_id, new)| {
             let before = self.histories.get(&key_id).map(AsRef::as_ref);
             let old = self.key_sets.get(&key_id).map(AsRef::as_ref);
-            KeyHistory::after(before, old, new, mark)
+            KeyHistory::after(before, old, new, mark, cause)
         });
         after.map(|history| ControlChange::PutKeyHistory(Arc::new(history))).collect()
     }

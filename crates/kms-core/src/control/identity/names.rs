@@ -17,6 +17,14 @@ pub enum NameId {
     Role(RoleId),
 }
 
+impl NameId {
+    /// Returns the user or role that an ARN names, or whose session it names.
+    #[must_use]
+    pub fn of_arn(arn: &str) -> Option<Self> {
+        Name::parse(arn).map(|name| name.id)
+    }
+}
+
 /// A user or role that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerPrincipal {
@@ -99,6 +107,23 @@ impl IdentityState {
     #[must_use]
     pub fn latest_epoch(&self) -> NameEpoch {
         self.former.last_key_value().map_or(NameEpoch::FIRST, |(deleted, _)| *deleted)
+    }
+
+    /// Returns the deleted principals in the order of their deletion.
+    pub fn former_principals(&self) -> impl Iterator<Item = &Arc<FormerPrincipal>> {
+        self.former.values()
+    }
+
+    /// Returns the last principal that was deleted up to an epoch.
+    #[must_use]
+    pub fn last_deleted_until(&self, epoch: NameEpoch) -> Option<&Arc<FormerPrincipal>> {
+        self.former.range(..=epoch).next_back().map(|(_, former)| former)
+    }
+
+    /// Returns when the principal with this name and unique ID was deleted, if it was.
+    #[must_use]
+    pub fn deletion_of(&self, id: &NameId, unique_id: &str) -> Option<NameEpoch> {
+        self.former_of(id, None).find(|former| former.unique_id == unique_id).map(|former| former.deleted)
     }
 
     /// Returns whom an ARN means in a text of this epoch.

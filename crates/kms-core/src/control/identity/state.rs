@@ -1,7 +1,7 @@
 //! The state of the directory of principals.
 
 use super::{AccessKeyEntry, FormerPrincipal, IdentityChange, NameId, PrincipalEntry, RoleEntry, SessionKeyEntry};
-use kms_types::{AccessKeyId, AccountId, NameEpoch, PrincipalId, RoleId, limits};
+use kms_types::{AccessKeyId, AccountId, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,6 +15,8 @@ pub struct IdentityState {
     session_keys: BTreeMap<u64, Arc<SessionKeyEntry>>,
     /// Users and roles that were deleted, in that order.
     pub(super) former: BTreeMap<NameEpoch, Arc<FormerPrincipal>>,
+    /// The time of the newest backup from which the directory has returned.
+    restored_as_of: Option<Timestamp>,
     /// Deletions by name; derived.
     pub(super) deletions: BTreeMap<NameId, BTreeSet<NameEpoch>>,
     /// Access keys by user; derived.
@@ -97,6 +99,12 @@ impl IdentityState {
         self.session_keys.values().next_back()
     }
 
+    /// Returns the time of the newest backup from which the directory has returned.
+    #[must_use]
+    pub const fn restored_as_of(&self) -> Option<Timestamp> {
+        self.restored_as_of
+    }
+
     /// Returns how many users an account has.
     pub(in crate::control) fn users_of(&self, account: &AccountId) -> usize {
         self.principals.keys().filter(|id| id.account == *account).count()
@@ -107,7 +115,7 @@ impl IdentityState {
         self.roles.keys().filter(|id| id.account == *account).count()
     }
 
-    pub(in crate::control) fn absorb(&mut self, change: &IdentityChange) {
+    pub(crate) fn absorb(&mut self, change: &IdentityChange) {
         match change {
             IdentityChange::PutPrincipal(entry) => {
                 self.forget_certificate(&entry.id);
@@ -143,6 +151,7 @@ impl IdentityState {
             IdentityChange::DeleteSessionKey(epoch) => {
                 self.session_keys.remove(epoch);
             }
+            IdentityChange::PutRestoredAsOf(at) => self.restored_as_of = Some(*at),
             IdentityChange::PutFormer(former) => {
                 self.deletions.entry(former.id.clone()).or_default().insert(former.deleted);
                 self.former.insert(former.deleted, Arc::clone(former));
@@ -150,13 +159,18 @@ impl IdentityState {
         }
     }
 
-    pub(in crate::control) fn rows(&self) -> impl Iterator<Item = IdentityChange> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = IdentityChange> {
         let principals = self.principals.values().map(|e| IdentityChange::PutPrincipal(Arc::clone(e)));
         let access_keys = self.access_keys.values().map(|e| IdentityChange::PutAccessKey(Arc::clone(e)));
         let roles = self.roles.values().map(|e| IdentityChange::PutRole(Arc::clone(e)));
         let session_keys = self.session_keys.values().map(|e| IdentityChange::PutSessionKey(Arc::clone(e)));
         let former = self.former.values().map(|f| IdentityChange::PutFormer(Arc::clone(f)));
-        principals.chain(access_keys).chain(roles).chain(session_keys).chain(former)
+        principals
+            .chain(access_keys)
+            .chain(roles)
+            .chain(session_keys)
+            .chain(former)
+            .chain(self.restored_as_of.map(IdentityChange::PutRestoredAsOf))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.

@@ -1191,6 +1191,12 @@ pub struct RotateKekResponse {
 pub struct DescribeSealingKeyRequest {
     #[prost(string, tag = "1")]
     pub region: ::prost::alloc::string::String,
+    /// Answer from the newest control state, or fail with UNAVAILABLE.
+    #[prost(bool, tag = "2")]
+    pub is_current: bool,
+    /// Ask the other Regions which material they can seal to new keys.
+    #[prost(bool, tag = "3")]
+    pub with_loss: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeSealingKeyResponse {
@@ -1226,6 +1232,34 @@ pub struct DescribeSealingKeyResponse {
     pub sealing_public_key: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "11")]
     pub signing_public_key: ::prost::alloc::vec::Vec<u8>,
+    /// With `with_loss`, if a new sealing key awaits confirmation. Absent in earlier versions.
+    #[prost(message, optional, tag = "12")]
+    pub reseal: ::core::option::Option<ResealPlan>,
+}
+/// Which generated material of a Region's multi-Region keys the other Regions have.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResealPlan {
+    /// The versions that another Region has, and their keys.
+    #[prost(uint64, tag = "1")]
+    pub keys: u64,
+    #[prost(uint64, tag = "2")]
+    pub materials: u64,
+    /// Keys with a version that no other Region has: their number, and the first 1,000.
+    #[prost(uint64, tag = "3")]
+    pub without_copy_count: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub without_copy: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other keys with a version that only Regions can have which do not answer, in the same way.
+    #[prost(uint64, tag = "5")]
+    pub unknown_count: u64,
+    #[prost(string, repeated, tag = "6")]
+    pub unknown: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those Regions, each with the cause.
+    #[prost(string, repeated, tag = "7")]
+    pub silent: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the former root key still opens the Region's boxes after the confirmation.
+    #[prost(bool, tag = "8")]
+    pub former_root_key_helps: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrustSealingKeyRequest {
@@ -2458,19 +2492,37 @@ pub struct RestoreKeysRequest {
     pub signing_key_id: ::prost::alloc::vec::Vec<u8>,
     #[prost(bytes = "vec", tag = "4")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
-    /// The cluster was lost as a whole and created again, so it does not know the key that signed the backup. Names in key
-    /// policies then mean the users and roles that have them now.
+    /// The cluster was lost as a whole and created again, so it does not know the key that signed the backup. Without
+    /// `landmarks`, names in key policies then mean the users and roles that have them now.
     #[prost(bool, tag = "5")]
     pub new_cluster: bool,
     /// Restore single-Region keys only, without aliases and grants.
     #[prost(bool, tag = "6")]
     pub keys_only: bool,
-    /// Destroyed single-Region keys that the operator brings back.
+    /// Destroyed keys that the operator brings back.
     #[prost(string, repeated, tag = "7")]
     pub destroyed_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The keys; at most one part of each.
     #[prost(message, repeated, tag = "8")]
     pub keys: ::prost::alloc::vec::Vec<SealedKey>,
+    /// The backup has every change up to now, so whatever the Region lacks of it was lost. Nothing is replaced.
+    #[prost(bool, tag = "9")]
+    pub is_current: bool,
+    /// For a new cluster: deleted principals, users with their access keys, roles and residency rules, one in each
+    /// meridian.state.v1.BackupShared. They return in this order, and before the keys. RestoreKeys needs the secrets of
+    /// access keys sealed to the Region.
+    #[prost(bytes = "vec", repeated, tag = "10")]
+    pub shared: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The items that the plan showed as replaced or deleted. No others are.
+    #[prost(string, repeated, tag = "11")]
+    pub agreed_items: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// All shared items of the backup have returned. From now on only a newer backup changes them.
+    #[prost(bool, tag = "12")]
+    pub ends_shared: bool,
+    /// If the principals return: for each epoch of a text in this request, the last principal that was deleted up to it
+    /// (meridian.state.v1.BackupShared).
+    #[prost(bytes = "vec", optional, tag = "13")]
+    pub landmarks: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SealedKey {
@@ -2480,6 +2532,13 @@ pub struct SealedKey {
     /// Its material. PlanRestore needs none.
     #[prost(message, repeated, tag = "2")]
     pub materials: ::prost::alloc::vec::Vec<SealedMaterial>,
+    /// Whether a newer backup may replace the key's properties, aliases and grants. If false and it would, the key stays as
+    /// it is. If absent, the restore only adds.
+    #[prost(bool, optional, tag = "3")]
+    pub may_replace: ::core::option::Option<bool>,
+    /// The ID of the last grant in the parts before this one.
+    #[prost(bytes = "vec", optional, tag = "4")]
+    pub grants_after: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SealedMaterial {
@@ -2494,6 +2553,22 @@ pub struct RestoreKeysResponse {
     /// In the order of the request.
     #[prost(message, repeated, tag = "1")]
     pub keys: ::prost::alloc::vec::Vec<RestoredKey>,
+    #[prost(message, repeated, tag = "2")]
+    pub shared: ::prost::alloc::vec::Vec<RestoredItem>,
+    /// False in earlier versions, which add no material to existing keys and ignore `shared`.
+    #[prost(bool, tag = "3")]
+    pub compares_material: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredItem {
+    /// Such as "user 111122223333/alice", "access key AKIA…" or "residency rules".
+    #[prost(string, tag = "1")]
+    pub item: ::prost::alloc::string::String,
+    #[prost(enumeration = "ItemFate", tag = "2")]
+    pub fate: i32,
+    /// Why that does not happen; empty if it does.
+    #[prost(string, tag = "3")]
+    pub obstacle: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredKey {
@@ -2519,6 +2594,84 @@ pub struct RestoredKey {
     /// Versions of imported key material that return.
     #[prost(uint32, tag = "8")]
     pub imports: u32,
+    /// In a plan: RestoreKeys has something to do for the key, if only to record that this backup was restored.
+    #[prost(bool, tag = "9")]
+    pub has_steps: bool,
+    /// Why the key does not return completely; empty if it does.
+    #[prost(string, tag = "10")]
+    pub obstacle: ::prost::alloc::string::String,
+    /// Generated material versions that are added to a key which exists in the cluster.
+    #[prost(uint32, tag = "11")]
+    pub materials: u32,
+    /// Versions of imported material that are skipped, because they have expired or were deleted after the backup.
+    #[prost(uint32, tag = "12")]
+    pub imports_left_out: u32,
+    /// The key has imported material that this newer backup shows as deleted. It stays.
+    #[prost(bool, tag = "13")]
+    pub keeps_deleted_import: bool,
+    /// Afterwards the key has a version of which no Region has the material.
+    #[prost(bool, tag = "14")]
+    pub lacks_material: bool,
+    /// Other Regions must import a version that returns before they can use the key again.
+    #[prost(bool, tag = "15")]
+    pub others_must_import: bool,
+    /// The aliases that return, and those that are skipped because they name another key now.
+    #[prost(string, repeated, tag = "16")]
+    pub alias_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "17")]
+    pub aliases_left_out: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The grants that return.
+    #[prost(string, repeated, tag = "18")]
+    pub grant_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The backup replaces the policy, state, tags or description, or removes or moves aliases or grants.
+    #[prost(bool, tag = "19")]
+    pub replaces: bool,
+}
+/// What a restore does with a user, a role, an access key or the residency rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ItemFate {
+    Unspecified = 0,
+    Returns = 1,
+    /// It returned from an older backup, and gets the properties of this one.
+    Replaced = 2,
+    /// It returned from an older backup, and this one shows that it was deleted.
+    Deleted = 3,
+    Unchanged = 4,
+    /// The cluster has another one of this name.
+    Taken = 5,
+    /// It was deleted after the backup, or the backup lacks its secret.
+    Skipped = 6,
+}
+impl ItemFate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ITEM_FATE_UNSPECIFIED",
+            Self::Returns => "ITEM_FATE_RETURNS",
+            Self::Replaced => "ITEM_FATE_REPLACED",
+            Self::Deleted => "ITEM_FATE_DELETED",
+            Self::Unchanged => "ITEM_FATE_UNCHANGED",
+            Self::Taken => "ITEM_FATE_TAKEN",
+            Self::Skipped => "ITEM_FATE_SKIPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ITEM_FATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ITEM_FATE_RETURNS" => Some(Self::Returns),
+            "ITEM_FATE_REPLACED" => Some(Self::Replaced),
+            "ITEM_FATE_DELETED" => Some(Self::Deleted),
+            "ITEM_FATE_UNCHANGED" => Some(Self::Unchanged),
+            "ITEM_FATE_TAKEN" => Some(Self::Taken),
+            "ITEM_FATE_SKIPPED" => Some(Self::Skipped),
+            _ => None,
+        }
+    }
 }
 /// What a restore does with a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2527,7 +2680,7 @@ pub enum KeyFate {
     Unspecified = 0,
     /// The key does not exist any more and returns.
     Returns = 1,
-    /// The key exists. Its aliases, grants and imported material return.
+    /// The key exists and gets the material, aliases and grants that it lacks.
     Completes = 2,
     /// The key exists and stays as it is.
     Exists = 3,
@@ -2535,6 +2688,8 @@ pub enum KeyFate {
     Destroyed = 4,
     /// The Region no longer holds the multi-Region key.
     Left = 5,
+    /// The key was still being created, so the backup has no material of it.
+    NoMaterial = 6,
 }
 impl KeyFate {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2549,6 +2704,7 @@ impl KeyFate {
             Self::Exists => "KEY_FATE_EXISTS",
             Self::Destroyed => "KEY_FATE_DESTROYED",
             Self::Left => "KEY_FATE_LEFT",
+            Self::NoMaterial => "KEY_FATE_NO_MATERIAL",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2560,6 +2716,7 @@ impl KeyFate {
             "KEY_FATE_EXISTS" => Some(Self::Exists),
             "KEY_FATE_DESTROYED" => Some(Self::Destroyed),
             "KEY_FATE_LEFT" => Some(Self::Left),
+            "KEY_FATE_NO_MATERIAL" => Some(Self::NoMaterial),
             _ => None,
         }
     }

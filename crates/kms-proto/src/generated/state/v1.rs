@@ -78,7 +78,7 @@ pub struct ControlCommand {
     pub at_ms: u64,
     #[prost(
         oneof = "control_command::Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110"
     )]
     pub body: ::core::option::Option<control_command::Body>,
 }
@@ -158,6 +158,9 @@ pub mod control_command {
         RestoreKeySet(super::KeySet),
         #[prost(message, tag = "102")]
         ReportDestroyed(super::ReportDestroyed),
+        /// Needs format level 7.
+        #[prost(message, tag = "110")]
+        RestoreDirectoryRow(super::RestoreDirectoryRow),
     }
 }
 /// The replica of the proposing Region that was added at `added_at_ms`.
@@ -171,7 +174,7 @@ pub struct OneReplica {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -188,7 +191,43 @@ pub mod recovery_command {
         ResealMaterial(super::ResealMaterial),
         #[prost(message, tag = "5")]
         KeepProperties(super::KeepProperties),
+        /// Needs format level 7.
+        #[prost(message, tag = "10")]
+        RestoreMaterial(super::RestoreMaterial),
     }
+}
+/// Adds to a key set what the proposing Region's backup has.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreMaterial {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// With boxes for the holders that lack them.
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<MaterialVersion>,
+    #[prost(uint32, tag = "3")]
+    pub on_demand_rotations: u32,
+    /// The properties with which the proposing Region becomes a holder again.
+    #[prost(message, optional, tag = "4")]
+    pub joins: ::core::option::Option<KeptProperties>,
+    /// The epoch in the backup, if the joining Region was the primary then.
+    #[prost(uint64, optional, tag = "5")]
+    pub primary_epoch: ::core::option::Option<u64>,
+}
+/// A row of the directory of principals that returns from a backup, as it is stored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreDirectoryRow {
+    #[prost(bytes = "vec", tag = "1")]
+    pub key: ::prost::alloc::vec::Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+}
+/// Row 0x25: the time of the newest backup from which the directory of principals has returned. Needs format level 7.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectoryRestored {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint64, tag = "2")]
+    pub as_of_ms: u64,
 }
 /// Stores the proposing Region's sealing key and signing key, wrapped under its root key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -907,6 +946,9 @@ pub struct RegionRecovery {
     pub unconfirmed: ::core::option::Option<UnconfirmedKey>,
     #[prost(uint64, optional, tag = "3")]
     pub store_lost_at_ms: ::core::option::Option<u64>,
+    /// Wrapped keys from before an operator confirmed new ones, oldest first. Needs format level 7.
+    #[prost(bytes = "vec", repeated, tag = "8")]
+    pub former_wrapped_keys: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1096,6 +1138,9 @@ pub struct KeyHistory {
     /// In the order in which they began.
     #[prost(message, repeated, tag = "7")]
     pub holdings: ::prost::alloc::vec::Vec<Holding>,
+    /// The key set has returned from a backup. Needs format level 7.
+    #[prost(bool, tag = "8")]
+    pub restored: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogMark {
@@ -1398,13 +1443,26 @@ pub struct LastUse {
     pub request_id: ::prost::alloc::string::String,
 }
 /// Row 0x15, then the 36 characters of the key ID: the key has returned from a backup.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyRestoration {
     #[prost(uint32, tag = "1")]
     pub format: u32,
-    /// Whether all of its aliases and grants have returned.
+    /// Whether all aliases and grants of the last backup have returned.
     #[prost(bool, tag = "2")]
     pub complete: bool,
+    /// The newest backup of each store, in the order of their restores. Needs format level 7.
+    #[prost(message, repeated, tag = "3")]
+    pub backups: ::prost::alloc::vec::Vec<key_restoration::Backup>,
+}
+/// Nested message and enum types in `KeyRestoration`.
+pub mod key_restoration {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Backup {
+        #[prost(uint64, tag = "1")]
+        pub taken_at_ms: u64,
+        #[prost(uint64, tag = "2")]
+        pub store_since_ms: u64,
+    }
 }
 /// Row 0x16, then the 36 characters of the key ID: a destroyed single-Region key that the control log does not have on
 /// record yet.
@@ -1715,6 +1773,8 @@ pub enum HoldingEnd {
     KeyDeleted = 2,
     ImportRemoved = 3,
     Withdrawn = 4,
+    /// Needs format level 7.
+    KeyGivenUp = 5,
 }
 impl HoldingEnd {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1728,6 +1788,7 @@ impl HoldingEnd {
             Self::KeyDeleted => "HOLDING_END_KEY_DELETED",
             Self::ImportRemoved => "HOLDING_END_IMPORT_REMOVED",
             Self::Withdrawn => "HOLDING_END_WITHDRAWN",
+            Self::KeyGivenUp => "HOLDING_END_KEY_GIVEN_UP",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1738,6 +1799,7 @@ impl HoldingEnd {
             "HOLDING_END_KEY_DELETED" => Some(Self::KeyDeleted),
             "HOLDING_END_IMPORT_REMOVED" => Some(Self::ImportRemoved),
             "HOLDING_END_WITHDRAWN" => Some(Self::Withdrawn),
+            "HOLDING_END_KEY_GIVEN_UP" => Some(Self::KeyGivenUp),
             _ => None,
         }
     }
@@ -1825,6 +1887,16 @@ pub struct BackupKey {
     /// The row of the key set, with empty boxes. Absent for a single-Region key.
     #[prost(bytes = "vec", optional, tag = "5")]
     pub key_set: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+}
+/// Rows of the control state: users, roles, access keys, deleted principals and residency rules. Such records come
+/// before the keys, from format level 7 on. The only box of an access key is sealed to the recipient.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupShared {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    /// BackupKey does not use this number, which tells the two apart.
+    #[prost(message, repeated, tag = "16")]
+    pub rows: ::prost::alloc::vec::Vec<BackupRow>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRow {

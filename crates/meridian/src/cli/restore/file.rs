@@ -1,9 +1,11 @@
 //! Reads a backup file record by record. Damage is reported with its place.
 
 use crate::exit::Failure;
-use kms_core::backup::KeyBackup;
+use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_crypto::{BackupIdentity, BackupOpener, CryptoError, KeyMaterial};
-use kms_proto::backup_codec::{BackupEnd, BackupHeader, decode_end, decode_header, decode_key};
+use kms_proto::backup_codec::{
+    BackupEnd, BackupHeader, decode_end, decode_header, decode_key, decode_shared, is_shared,
+};
 use kms_types::KeyMaterialId;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read};
@@ -24,6 +26,8 @@ pub(super) struct BackupFile<R> {
 /// What comes next in a file.
 #[derive(Debug)]
 pub(super) enum Next {
+    /// Users, roles, access keys, deleted principals or residency rules.
+    Shared(SharedBackup),
     /// A key, or a part of one, with its material.
     Key(KeyBackup, BTreeMap<KeyMaterialId, KeyMaterial>),
     /// The end, and the SHA-256 of everything before it.
@@ -85,6 +89,8 @@ impl<R: Read> BackupFile<R> {
             }
             let end = decode_end(&opened.message).map_err(|error| self.damage(&error.to_string()))?;
             Next::End(end, digest)
+        } else if is_shared(&opened.message) {
+            Next::Shared(decode_shared(&opened.message).map_err(|error| self.damage(&error.to_string()))?)
         } else {
             let key = decode_key(&opened.message).map_err(|error| self.damage(&error.to_string()))?;
             let materials = opened.materials.into_iter().map(|m| (m.material_id(&key.record.key_id), m));

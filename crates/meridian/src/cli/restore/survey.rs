@@ -4,8 +4,10 @@ use super::file::{BackupFile, Next};
 use crate::cli::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
+use kms_core::backup::SharedBackup;
 use kms_crypto::BackupIdentity;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader};
+use kms_types::Origin;
 use serde_json::json;
 use std::io::Read;
 
@@ -17,6 +19,10 @@ pub(super) struct Survey {
     pub(super) end: BackupEnd,
     /// SHA-256 of the file before its last record.
     pub(super) digest: [u8; 32],
+    /// Users, roles and residency rules.
+    pub(super) shared: SharedBackup,
+    /// Keys that were still being created and have no material.
+    without_material: Vec<String>,
     multi_region_keys: u64,
     materials: usize,
     aliases: usize,
@@ -31,11 +37,16 @@ impl Survey {
     pub(super) fn of(input: impl Read, identity: &BackupIdentity) -> Result<Self, Failure> {
         let mut file = BackupFile::open(input, identity)?;
         let (mut keys, mut multi_region_keys, mut materials, mut aliases, mut grants) = (0_u64, 0_u64, 0, 0, 0);
+        let (mut shared, mut without_material) = (SharedBackup::default(), Vec::new());
         let (end, digest) = loop {
             match file.next()? {
+                Next::Shared(rows) => rows.rows().for_each(|row| shared.absorb(&row)),
                 Next::Key(key, secrets) => {
                     let first = u64::from(key.part == 0);
                     keys += first;
+                    if key.part == 0 && secrets.is_empty() && key.record.origin != Origin::External {
+                        without_material.push(key.record.key_id.to_string());
+                    }
                     multi_region_keys += if key.record.is_multi_region() { first } else { 0 };
                     materials += secrets.len();
                     aliases += key.aliases.len();
@@ -48,12 +59,25 @@ impl Survey {
             return Err(Failure::damaged(format!("the file has {keys} keys instead of {}", end.keys)));
         }
         let (header, header_bytes) = (file.header, file.header_bytes);
-        Ok(Self { header, header_bytes, end, digest, multi_region_keys, materials, aliases, grants })
+        Ok(Self {
+            header,
+            header_bytes,
+            end,
+            digest,
+            shared,
+            without_material,
+            multi_region_keys,
+            materials,
+            aliases,
+            grants,
+        })
     }
 
     /// Prints the answer to `--verify`.
     pub(super) fn print(&self, format: Format) -> anyhow::Result<()> {
-        let Self { header, end, .. } = self;
+        let Self { header, end, shared, .. } = self;
+        let (users, roles) = (shared.directory.principals().count(), shared.directory.roles().count());
+        let rules = shared.rules.as_ref().map_or(0, |rules| rules.rules.len());
         if format == Format::Json {
             return output::json(&json!({
                 "cluster_id": header.cluster_id.as_str(),
@@ -68,6 +92,10 @@ impl Survey {
                 "materials": self.materials,
                 "aliases": self.aliases,
                 "grants": self.grants,
+                "users": users,
+                "roles": roles,
+                "residency_rules": rules,
+                "keys_without_material": self.without_material,
             }));
         }
         let facts = [
@@ -81,9 +109,13 @@ impl Survey {
             ("Materials", self.materials.to_string()),
             ("Aliases", self.aliases.to_string()),
             ("Grants", self.grants.to_string()),
+            ("Shared", format!("{users} users, {roles} roles, {rules} residency rules")),
         ];
         for (name, value) in facts {
             output::line(format_args!("{name:<12} {value}"));
+        }
+        for key_id in &self.without_material {
+            output::line(format_args!("{key_id} was still being created, so the backup has no material of it."));
         }
         output::line("The file is complete and undamaged.");
         Ok(())

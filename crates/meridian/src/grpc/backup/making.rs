@@ -112,7 +112,9 @@ impl From<BackupError> for Status {
     fn from(error: BackupError) -> Self {
         match &error {
             BackupError::Material(error) => status::from_kms(error),
-            BackupError::Encryption(_) | BackupError::Signature(_) => Self::internal(error.to_string()),
+            BackupError::Encryption(_) | BackupError::Signature(_) | BackupError::Record(_) => {
+                Self::internal(error.to_string())
+            }
         }
     }
 }

@@ -1,31 +1,38 @@
-//! Keys that return from a backup.
+//! Keys, users, roles and residency rules that return from a backup.
 
+use super::messages::{self, Content};
 use crate::blocking;
 use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::backup::Fate;
-use kms_proto::backup_codec::{decode_header, decode_key, signed_bytes};
+use kms_core::restore::Terms;
+use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
-use kms_service::{AuditDetails, RestoreTerms, RestoredKey, SealedKey};
-use kms_types::{KeyId, KeyMaterialId};
-use std::collections::BTreeSet;
+use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
+use kms_types::KeyId;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 use tonic::Status;
 
-/// Most keys in one call.
-const KEYS_MAX: usize = 1_000;
+/// Longest wait for the newest control state.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 
-/// Returns what a restore would do with the keys.
-pub(super) fn plan(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<pb::RestoreKeysResponse, Status> {
-    let restore = handles.service.restore_from(terms(handles, request)?);
-    let keys = keys(request)?;
-    Ok(pb::RestoreKeysResponse { keys: keys.iter().map(|sealed| answer(restore.plan(&sealed.key))).collect() })
+/// Returns what a restore would do.
+pub(super) async fn plan(
+    handles: &Handles,
+    request: &pb::RestoreKeysRequest,
+) -> Result<pb::RestoreKeysResponse, Status> {
+    let restore = handles.service.restore_from(terms(handles, request).await?);
+    let Content { keys, shared } = Content::of(request)?;
+    let keys =
+        keys.iter().map(|sealed| restore.plan(sealed)).map(|plan| messages::key(plan.report, plan.step.is_some()));
+    let shared = shared.iter().flat_map(|part| restore.plan_shared(part));
+    Ok(messages::response(keys.collect(), shared))
 }
 
-/// Brings the keys back. They are written together, so one that fails does not keep the others away.
+/// Brings back what the request has.
 pub(super) async fn restore(
     handles: Arc<Handles>,
     request: pb::RestoreKeysRequest,
@@ -35,17 +42,32 @@ pub(super) async fn restore(
     let runtime = Handle::current();
     let restoring = blocking::spawn(move || {
         runtime.block_on(async {
-            let restore = handles.service.restore_from(terms(&handles, &request)?);
-            let keys = keys(&request)?;
-            let restored = futures::future::join_all(keys.iter().map(|sealed| restore.restore(&details, sealed))).await;
-            Ok::<_, Status>(restored)
+            let restore = handles.service.restore_from(terms(&handles, &request).await?);
+            let restored = restore_content(&restore, &request, &Content::of(&request)?, &details).await;
+            restored.map_err(|error| status::from_kms(&error))
         })
     });
-    let restored =
-        restoring.await.unwrap_or_else(|error| Err(Status::internal(format!("the restore ended: {error}"))))?;
-    let restored = restored.into_iter().map(|restored| restored.map(answer));
-    let keys = restored.collect::<Result<_, _>>().map_err(|error| status::from_kms(&error))?;
-    Ok(pb::RestoreKeysResponse { keys })
+    restoring.await.unwrap_or_else(|error| Err(Status::internal(format!("the restore ended: {error}"))))
+}
+
+async fn restore_content(
+    restore: &Restore<'_>,
+    request: &pb::RestoreKeysRequest,
+    content: &Content,
+    details: &AuditDetails,
+) -> Result<pb::RestoreKeysResponse, KmsError> {
+    let (agreed, mut shared) = (request.agreed_items.iter().cloned().collect(), Vec::new());
+    // One after another, because the order of deleted principals matters.
+    for part in &content.shared {
+        shared.extend(restore.restore_shared(part, &agreed).await?);
+    }
+    if request.ends_shared {
+        restore.finish_shared().await?;
+    }
+    // Together, so that the keys share the syncs of both logs.
+    let keys = futures::future::join_all(content.keys.iter().map(|sealed| restore.restore(details, sealed))).await;
+    let keys = keys.into_iter().map(|report| Ok(messages::key(report?, false))).collect::<Result<_, KmsError>>()?;
+    Ok(messages::response(keys, shared))
 }
 
 /// Returns the parameters of a restore for its record.
@@ -53,99 +75,75 @@ pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     let shown = Elements::new().number(Member::KEYS, u64::try_from(request.keys.len()).unwrap_or(u64::MAX));
     match request.destroyed_key_ids.as_slice() {
         [] => shown,
-        keys => shown.texts(Member::DESTROYED_KEY_IDS, keys.iter().take(KEYS_MAX).cloned()),
+        keys => shown.texts(Member::DESTROYED_KEY_IDS, keys.iter().take(messages::PARTS_MAX).cloned()),
     }
 }
 
-/// Returns the keys that have returned, for the record of the call.
+/// Returns what has returned or changed, for the record of the call.
 pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> {
     let has_returned = |key: &&pb::RestoredKey| {
-        let is_allowed = key.residency_rule.is_empty();
-        is_allowed && (key.fate() == pb::KeyFate::Returns || key.fate() == pb::KeyFate::Completes)
+        key.obstacle.is_empty()
+            && (key.materials > 0 || matches!(key.fate(), pb::KeyFate::Returns | pb::KeyFate::Completes))
     };
     let returned = response.keys.iter().filter(has_returned).map(|key| key.key_id.clone());
-    Elements::new().texts(Member::KEY_IDS, returned.collect::<Vec<_>>())
+    let answered = Elements::new().texts(Member::KEY_IDS, returned.collect::<Vec<_>>());
+    let has_changed = |item: &&pb::RestoredItem| {
+        item.obstacle.is_empty()
+            && matches!(item.fate(), pb::ItemFate::Returns | pb::ItemFate::Replaced | pb::ItemFate::Deleted)
+    };
+    let items: Vec<_> = response.shared.iter().filter(has_changed).map(|item| item.item.clone()).collect();
+    if items.is_empty() { answered } else { answered.texts(Member::RESTORED_ITEMS, items) }
 }
 
-/// Checks that the backup is this Region's own.
-fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<RestoreTerms, Status> {
+/// Checks that the backup is this Region's own, and that the Region knows the present state of the cluster.
+async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Terms, Status> {
     let header = decode_header(&request.header).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let region = handles.service.region();
     if header.cluster_id != handles.cluster_id || header.region != *region {
         let text = format!("this is a backup of {} in the cluster {}", header.region, header.cluster_id);
         return Err(Status::failed_precondition(text));
     }
+    // What an old control state lacks would count as lost.
+    if let Err(error) = handles.control.read_barrier(CATCH_UP_DEADLINE).await {
+        return Err(Status::unavailable(format!("it is unknown which keys exist or were destroyed: {error}")));
+    }
+    if tokio::time::timeout(CATCH_UP_DEADLINE, handles.caught_up.done()).await.is_err()
+        || handles.service.published().may_be_behind()
+    {
+        return Err(Status::unavailable("the Region is still comparing its store with the control log"));
+    }
+    check_signer(handles, request)?;
+    let brought_back = request.destroyed_key_ids.iter().map(|id| KeyId::parse(id)).collect::<Result<_, _>>();
+    let landmarks = request.landmarks.as_deref().map(decode_shared).transpose();
+    let history = handles.backups.history();
+    Ok(Terms {
+        origin: header.origin,
+        missed_until: history.missed_until(&header.origin).or(request.is_current.then_some(history.since)),
+        is_current: request.is_current,
+        new_cluster: request.new_cluster,
+        landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
+        keys_only: request.keys_only,
+        brought_back: brought_back.map_err(|_invalid| Status::invalid_argument("destroyed_key_ids: not a key ID"))?,
+    })
+}
+
+/// Checks that this cluster has signed the backup exactly if the operator does not call it new.
+fn check_signer(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<(), Status> {
     let bytes = |value: &[u8], name: &str| {
         <[u8; 32]>::try_from(value).map_err(|_length| Status::invalid_argument(format!("{name} must have 32 bytes")))
     };
     let key = SigningKeyId::from_bytes(bytes(&request.signing_key_id, "signing_key_id")?);
     let signed = signed_bytes(&bytes(&request.digest, "digest")?);
     let signature = Signature { key, bytes: request.signature.clone() };
-    let is_known = RegionKeys::of(&handles.control.state()).verify(region, &signed, &signature);
+    let is_known = RegionKeys::of(&handles.control.state()).verify(handles.service.region(), &signed, &signature);
     match (is_known, request.new_cluster) {
-        (false, false) => {
-            return Err(Status::failed_precondition(
-                "the control log does not have the key that signed this backup: either the whole cluster was lost and \
-                 created again (--new-cluster), or the file is not from this Region",
-            ));
-        }
+        (false, false) => Err(Status::failed_precondition(
+            "the control log does not have the key that signed this backup: either the whole cluster was lost and \
+             created again (--new-cluster), or the file is not from this Region",
+        )),
         (true, true) => {
-            return Err(Status::failed_precondition(
-                "this cluster made the backup itself: restore without --new-cluster",
-            ));
+            Err(Status::failed_precondition("this cluster made the backup itself: restore without --new-cluster"))
         }
-        (true, false) | (false, true) => {}
+        (true, false) | (false, true) => Ok(()),
     }
-    let brought_back = request.destroyed_key_ids.iter().map(|id| KeyId::parse(id));
-    let brought_back = brought_back.collect::<Result<_, _>>();
-    Ok(RestoreTerms {
-        origin: header.origin,
-        new_cluster: request.new_cluster,
-        keys_only: request.keys_only,
-        brought_back: brought_back.map_err(|_invalid| Status::invalid_argument("destroyed_key_ids: not a key ID"))?,
-    })
-}
-
-fn keys(request: &pb::RestoreKeysRequest) -> Result<Vec<SealedKey>, Status> {
-    if request.keys.len() > KEYS_MAX {
-        return Err(Status::invalid_argument(format!("more than {KEYS_MAX} keys")));
-    }
-    let mut seen = BTreeSet::new();
-    let one = |sealed: &pb::SealedKey| {
-        let key = decode_key(&sealed.key).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        if !seen.insert(key.record.key_id) {
-            return Err(Status::invalid_argument("two parts of one key"));
-        }
-        let boxes = sealed.materials.iter().map(|material| {
-            let id = <[u8; 32]>::try_from(material.material_id.as_slice());
-            let id = id.map_err(|_length| Status::invalid_argument("material_id must have 32 bytes"))?;
-            Ok((KeyMaterialId::from_bytes(id), material.sealed.clone()))
-        });
-        Ok(SealedKey { boxes: boxes.collect::<Result<_, Status>>()?, key })
-    };
-    request.keys.iter().map(one).collect()
-}
-
-fn answer(restored: RestoredKey) -> pb::RestoredKey {
-    let fate = match restored.fate {
-        Fate::Returns => pb::KeyFate::Returns,
-        Fate::Completes => pb::KeyFate::Completes,
-        Fate::Exists => pb::KeyFate::Exists,
-        Fate::Destroyed => pb::KeyFate::Destroyed,
-        Fate::Left => pb::KeyFate::Left,
-    };
-    pb::RestoredKey {
-        key_id: restored.key_id.to_string(),
-        fate: fate.into(),
-        aliases: count(restored.aliases),
-        grants: count(restored.grants),
-        grants_left_out: count(restored.grants_left_out),
-        was_pending_deletion: restored.was_pending_deletion,
-        residency_rule: restored.rule.unwrap_or_default(),
-        imports: count(restored.imports),
-    }
-}
-
-fn count(number: usize) -> u32 {
-    u32::try_from(number).unwrap_or(u32::MAX)
 }

@@ -62,7 +62,7 @@ fn read_all(identity: &BackupIdentity, bytes: &[u8]) -> Result<u64, String> {
     let mut file = BackupFile::open(bytes, identity).map_err(|failure| failure.to_string())?;
     loop {
         match file.next().map_err(|failure| failure.to_string())? {
-            Next::Key(..) => {}
+            Next::Key(..) | Next::Shared(_) => {}
             Next::End(end, _) => return Ok(end.keys),
         }
     }

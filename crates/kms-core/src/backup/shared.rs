@@ -1,0 +1,104 @@
+//! What a backup has of the state that all Regions share, apart from key sets.
+
+use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId};
+use crate::control::{ControlChange, ControlState, FormatLevel, ResidencyRules};
+use crate::regional::GrantRecord;
+use kms_types::NameEpoch;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Users with their access keys, roles, deleted principals and residency rules, or a part of them. Session token keys
+/// are left out, so sessions end with their cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SharedBackup {
+    /// The directory of principals.
+    pub directory: IdentityState,
+    /// The residency rules.
+    pub rules: Option<Arc<ResidencyRules>>,
+}
+
+impl SharedBackup {
+    /// Returns what a backup has of a control state. That is nothing below [`FormatLevel::COPIES`], because earlier
+    /// versions must be able to read the backups until an upgrade is finished.
+    #[must_use]
+    pub fn of(control: &ControlState) -> Self {
+        if control.format_level() < FormatLevel::COPIES {
+            return Self::default();
+        }
+        let directory = control.identities().rows().map(ControlChange::Identity);
+        directory.chain(control.residency().cloned().map(ControlChange::PutResidencyRules)).collect()
+    }
+
+    /// Returns whether backups have rows of this kind.
+    #[must_use]
+    pub const fn has_row(change: &ControlChange) -> bool {
+        use IdentityChange::{DeleteSessionKey, PutRestoredAsOf, PutSessionKey};
+        match change {
+            ControlChange::Identity(row) => !matches!(row, PutSessionKey(_) | DeleteSessionKey(_) | PutRestoredAsOf(_)),
+            ControlChange::PutResidencyRules(_) => true,
+            _ => false,
+        }
+    }
+
+    /// Applies a changed row, if backups have its kind.
+    pub fn absorb(&mut self, change: &ControlChange) {
+        match change {
+            ControlChange::Identity(row) if Self::has_row(change) => self.directory.absorb(row),
+            ControlChange::PutResidencyRules(rules) => self.rules = Some(Arc::clone(rules)),
+            _ => {}
+        }
+    }
+
+    /// Returns every row.
+    pub fn rows(&self) -> impl Iterator<Item = ControlChange> {
+        let rules = self.rules.clone().map(ControlChange::PutResidencyRules);
+        self.directory.rows().map(ControlChange::Identity).chain(rules)
+    }
+
+    /// Returns whether there is no row.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.rows().next().is_none()
+    }
+
+    /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
+    /// before is complete: deleted principals first, because they decide whom the names in all texts mean.
+    #[must_use]
+    pub fn stages(&self) -> [Vec<Self>; 2] {
+        let (directory, part) = (&self.directory, |row| Self::from_iter([ControlChange::Identity(row)]));
+        let former = directory.former_principals().map(|former| part(IdentityChange::PutFormer(Arc::clone(former))));
+        let users = directory.principals().map(|user| {
+            let keys = directory.access_keys_of(&user.id).cloned().map(IdentityChange::PutAccessKey);
+            keys.chain([IdentityChange::PutPrincipal(Arc::clone(user))]).map(ControlChange::Identity).collect()
+        });
+        let roles = directory.roles().map(|role| part(IdentityChange::PutRole(Arc::clone(role))));
+        let rules = self.rules.iter().map(|rules| Self { rules: Some(Arc::clone(rules)), ..Self::default() });
+        [former.collect(), users.chain(roles).chain(rules).collect()]
+    }
+
+    /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the
+    /// texts through them.
+    #[must_use]
+    pub fn landmarks(&self, epochs: impl IntoIterator<Item = NameEpoch>) -> Self {
+        let former = epochs.into_iter().filter_map(|epoch| self.directory.last_deleted_until(epoch));
+        former.map(|former| ControlChange::Identity(IdentityChange::PutFormer(Arc::clone(former)))).collect()
+    }
+
+    /// Returns whether a grant may return to a new cluster. Its grantee must not be deleted, and its name must not be
+    /// among those that other principals have there.
+    #[must_use]
+    pub fn keeps_grantee(&self, grant: &GrantRecord, taken: &BTreeSet<NameId>) -> bool {
+        grant.grantee.arn().is_none_or(|arn| {
+            let is_gone = matches!(self.directory.meant(arn, grant.names), Meant::Gone { .. });
+            !is_gone && NameId::of_arn(arn).is_none_or(|id| !taken.contains(&id))
+        })
+    }
+}
+
+impl FromIterator<ControlChange> for SharedBackup {
+    fn from_iter<T: IntoIterator<Item = ControlChange>>(rows: T) -> Self {
+        let mut shared = Self::default();
+        rows.into_iter().for_each(|row| shared.absorb(&row));
+        shared
+    }
+}

@@ -1,0 +1,92 @@
+//! Rows of the directory of principals that return from a backup.
+
+use super::{CERTIFICATE_BYTES_MAX, Changes, check_tags, check_unique_id};
+use crate::control::identity::{AccessKeyEntry, FormerPrincipal, IdentityChange, NameId, PrincipalEntry, RoleEntry};
+use crate::control::{ControlState, Refusal};
+use kms_types::limits;
+use std::sync::Arc;
+
+impl ControlState {
+    pub(super) fn restore_row(&self, index: u64, row: &IdentityChange) -> Changes {
+        match row {
+            IdentityChange::PutPrincipal(user) => self.check_returning_user(user)?,
+            IdentityChange::PutRole(role) => self.check_returning_role(role)?,
+            IdentityChange::PutAccessKey(key) => self.check_returning_access_key(key)?,
+            IdentityChange::PutFormer(former) => return self.restore_former(index, former),
+            IdentityChange::PutRestoredAsOf(at) => {
+                let latest = self.identities.restored_as_of().map_or(*at, |known| known.max(*at));
+                return Ok(vec![IdentityChange::PutRestoredAsOf(latest)]);
+            }
+            _ => return Err(Refusal::Malformed),
+        }
+        Ok(vec![row.clone()])
+    }
+
+    fn check_returning_user(&self, user: &PrincipalEntry) -> Result<(), Refusal> {
+        let known = self.identities.principal(&user.id);
+        self.check_same(&NameId::User(user.id.clone()), &user.unique_id, known.map(|known| &known.unique_id))?;
+        check_tags(&user.tags)?;
+        if let Some(uri) =
+            user.certificate.as_ref().filter(|_| known.is_none_or(|it| it.certificate != user.certificate))
+        {
+            if !(1..=CERTIFICATE_BYTES_MAX).contains(&uri.len()) {
+                return Err(Refusal::Malformed);
+            }
+            if self.identities.has_certificate(uri) {
+                return Err(Refusal::PrincipalExists);
+            }
+        }
+        let is_full = known.is_none() && self.identities.users_of(&user.id.account) >= limits::USERS_PER_ACCOUNT_MAX;
+        if is_full || user.policies.len() > limits::POLICIES_PER_PRINCIPAL_MAX {
+            Err(Refusal::IdentityLimit)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn check_returning_role(&self, role: &RoleEntry) -> Result<(), Refusal> {
+        let known = self.identities.role(&role.id);
+        self.check_same(&NameId::Role(role.id.clone()), &role.unique_id, known.map(|known| &known.unique_id))?;
+        check_tags(&role.tags)?;
+        let is_future = role.trust_names > self.identities.latest_epoch();
+        if is_future || !limits::ROLE_SESSION_SECONDS.contains(&role.max_session_seconds) {
+            return Err(Refusal::Malformed);
+        }
+        if self.identities.roles().any(|other| other.unique_id == role.unique_id && other.id != role.id) {
+            return Err(Refusal::PrincipalExists);
+        }
+        let is_full = known.is_none() && self.identities.roles_of(&role.id.account) >= limits::ROLES_PER_ACCOUNT_MAX;
+        if is_full || role.policies.len() > limits::POLICIES_PER_PRINCIPAL_MAX {
+            Err(Refusal::IdentityLimit)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Refuses a principal that was deleted, or whose name another one has.
+    fn check_same(&self, id: &NameId, unique_id: &str, known: Option<&String>) -> Result<(), Refusal> {
+        check_unique_id(unique_id)?;
+        if self.identities.deletion_of(id, unique_id).is_some() {
+            return Err(Refusal::PrincipalNotFound);
+        }
+        if known.is_some_and(|known| known != unique_id) { Err(Refusal::PrincipalExists) } else { Ok(()) }
+    }
+
+    fn check_returning_access_key(&self, key: &AccessKeyEntry) -> Result<(), Refusal> {
+        self.create_access_key(key.created_at, &key.id, &key.user, &key.boxes).map(drop)
+    }
+
+    /// Records a deleted principal at this index, which keeps the order of the deletions.
+    fn restore_former(&self, index: u64, former: &FormerPrincipal) -> Changes {
+        check_unique_id(&former.unique_id)?;
+        if self.identities.deletion_of(&former.id, &former.unique_id).is_some() {
+            return Ok(Vec::new());
+        }
+        // Nodes derive from a principal's row since when it has its name.
+        let namesake = match &former.id {
+            NameId::User(id) => self.identities.principal(id).map(|it| IdentityChange::PutPrincipal(Arc::clone(it))),
+            NameId::Role(id) => self.identities.role(id).map(|it| IdentityChange::PutRole(Arc::clone(it))),
+        };
+        Ok(self.former(index, former.id.clone(), &former.path, &former.unique_id).into_iter().chain(namesake).collect())
+    }
+}

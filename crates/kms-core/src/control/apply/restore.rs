@@ -1,0 +1,118 @@
+//! Key sets and material versions that return from a backup.
+
+use super::{Step, put};
+use crate::control::{
+    Activation, BOXES_MAX, ControlState, FormatLevel, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet,
+    MaterialVersion, Refusal, RestoreKeySet, RestoreMaterial, SealedBox,
+};
+use kms_types::{KeySpec, RegionName, Timestamp};
+use std::collections::BTreeSet;
+
+impl ControlState {
+    /// Creates a key again that was lost or given up. A key that was deleted on purpose stays deleted.
+    pub(super) fn restore_key_set(&self, region: &RegionName, at: Timestamp, body: &RestoreKeySet) -> Step {
+        let mut set = KeySet::clone(&body.0);
+        self.check_holds_keys(region)?;
+        if self.key_sets.contains_key(&set.key_id) {
+            return Err(Refusal::KeyExists);
+        }
+        let end = self.key_end(&set.key_id);
+        if end == Some(KeyEnd::Deleted) || (end.is_some() && self.format_level < FormatLevel::COPIES) {
+            return Err(Refusal::KeyWasDestroyed);
+        }
+        let Some(holder) = set.holders.get_mut(region) else { return Err(Refusal::Malformed) };
+        let HolderStatus::Creating(initial) = &holder.status else { return Err(Refusal::Malformed) };
+        self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
+        holder.added_at = at;
+        let alone = set.holders.len() == 1 && set.primary == *region;
+        if !alone || !set.key_id.is_multi_region() {
+            return Err(Refusal::Malformed);
+        }
+        put(set)
+    }
+
+    pub(super) fn restore_material(&self, region: &RegionName, at: Timestamp, body: &RestoreMaterial) -> Step {
+        self.check_holds_keys(region)?;
+        let mut set = self.set(&body.key_id)?;
+        let may_add = self.may_add_versions(&set, region);
+        if let Some(kept) = &body.joins {
+            self.join(&mut set, region, at, kept)?;
+            // The key set has the epoch after that of the backup from which it returned.
+            if let Some(epoch) = body.primary_epoch.filter(|epoch| epoch.saturating_add(1) >= set.epoch) {
+                set.epoch = set.epoch.max(epoch).saturating_add(1);
+                set.primary = region.clone();
+            }
+        }
+        for version in &body.versions {
+            merge(&mut set, version, may_add)?;
+        }
+        if may_add {
+            set.on_demand_rotations = set.on_demand_rotations.max(body.on_demand_rotations);
+        }
+        ask_for_missing_boxes(&mut set, region);
+        let is_too_large = set.materials.len().saturating_mul(set.holders.len()) > BOXES_MAX;
+        if is_too_large || (set.spec != KeySpec::SymmetricDefault && set.materials.len() > 1) {
+            return Err(Refusal::Malformed);
+        }
+        put(set)
+    }
+
+    fn join(&self, set: &mut KeySet, region: &RegionName, at: Timestamp, kept: &KeptProperties) -> Result<(), Refusal> {
+        if set.is_held_by(region) {
+            return Err(Refusal::ReplicaExists);
+        }
+        if !self.may_join(&set.key_id, region) {
+            return Err(Refusal::NoReplica);
+        }
+        self.check_residency(&set.account, &set.key_id, &[&kept.properties.tags], region)?;
+        let holder = Holder { kept: Some(kept.clone()), ..Holder::new(at, kept.properties.clone()) };
+        set.holders.insert(region.clone(), holder);
+        Ok(())
+    }
+}
+
+/// Adds a version in the order of creation, or the boxes that holders lack of a known one.
+fn merge(set: &mut KeySet, offered: &MaterialVersion, may_add: bool) -> Result<(), Refusal> {
+    let id = offered.material_id;
+    if let Some(known) = set.materials.iter_mut().find(|version| version.material_id == id) {
+        for (region, sealed) in &offered.boxes {
+            let holder = set.holders.get_mut(region);
+            if holder.is_some_and(|holder| holder.unopened.remove(&id) || !known.boxes.contains_key(region)) {
+                known.boxes.insert(region.clone(), sealed.clone());
+            }
+        }
+        if may_add && known.activation.is_none() {
+            known.activation.clone_from(&offered.activation);
+        }
+        return Ok(());
+    }
+    if !may_add {
+        return Err(Refusal::NoReplica);
+    }
+    let mut version = MaterialVersion { imported_by: BTreeSet::new(), ..offered.clone() };
+    version.boxes.retain(|region, _| set.is_held_by(region));
+    // Only the last version can be staged.
+    let is_last = set.staged().is_none() && set.current().is_some_and(|it| it.created_at <= version.created_at);
+    if !is_last {
+        version.activation.get_or_insert(Activation { at: offered.created_at, without: BTreeSet::new(), by: None });
+    }
+    let is_older = |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
+    let place = set.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
+    set.materials.insert(place, version);
+    Ok(())
+}
+
+/// Records a missing box as one that does not open, so that a holder with the material seals it.
+fn ask_for_missing_boxes(set: &mut KeySet, proposer: &RegionName) {
+    if set.is_external() {
+        return;
+    }
+    for version in &mut set.materials {
+        for (region, holder) in &mut set.holders {
+            version.boxes.entry(region.clone()).or_insert_with(|| {
+                holder.unopened.insert(version.material_id);
+                SealedBox { source: proposer.clone(), bytes: Vec::new() }
+            });
+        }
+    }
+}

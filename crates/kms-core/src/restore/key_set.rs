@@ -1,0 +1,258 @@
+//! What a restore changes in the key set of a multi-Region key.
+
+use super::step::Draft;
+use super::{Fate, KeyReport, Obstacle, Offer, Present, Restorer, Step};
+use crate::control::{
+    Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
+    ResealMaterial, RestoreMaterial, SealedBox,
+};
+use crate::copies::{Absence, Availability, Report, availability};
+use crate::regional::{KeyRecord, Lifecycle};
+use kms_types::{KeyMaterialId, RegionName, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Restorer {
+    /// Plans a multi-Region key. `record` is the key resource as it returns.
+    pub(super) fn plan_multi_region(
+        &self,
+        offer: &Offer<'_>,
+        record: &KeyRecord,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        let control = present.control;
+        let Some(saved) = offer.key.set.as_deref() else {
+            // The Region had yet to destroy its resource of a key that was gone.
+            report.fate = if control.key_set(&record.key_id).is_some() { Fate::Exists } else { Fate::Destroyed };
+            return None;
+        };
+        let Some(set) = control.key_set(&record.key_id) else {
+            return self.plan_lost_set(offer, saved, record, present, report);
+        };
+        if (set.account, set.spec, set.usage, set.origin) != (record.account, record.spec, record.usage, record.origin)
+        {
+            report.obstacle = Some(Obstacle::OtherKey);
+            return None;
+        }
+        let holder = set.holders.get(&self.region);
+        let existing =
+            present.regional.key(&set.key_id).filter(|it| holder.is_some_and(|h| h.added_at == it.created_at));
+        let may_join = holder.is_none() && control.may_join(&set.key_id, &self.region);
+        let joins = may_join && (set.is_external() || !record.materials.is_empty());
+        report.fate = match holder {
+            Some(_) => Fate::Exists,
+            None if joins => Fate::Returns,
+            None if may_join => Fate::NoMaterial,
+            None => Fate::Left,
+        };
+        report.obstacle = self.forbidding(record, control).filter(|_| joins);
+        if report.obstacle.is_some() {
+            return None;
+        }
+        let addition = self.addition(saved, set, record, joins, report);
+        let lacks = |id: &KeyMaterialId| !existing.is_some_and(|existing| existing.has_material(id));
+        let wanted: Vec<KeyMaterialId> = match holder {
+            _ if set.is_external() => Vec::new(),
+            Some(_) => offered(saved, record).map(|version| version.material_id).filter(lacks).collect(),
+            None => addition.iter().flat_map(|body| &body.versions).map(|version| version.material_id).collect(),
+        };
+        report.materials = wanted.len();
+        report.lacks_material = set.materials.iter().any(|version| {
+            let id = &version.material_id;
+            version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
+        });
+        let rows = (holder.is_some() || joins).then(|| self.plan_rows(offer, record, existing, present, report));
+        if let Some(body) = addition {
+            report.obstacle = self.obstacle_to(&body, set, record, control);
+            return report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))));
+        }
+        let Some(holder) = holder else {
+            let is_only_here = |version: &MaterialVersion| self.was_only_here(set, &version.material_id, control);
+            report.obstacle =
+                (set.is_external() && offered(saved, record).any(is_only_here)).then_some(Obstacle::NotHeld);
+            return None;
+        };
+        let unopened: Vec<_> = wanted.iter().filter(|id| holder.unopened.contains(id)).collect();
+        if !unopened.is_empty() {
+            return Some(Step(Draft::Reseal(ResealMaterial {
+                key_id: set.key_id,
+                region: self.region.clone(),
+                registered_at: control.region(&self.region)?.registered_at,
+                boxes: unopened.into_iter().map(|id| (*id, self.empty_box())).collect(),
+            })));
+        }
+        let is_settled = |existing: &std::sync::Arc<KeyRecord>| {
+            let is_known = |version: &MaterialVersion| match existing.material(&version.material_id) {
+                Some(local) => !(local.is_pending() && version.activation.is_some()),
+                None => !set.is_external() && holder.unopened.contains(&version.material_id),
+            };
+            wanted.is_empty() && set.materials.iter().all(is_known)
+        };
+        if existing.is_some_and(is_settled) { rows.flatten() } else { Some(Step(Draft::Reconcile)) }
+    }
+
+    /// Plans a key that the control log does not have.
+    fn plan_lost_set(
+        &self,
+        offer: &Offer<'_>,
+        saved: &KeySet,
+        record: &KeyRecord,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        let control = present.control;
+        let is_destroyed = match control.key_end(&record.key_id) {
+            None | Some(KeyEnd::GivenUp) => false,
+            Some(KeyEnd::Uncertain) => !self.terms.brought_back.contains(&record.key_id),
+            Some(KeyEnd::Deleted) => true,
+        };
+        if is_destroyed {
+            report.fate = Fate::Destroyed;
+            return None;
+        }
+        let Some(set) = self.returning_set(saved, record) else {
+            report.fate = Fate::NoMaterial;
+            return None;
+        };
+        report.fate = Fate::Returns;
+        let is_recorded_as_deleted = control.history(&set.key_id).is_some_and(|history| history.deleted.is_some());
+        let needs_upgrade = is_recorded_as_deleted && control.format_level() < FormatLevel::COPIES;
+        report.obstacle = self.forbidding(record, control).or(needs_upgrade.then_some(Obstacle::Upgrade));
+        if report.obstacle.is_some() {
+            return None;
+        }
+        report.lacks_material =
+            saved.materials.iter().any(|it| it.activation.is_some() && !record.has_material(&it.material_id));
+        // Only for the report: the rows follow once the key resource exists.
+        self.plan_rows(offer, record, None, present, report);
+        Some(Step(Draft::KeySet(Box::new(set))))
+    }
+
+    /// Returns the key set with this Region as primary and only holder, or `None` if the backup has no material for it.
+    fn returning_set(&self, saved: &KeySet, record: &KeyRecord) -> Option<KeySet> {
+        let mut set = saved.clone();
+        let kept = KeptProperties::of(record)?;
+        // The control log sets the time at which it adds the Region.
+        let holder = Holder::new(Timestamp::from_millis(0), kept.properties.clone());
+        set.holders = BTreeMap::from([(self.region.clone(), Holder { kept: Some(kept), ..holder })]);
+        set.primary = self.region.clone();
+        set.epoch = set.epoch.saturating_add(1);
+        // The Region may have been behind when the backup was made. Another Region's backup can add the rest.
+        set.materials.retain(|version| saved.is_external() || record.has_material(&version.material_id));
+        set.materials = set.materials.iter().map(|version| self.addressed(version, saved, [&self.region])).collect();
+        if let Some(first) = set.materials.first_mut() {
+            first.activation.get_or_insert(Activation { at: first.created_at, without: BTreeSet::new(), by: None });
+        }
+        set.check_invariants().is_ok().then_some(set)
+    }
+
+    /// Returns what the backup adds to a key set that exists.
+    fn addition(
+        &self,
+        saved: &KeySet,
+        set: &KeySet,
+        record: &KeyRecord,
+        joins: bool,
+        report: &mut KeyReport,
+    ) -> Option<RestoreMaterial> {
+        let is_held = set.is_held_by(&self.region);
+        let joining = || joins.then_some(&self.region);
+        let mut versions = Vec::new();
+        for version in offered(saved, record) {
+            let id = &version.material_id;
+            let Some(known) = set.material(id) else {
+                // Staged imported material has no ciphertext, and may have been withdrawn since.
+                if !set.is_external() || (version.activation.is_some() && (is_held || joins)) {
+                    report.others_must_import |= set.is_external() && set.holders.keys().any(|it| *it != self.region);
+                    versions.push(self.addressed(version, set, set.holders.keys().chain(joining())));
+                }
+                continue;
+            };
+            // A holder seals material again for the others once it has installed it.
+            let lacking = set.holders.iter().filter(|(_, holder)| !is_held && holder.unopened.contains(id));
+            let version = self.addressed(version, set, lacking.map(|(region, _)| region).chain(joining()));
+            let activates = known.activation.is_none() && version.activation.is_some() && (is_held || joins);
+            if activates || !version.boxes.is_empty() {
+                versions.push(version);
+            }
+        }
+        (joins || !versions.is_empty()).then(|| RestoreMaterial {
+            key_id: set.key_id,
+            versions,
+            on_demand_rotations: saved.on_demand_rotations,
+            joins: KeptProperties::of(record).filter(|_| joins),
+            primary_epoch: (joins && saved.primary == self.region).then_some(saved.epoch),
+        })
+    }
+
+    /// Returns why an addition cannot be proposed. Whoever adds a version or a holder must have material of the key
+    /// already: with a made-up backup, an operator could otherwise obtain a key or choose its next material.
+    fn obstacle_to(
+        &self,
+        body: &RestoreMaterial,
+        set: &KeySet,
+        record: &KeyRecord,
+        control: &ControlState,
+    ) -> Option<Obstacle> {
+        let adds_version = body.versions.iter().any(|version| set.material(&version.material_id).is_none());
+        let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
+        let has_proof = set.materials.is_empty() || set.materials.iter().any(|it| record.has_material(&it.material_id));
+        if needs_proof && !has_proof {
+            Some(Obstacle::OtherKey)
+        } else if adds_version && !control.may_add_versions(set, &self.region) {
+            Some(Obstacle::NotHeld)
+        } else {
+            (control.format_level() < FormatLevel::COPIES).then_some(Obstacle::Upgrade)
+        }
+    }
+
+    /// Returns whether the control state shows that no other Region has a version.
+    pub(super) fn no_other_has(&self, set: &KeySet, id: &KeyMaterialId, control: &ControlState) -> bool {
+        set.holders.iter().filter(|(region, _)| **region != self.region).all(|(region, holder)| {
+            let is_imported = set.material(id).is_some_and(|version| version.imported_by.contains(region));
+            let lacks = if set.is_external() { !is_imported } else { holder.unopened.contains(id) };
+            let found = availability(control, &set.key_id, region, if lacks { Report::Lacks } else { Report::Silent });
+            matches!(found, Availability::Absent(Absence::NoMaterial | Absence::GivenUp))
+        })
+    }
+
+    /// Returns whether imported material left the cluster with this Region's replica, because no other Region had it.
+    fn was_only_here(&self, set: &KeySet, id: &KeyMaterialId, control: &ControlState) -> bool {
+        let holdings = control.history(&set.key_id).into_iter().flat_map(|history| &history.holdings);
+        let holdings: Vec<_> = holdings.filter(|holding| holding.material_id == *id).collect();
+        let last_end = holdings.last().and_then(|holding| holding.ended).map(|(_, end)| end);
+        last_end == Some(HoldingEnd::ReplicaRemoved) && holdings.iter().all(|holding| holding.region == self.region)
+    }
+
+    /// Returns whether a key resource would stay in the state `Creating`, because no Region has the current material.
+    pub(super) fn is_stuck(&self, existing: &KeyRecord, set: &KeySet, control: &ControlState) -> bool {
+        let is_lost = |current: &MaterialVersion| {
+            let id = &current.material_id;
+            let is_unopened = set.holders.get(&self.region).is_some_and(|holder| holder.unopened.contains(id));
+            is_unopened && self.no_other_has(set, id, control)
+        };
+        existing.lifecycle == Lifecycle::Creating
+            && !existing.materials.is_empty()
+            && set.current().is_some_and(is_lost)
+    }
+
+    /// Returns a version with an empty box for each Region. Imported material is never sealed.
+    fn addressed<'a>(
+        &self,
+        version: &MaterialVersion,
+        set: &KeySet,
+        regions: impl IntoIterator<Item = &'a RegionName>,
+    ) -> MaterialVersion {
+        let boxes = regions.into_iter().filter(|_| !set.is_external()).map(|region| (region.clone(), self.empty_box()));
+        MaterialVersion { boxes: boxes.collect(), imported_by: BTreeSet::new(), ..version.clone() }
+    }
+
+    fn empty_box(&self) -> SealedBox {
+        SealedBox { source: self.region.clone(), bytes: Vec::new() }
+    }
+}
+
+/// Returns the versions whose material the backup has.
+fn offered<'a>(saved: &'a KeySet, record: &'a KeyRecord) -> impl Iterator<Item = &'a MaterialVersion> {
+    saved.materials.iter().filter(|version| record.has_material(&version.material_id))
+}

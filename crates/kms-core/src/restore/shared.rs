@@ -1,0 +1,201 @@
+//! Users, roles and residency rules that return to a new cluster. The newest backup decides, in whichever order the
+//! backups of the Regions are restored.
+
+use super::Restorer;
+use crate::backup::SharedBackup;
+use crate::control::identity::{
+    AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PrincipalEntry, RoleEntry,
+};
+use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
+use kms_types::AccessKeyId;
+use std::fmt;
+use std::sync::Arc;
+
+/// Something that all Regions share.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SharedItem {
+    /// A user or role.
+    Principal(NameId),
+    /// An access key.
+    AccessKey(AccessKeyId),
+    /// The residency rules.
+    Rules,
+}
+
+impl fmt::Display for SharedItem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Principal(NameId::User(id)) => write!(f, "user {}/{}", id.account, id.name),
+            Self::Principal(NameId::Role(id)) => write!(f, "role {}/{}", id.account, id.name),
+            Self::AccessKey(id) => write!(f, "access key {id}"),
+            Self::Rules => f.write_str("residency rules"),
+        }
+    }
+}
+
+/// What a restore does with a shared item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SharedFate {
+    /// It returns.
+    Returns,
+    /// It returned from an older backup, and gets the properties of this one.
+    Replaced,
+    /// It returned from an older backup, and this one shows that it was deleted.
+    Deleted,
+    /// Nothing changes that an operator sees.
+    Unchanged,
+    /// It is skipped, because the cluster has another one of this name.
+    Taken,
+    /// It is skipped, because it was deleted after the backup, or the backup lacks its secret.
+    Skipped,
+}
+
+/// What a restore does with a shared item, and the command for it.
+#[derive(Clone, Debug)]
+pub struct SharedPlan {
+    /// The item.
+    pub item: SharedItem,
+    /// Its fate.
+    pub fate: SharedFate,
+    /// The command. The caller must seal the secret of a returning access key to all Regions.
+    pub body: Option<ControlBody>,
+}
+
+impl Restorer {
+    /// Plans one part of [`SharedBackup::stages`]. The commands must be proposed in order.
+    #[must_use]
+    pub fn plan_shared(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
+        let (saved, directory) = (&part.directory, control.identities());
+        let mut plans: Vec<_> = saved.former_principals().map(|former| plan_former(former, directory)).collect();
+        for user in saved.principals() {
+            let plan = self.plan_user(user, directory);
+            let is_same = !matches!(plan.fate, SharedFate::Taken | SharedFate::Skipped);
+            plans.push(plan);
+            if is_same && self.decides(directory) {
+                plans.extend(self.plan_access_keys(user, saved, directory));
+            }
+        }
+        plans.extend(saved.roles().map(|role| self.plan_role(role, control)));
+        plans.extend(part.rules.iter().map(|rules| self.plan_rules(rules, control)));
+        plans
+    }
+
+    /// Returns the command that ends the restore of the shared items, so that no older backup changes them.
+    #[must_use]
+    pub fn finish_shared(&self, control: &ControlState) -> Option<ControlBody> {
+        let as_of = IdentityChange::PutRestoredAsOf(self.terms.origin.taken_at);
+        self.decides(control.identities()).then(|| restore(as_of))
+    }
+
+    /// Returns whether the backup is newer than every other from which shared items have returned.
+    fn decides(&self, directory: &IdentityState) -> bool {
+        directory.restored_as_of().is_none_or(|as_of| as_of < self.terms.origin.taken_at)
+    }
+
+    fn plan_user(&self, user: &Arc<PrincipalEntry>, directory: &IdentityState) -> SharedPlan {
+        let known = directory.principal(&user.id).map(|known| (known.unique_id == user.unique_id, known == user));
+        let row = IdentityChange::PutPrincipal(Arc::clone(user));
+        self.plan_principal(NameId::User(user.id.clone()), &user.unique_id, known, row, directory)
+    }
+
+    fn plan_role(&self, role: &RoleEntry, control: &ControlState) -> SharedPlan {
+        let directory = control.identities();
+        let role = Arc::new(RoleEntry { trust_names: self.names(role.trust_names, control), ..role.clone() });
+        let known = directory.role(&role.id).map(|known| (known.unique_id == role.unique_id, *known == role));
+        let row = IdentityChange::PutRole(Arc::clone(&role));
+        self.plan_principal(NameId::Role(role.id.clone()), &role.unique_id, known, row, directory)
+    }
+
+    /// Plans a user or role. `known` says whether the one with its name is the same principal, and whether it is equal.
+    fn plan_principal(
+        &self,
+        id: NameId,
+        unique_id: &str,
+        known: Option<(bool, bool)>,
+        row: IdentityChange,
+        directory: &IdentityState,
+    ) -> SharedPlan {
+        let fate = match known {
+            _ if directory.deletion_of(&id, unique_id).is_some() => SharedFate::Skipped,
+            Some((false, _)) => SharedFate::Taken,
+            Some((true, false)) if self.decides(directory) => SharedFate::Replaced,
+            Some((true, _)) => SharedFate::Unchanged,
+            None if self.decides(directory) => SharedFate::Returns,
+            None => SharedFate::Skipped,
+        };
+        let body = matches!(fate, SharedFate::Returns | SharedFate::Replaced).then(|| restore(row));
+        SharedPlan { item: SharedItem::Principal(id), fate, body }
+    }
+
+    fn plan_access_keys(
+        &self,
+        user: &PrincipalEntry,
+        saved: &IdentityState,
+        directory: &IdentityState,
+    ) -> Vec<SharedPlan> {
+        let plan =
+            |key: &AccessKeyEntry, fate, body| SharedPlan { item: SharedItem::AccessKey(key.id.clone()), fate, body };
+        // Deletions come first, because a user has few access keys.
+        let deleted = directory.access_keys_of(&user.id);
+        let deleted =
+            deleted.filter(|key| key.created_at < self.terms.origin.taken_at && saved.access_key(&key.id).is_none());
+        let deleted = deleted.map(|key| {
+            let body = IdentityBody::DeleteAccessKey { id: key.id.clone() };
+            plan(key, SharedFate::Deleted, Some(ControlBody::Identity(body)))
+        });
+        let offered = saved.access_keys_of(&user.id).map(|key| match directory.access_key(&key.id) {
+            Some(known) if known.user != key.user => plan(key, SharedFate::Taken, None),
+            Some(known) if known.enabled == key.enabled => plan(key, SharedFate::Unchanged, None),
+            Some(_) => {
+                let body = IdentityBody::EnableAccessKey { id: key.id.clone(), enabled: key.enabled };
+                plan(key, SharedFate::Replaced, Some(ControlBody::Identity(body)))
+            }
+            // The older backup had it too, so it was deleted in this cluster.
+            None if key.boxes.is_empty() || directory.restored_as_of().is_some_and(|as_of| key.created_at < as_of) => {
+                plan(key, SharedFate::Skipped, None)
+            }
+            None => plan(key, SharedFate::Returns, Some(restore(IdentityChange::PutAccessKey(Arc::clone(key))))),
+        });
+        deleted.chain(offered).collect()
+    }
+
+    fn plan_rules(&self, saved: &ResidencyRules, control: &ControlState) -> SharedPlan {
+        let directory = control.identities();
+        let fate = match control.residency() {
+            Some(known) if (&known.rules, &known.accepted) == (&saved.rules, &saved.accepted) => SharedFate::Unchanged,
+            _ if !self.decides(directory) => SharedFate::Unchanged,
+            Some(_) if directory.restored_as_of().is_none() => SharedFate::Taken,
+            Some(_) => SharedFate::Replaced,
+            None => SharedFate::Returns,
+        };
+        let body = matches!(fate, SharedFate::Returns | SharedFate::Replaced).then(|| {
+            ControlBody::PutResidencyRules(PutResidencyRules {
+                expected_version: control.residency().map_or(0, |known| known.version),
+                rules: saved.rules.clone(),
+                accepted: saved.accepted.clone(),
+            })
+        });
+        SharedPlan { item: SharedItem::Rules, fate, body }
+    }
+}
+
+/// Plans a deleted principal. It is recorded, so that texts which meant it give nothing to a later one of its name.
+fn plan_former(former: &Arc<FormerPrincipal>, directory: &IdentityState) -> SharedPlan {
+    let (fate, body) = match &former.id {
+        id if directory.deletion_of(id, &former.unique_id).is_some() => (SharedFate::Unchanged, None),
+        NameId::User(id) if directory.principal(id).is_some_and(|user| user.unique_id == former.unique_id) => {
+            (SharedFate::Deleted, Some(IdentityBody::DeletePrincipal { id: id.clone() }))
+        }
+        NameId::Role(id) if directory.role(id).is_some_and(|role| role.unique_id == former.unique_id) => {
+            (SharedFate::Deleted, Some(IdentityBody::DeleteRole { id: id.clone() }))
+        }
+        NameId::User(_) | NameId::Role(_) => {
+            (SharedFate::Unchanged, Some(IdentityBody::Restore(IdentityChange::PutFormer(Arc::clone(former)))))
+        }
+    };
+    SharedPlan { item: SharedItem::Principal(former.id.clone()), fate, body: body.map(ControlBody::Identity) }
+}
+
+const fn restore(row: IdentityChange) -> ControlBody {
+    ControlBody::Identity(IdentityBody::Restore(row))
+}

@@ -1,0 +1,91 @@
+//! The steps of a restore. A plan has no key material, so the caller supplies it when it takes a step.
+
+use crate::control::{
+    ControlBody, KeySet, MaterialVersion, RecoveryBody, ResealMaterial, RestoreKeySet, RestoreMaterial, SealedBox,
+};
+use crate::regional::{NewMaterial, RegionalBody, RestoreKey};
+use kms_types::{KeyMaterialId, RegionName};
+use std::sync::Arc;
+
+/// The next step for a key.
+#[derive(Clone, Debug)]
+pub struct Step(pub(super) Draft);
+
+/// A command whose boxes are still empty.
+#[derive(Clone, Debug)]
+pub(super) enum Draft {
+    KeySet(Box<KeySet>),
+    Material(Box<RestoreMaterial>),
+    Reseal(ResealMaterial),
+    Reconcile,
+    /// The command, and the versions that it must store.
+    Rows(Box<RestoreKey>, Vec<KeyMaterialId>),
+}
+
+/// What the caller does next.
+#[derive(Clone, Debug)]
+pub enum Action {
+    /// Propose this to the control log.
+    Propose(ControlBody),
+    /// Take the steps of [`crate::reconcile`] for the key.
+    Reconcile,
+    /// Submit this to the regional log.
+    Submit(RegionalBody),
+}
+
+impl Step {
+    /// Returns whether the step relies on the backup's material. The caller must then check that it has all of it.
+    #[must_use]
+    pub fn needs_material(&self) -> bool {
+        match &self.0 {
+            Draft::KeySet(_) | Draft::Material(_) | Draft::Reseal(_) => true,
+            Draft::Reconcile => false,
+            Draft::Rows(_, materials) => !materials.is_empty(),
+        }
+    }
+
+    /// Completes the step with the backup's material: `seal` seals a version to a Region, and `wrap` wraps one for this
+    /// Region's store.
+    ///
+    /// # Errors
+    /// The first error of `seal` or `wrap`.
+    pub fn action<E>(
+        self,
+        mut seal: impl FnMut(&KeyMaterialId, &RegionName) -> Result<SealedBox, E>,
+        wrap: impl FnMut(&KeyMaterialId) -> Result<NewMaterial, E>,
+    ) -> Result<Action, E> {
+        Ok(match self.0 {
+            Draft::KeySet(mut set) => {
+                seal_versions(&mut set.materials, seal)?;
+                Action::Propose(ControlBody::RestoreKeySet(RestoreKeySet(Arc::from(set))))
+            }
+            Draft::Material(mut body) => {
+                seal_versions(&mut body.versions, seal)?;
+                Action::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)))
+            }
+            Draft::Reseal(mut body) => {
+                for (material_id, sealed) in &mut body.boxes {
+                    *sealed = seal(material_id, &body.region)?;
+                }
+                Action::Propose(ControlBody::Recovery(RecoveryBody::ResealMaterial(body)))
+            }
+            Draft::Reconcile => Action::Reconcile,
+            Draft::Rows(mut body, materials) => {
+                body.materials = materials.iter().map(wrap).collect::<Result<_, _>>()?;
+                Action::Submit(RegionalBody::RestoreKey(body))
+            }
+        })
+    }
+}
+
+fn seal_versions<E>(
+    versions: &mut [MaterialVersion],
+    mut seal: impl FnMut(&KeyMaterialId, &RegionName) -> Result<SealedBox, E>,
+) -> Result<(), E> {
+    for version in versions {
+        for (region, sealed) in &mut version.boxes {
+            *sealed = seal(&version.material_id, region)?;
+        }
+    }
+    Ok(())
+}

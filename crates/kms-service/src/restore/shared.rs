@@ -1,0 +1,97 @@
+//! Brings users, roles and residency rules back to a new cluster.
+
+use super::Restore;
+use crate::identity_admin::serving;
+use crate::keyring::SecretName;
+use crate::{AuditDetails, KmsError};
+use kms_core::backup::SharedBackup;
+use kms_core::control::identity::{IdentityBody, IdentityChange};
+use kms_core::control::{ControlBody, FormatLevel};
+use kms_core::restore::{Obstacle, SharedFate, SharedItem, SharedPlan};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// What a restore does with a user, a role, an access key or the residency rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestoredItem {
+    /// The item.
+    pub item: SharedItem,
+    /// Its fate.
+    pub fate: SharedFate,
+    /// Why that has not happened.
+    pub obstacle: Option<Obstacle>,
+}
+
+impl Restore<'_> {
+    /// Returns what a restore would do with one part of [`SharedBackup::stages`].
+    #[must_use]
+    pub fn plan_shared(&self, part: &SharedBackup) -> Vec<RestoredItem> {
+        self.shared_plans(part).into_iter().map(|(restored, _)| restored).collect()
+    }
+
+    /// Restores a part. `agreed` has the texts of the items that may be replaced or deleted.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] if the control log fails. It is always correct to call again.
+    pub async fn restore_shared(
+        &self,
+        part: &SharedBackup,
+        agreed: &BTreeSet<String>,
+    ) -> Result<Vec<RestoredItem>, KmsError> {
+        let mut items = Vec::new();
+        for (mut restored, body) in self.shared_plans(part) {
+            let needs_consent = matches!(restored.fate, SharedFate::Replaced | SharedFate::Deleted);
+            if needs_consent && !agreed.contains(&restored.item.to_string()) {
+                restored.obstacle.get_or_insert(Obstacle::Changed);
+            }
+            if let (Some(body), None) = (body, &restored.obstacle) {
+                // The journal records each change with its index.
+                let outcome = self.service.propose(&AuditDetails::default(), self.with_secret(body)?).await?;
+                restored.obstacle = outcome.err().map(|refusal| Obstacle::Refused(refusal.to_string()));
+            }
+            items.push(restored);
+        }
+        Ok(items)
+    }
+
+    /// Records that all shared items of the backup have returned.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] if the control log fails.
+    pub async fn finish_shared(&self) -> Result<(), KmsError> {
+        let body = self.service.published().read(|_, control| self.restorer.finish_shared(control));
+        let Some(body) = body else { return Ok(()) };
+        let outcome = self.service.propose(&AuditDetails::default(), body).await?;
+        outcome.map_err(|refusal| KmsError::service(format!("The restore could not be recorded: {refusal}.")))?;
+        // After a failure the background work creates the key a few seconds later.
+        if let Err(error) = self.service.renew_session_key().await {
+            tracing::debug!(%error, "the session token key of restored roles could not be created yet");
+        }
+        Ok(())
+    }
+
+    fn shared_plans(&self, part: &SharedBackup) -> Vec<(RestoredItem, Option<ControlBody>)> {
+        self.service.published().read(|_, control| {
+            let needs_upgrade = control.format_level() < FormatLevel::COPIES;
+            let one = |SharedPlan { item, fate, body }| {
+                let obstacle = (needs_upgrade && body.is_some()).then_some(Obstacle::Upgrade);
+                (RestoredItem { item, fate, obstacle }, body)
+            };
+            self.restorer.plan_shared(part, control).into_iter().map(one).collect()
+        })
+    }
+
+    /// Seals the secret of a returning access key, which comes sealed to this Region, to all that serve requests.
+    fn with_secret(&self, mut body: ControlBody) -> Result<ControlBody, KmsError> {
+        if let ControlBody::Identity(IdentityBody::Restore(IdentityChange::PutAccessKey(key))) = &mut body {
+            let regions = self.service.published().read(|_, control| serving(control));
+            let name = SecretName::AccessKey(key.id.clone());
+            let boxes = self.service.keyring().reseal(&name, &key.boxes, regions.iter().map(AsRef::as_ref));
+            let wrong = |_opaque| {
+                KmsError::service(format!("The secret of {} is not sealed to this Region's present key.", key.id))
+            };
+            Arc::make_mut(key).boxes = boxes.map_err(wrong)?;
+        }
+        Ok(body)
+    }
+}

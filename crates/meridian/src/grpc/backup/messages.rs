@@ -1,0 +1,115 @@
+//! Converts the content of a restore's requests and responses.
+
+use kms_core::backup::SharedBackup;
+use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
+use kms_proto::backup_codec::{decode_key, decode_shared};
+use kms_proto::cluster::v1 as pb;
+use kms_service::{RestoredItem, SealedKey};
+use kms_types::{GrantId, KeyMaterialId};
+use std::collections::BTreeSet;
+use tonic::Status;
+
+/// Most keys, and most shared parts, in one call.
+pub(super) const PARTS_MAX: usize = 1_000;
+
+/// The parts of a backup in one request.
+#[derive(Debug)]
+pub(super) struct Content {
+    pub(super) keys: Vec<SealedKey>,
+    pub(super) shared: Vec<SharedBackup>,
+}
+
+impl Content {
+    pub(super) fn of(request: &pb::RestoreKeysRequest) -> Result<Self, Status> {
+        if request.keys.len().max(request.shared.len()) > PARTS_MAX {
+            return Err(Status::invalid_argument(format!("more than {PARTS_MAX} keys or shared parts")));
+        }
+        if !request.new_cluster && (request.ends_shared || !request.shared.is_empty()) {
+            return Err(Status::invalid_argument("users, roles and residency rules return only to a new cluster"));
+        }
+        let keys: Vec<SealedKey> = request.keys.iter().map(sealed_key).collect::<Result<_, _>>()?;
+        if keys.iter().map(|sealed| sealed.key.record.key_id).collect::<BTreeSet<_>>().len() < keys.len() {
+            return Err(Status::invalid_argument("two parts of one key"));
+        }
+        let shared = request.shared.iter().map(|part| decode_shared(part)).collect::<Result<_, _>>();
+        Ok(Self { keys, shared: shared.map_err(|error| Status::invalid_argument(error.to_string()))? })
+    }
+}
+
+fn sealed_key(sealed: &pb::SealedKey) -> Result<SealedKey, Status> {
+    let id = |bytes: &[u8]| {
+        <[u8; 32]>::try_from(bytes).map_err(|_length| Status::invalid_argument("an ID must have 32 bytes"))
+    };
+    let boxes =
+        sealed.materials.iter().map(|it| Ok((KeyMaterialId::from_bytes(id(&it.material_id)?), it.sealed.clone())));
+    Ok(SealedKey {
+        key: decode_key(&sealed.key).map_err(|error| Status::invalid_argument(error.to_string()))?,
+        boxes: boxes.collect::<Result<_, Status>>()?,
+        grants_after: sealed.grants_after.as_deref().map(id).transpose()?.map(GrantId::from_bytes),
+        consent: match sealed.may_replace {
+            Some(true) => Consent::Given,
+            Some(false) => Consent::Withheld,
+            None => Consent::NotAsked,
+        },
+    })
+}
+
+pub(super) fn response(
+    keys: Vec<pb::RestoredKey>,
+    shared: impl IntoIterator<Item = RestoredItem>,
+) -> pb::RestoreKeysResponse {
+    pb::RestoreKeysResponse { keys, shared: shared.into_iter().map(item).collect(), compares_material: true }
+}
+
+pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {
+    let fate = match report.fate {
+        Fate::Returns => pb::KeyFate::Returns,
+        Fate::Completes => pb::KeyFate::Completes,
+        Fate::Exists => pb::KeyFate::Exists,
+        Fate::Destroyed => pb::KeyFate::Destroyed,
+        Fate::Left => pb::KeyFate::Left,
+        Fate::NoMaterial => pb::KeyFate::NoMaterial,
+    };
+    pb::RestoredKey {
+        key_id: report.key_id.to_string(),
+        fate: fate.into(),
+        aliases: count(report.aliases.len()),
+        grants: count(report.grants.len()),
+        grants_left_out: count(report.grants_left_out),
+        was_pending_deletion: report.was_pending_deletion,
+        residency_rule: if let Some(Obstacle::Forbidden(rule)) = &report.obstacle {
+            rule.clone()
+        } else {
+            String::new()
+        },
+        imports: count(report.imports),
+        has_steps,
+        obstacle: report.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        materials: count(report.materials),
+        imports_left_out: count(report.imports_left_out),
+        keeps_deleted_import: report.keeps_deleted_import,
+        lacks_material: report.lacks_material,
+        others_must_import: report.others_must_import,
+        alias_names: report.aliases.iter().map(ToString::to_string).collect(),
+        aliases_left_out: report.aliases_left_out.iter().map(ToString::to_string).collect(),
+        grant_ids: report.grants.iter().map(ToString::to_string).collect(),
+        replaces: report.replaces,
+    }
+}
+
+fn item(restored: RestoredItem) -> pb::RestoredItem {
+    let fate = match restored.fate {
+        SharedFate::Returns => pb::ItemFate::Returns,
+        SharedFate::Replaced => pb::ItemFate::Replaced,
+        SharedFate::Deleted => pb::ItemFate::Deleted,
+        SharedFate::Unchanged => pb::ItemFate::Unchanged,
+        SharedFate::Taken => pb::ItemFate::Taken,
+        SharedFate::Skipped => pb::ItemFate::Skipped,
+    };
+    let obstacle = restored.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();
+    pb::RestoredItem { item: restored.item.to_string(), fate: fate.into(), obstacle }
+}
+
+fn count(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}
