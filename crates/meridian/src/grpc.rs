@@ -39,6 +39,7 @@ use tonic::transport::Server as TonicServer;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server;
 use tonic_reflection::pb::v1::server_reflection_server;
+use tonic_reflection::pb::v1alpha::server_reflection_server as alpha_reflection_server;
 
 pub(crate) use identity::CallerLookup;
 pub(crate) use routes::Routes;
@@ -76,12 +77,14 @@ impl Server {
         let operator_services = self.operator_services(&shutdown);
         let incoming = tls::incoming(listener, Arc::clone(self.handles.tls.server()), self.settings, shutdown.clone());
         let health = health_service().await;
-        let reflection = tonic_reflection::server::Builder::configure()
-            .register_encoded_file_descriptor_set(kms_proto::FILE_DESCRIPTOR_SET)
-            .build_v1();
-        let reflection = match reflection {
-            Ok(service) => service,
-            Err(error) => {
+        let described = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(kms_proto::FILE_DESCRIPTOR_SET)
+        };
+        // Many tools, such as Python's client, know only `v1alpha`.
+        let (reflection, alpha_reflection) = match (described().build_v1(), described().build_v1alpha()) {
+            (Ok(service), Ok(alpha)) => (service, alpha),
+            (Err(error), _) | (_, Err(error)) => {
                 tracing::error!(%error, "the reflection service could not be built");
                 return;
             }
@@ -94,7 +97,8 @@ impl Server {
             .with(kms_server::SERVICE_NAME, kms_server::serve(Arc::new(data_plane)))
             .with(peers.name(), InterceptedService::new(peers, admit_regions))
             .with(health_server::SERVICE_NAME, health)
-            .with(server_reflection_server::SERVICE_NAME, reflection);
+            .with(server_reflection_server::SERVICE_NAME, reflection)
+            .with(alpha_reflection_server::SERVICE_NAME, alpha_reflection);
         for service in operator_services {
             routes = routes.with(service.name(), InterceptedService::new(service, identity::admit_operators));
         }

@@ -43,7 +43,10 @@ class Model:
             directory = Path(botocore.__file__).parent.parent
         plain = Path(directory) / FILE
         text = plain.read_bytes() if plain.exists() else gzip.decompress(Path(f"{plain}.gz").read_bytes())
-        return cls(json.loads(text))
+        facts = json.loads(text)
+        # The service's messages name this pattern, which the published model lacks.
+        facts["shapes"]["KeyIdType"].setdefault("pattern", r"^\p{ASCII}+$")
+        return cls(facts)
 
     def shape(self, reference):
         """Returns the shape that a reference in the model names."""

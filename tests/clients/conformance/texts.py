@@ -10,15 +10,21 @@ CANDIDATES = [chr(code) for code in [*range(0x61, 0x7B), *range(0x30, 0x3A), *ra
 
 def matches(pattern, text):
     """Returns whether the whole text matches, with ASCII classes, as in the service's regular expressions."""
-    return re.fullmatch(pattern, text, re.ASCII) is not None
+    return re.fullmatch(_for_python(pattern), text, re.ASCII) is not None
 
 
 def matching(pattern, length):
     """Returns a matching text, of the given length if the pattern allows it."""
+    pattern = _for_python(pattern)
     shortest = _write(parser.parse(pattern, re.ASCII), _Stretch(0))
     text = _write(parser.parse(pattern, re.ASCII), _Stretch(max(0, length - len(shortest))))
     assert matches(pattern, text), (pattern, text)
     return text
+
+
+def _for_python(pattern: str) -> str:
+    """Replaces the classes of Java's regular expressions that Python lacks."""
+    return pattern.replace(r"\p{ASCII}", r"[\x00-\x7f]")
 
 
 class _Stretch:

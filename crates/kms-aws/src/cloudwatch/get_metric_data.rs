@@ -41,6 +41,7 @@ struct Query {
     expression: Option<String>,
     label: Option<String>,
     return_data: Option<Flag>,
+    account_id: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -70,6 +71,8 @@ struct Asked<'r> {
     statistic: Statistic,
     metric: Option<Metric>,
     window: Window,
+    /// Whether the query is for another account. No account shares its metrics.
+    is_forbidden: bool,
 }
 
 /// Where a page begins: the number of a query, and the time of its last value in earlier pages. New values may have
@@ -228,11 +231,13 @@ impl Request {
             })?;
             let NamedMetric { namespace, metric_name, dimensions } = &stat.metric;
             let has_unit = |measure: Measure| stat.unit.as_deref().is_none_or(|wanted| wanted == unit(measure));
-            let metric = scope.find(namespace, metric_name, &dimensions.0).filter(|metric| has_unit(metric.measure));
+            let is_forbidden = query.account_id.as_deref().is_some_and(|account| account != scope.account.as_str());
+            let metric = scope.find(namespace, metric_name, &dimensions.0);
+            let metric = metric.filter(|metric| has_unit(metric.measure) && !is_forbidden);
             let label = query.label.as_deref().unwrap_or(metric_name);
             let window = Window::new(start, end, period, region.now);
             if query.return_data.is_none_or(|Flag(wanted)| wanted) {
-                asked.push(Asked { id: &query.id, label, statistic, metric, window });
+                asked.push(Asked { id: &query.id, label, statistic, metric, window, is_forbidden });
             }
         }
         Ok(asked)
@@ -242,12 +247,17 @@ impl Request {
 impl Asked<'_> {
     fn result(&self, values: &[(u64, f64)], complete: bool) -> Answer {
         let text = |text: &str| Answer::Text(text.to_owned());
+        let status = match (self.is_forbidden, complete) {
+            (true, _) => "Forbidden",
+            (false, true) => "Complete",
+            (false, false) => "PartialData",
+        };
         Answer::Object(vec![
             ("Id", text(self.id)),
             ("Label", text(self.label)),
             ("Timestamps", Answer::List(values.iter().map(|(time, _)| Answer::Time(*time)).collect())),
             ("Values", Answer::List(values.iter().map(|(_, value)| Answer::Number(*value)).collect())),
-            ("StatusCode", text(if complete { "Complete" } else { "PartialData" })),
+            ("StatusCode", text(status)),
         ])
     }
 }

@@ -19,6 +19,8 @@ use serde_json::Value;
 use std::borrow::Cow;
 
 const NAMESPACE: &str = "http://monitoring.amazonaws.com/doc/2010-08-01/";
+/// The namespace of the shapes in CloudWatch's Smithy model.
+const SHAPE_NAMESPACE: &str = "com.amazonaws.cloudwatch";
 
 /// A protocol of CloudWatch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,9 +106,8 @@ impl CloudWatchProtocol {
             })
             .into(),
             Self::Cbor => {
-                let members = [("__type", code.named), ("message", &message)];
-                let members = members.into_iter().map(|(name, text)| (name, Answer::Text(text.to_owned())));
-                cbor::write(&Answer::Object(members.collect()))
+                let shape = Answer::Text(format!("{SHAPE_NAMESPACE}#{}", code.named));
+                cbor::write(&Answer::Object(vec![("__type", shape), ("message", Answer::Text(message))]))
             }
             Self::Query => xml::error_in(NAMESPACE, code.query, code.status.is_server_error(), &message, request_id),
         }

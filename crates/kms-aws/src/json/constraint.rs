@@ -37,8 +37,9 @@ pub(super) const fn sensitive(constraint: TextConstraint) -> TextConstraint {
     TextConstraint { length, pattern, sensitive: true }
 }
 
-/// `KeyIdType`.
-pub(crate) const KEY_ID: TextConstraint = length(1..=2048);
+/// `KeyIdType`. The service has the pattern, and the published model does not.
+pub(crate) const KEY_ID: TextConstraint =
+    patterned(1..=2048, r"^\p{ASCII}+$", |value| !value.is_empty() && value.is_ascii());
 /// `DescriptionType`.
 pub(crate) const DESCRIPTION: TextConstraint = length(0..=8192);
 /// `CustomKeyStoreIdType`.

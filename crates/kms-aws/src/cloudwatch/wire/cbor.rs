@@ -7,6 +7,12 @@ use serde_json::{Number, Value};
 
 /// The tag of a time, in seconds from 1970 (RFC 8949, §3.4.2).
 const TIME: u64 = 1;
+/// First bytes of the items in a response (RFC 8949, appendix B).
+const TEXT: u8 = 0x60;
+const ARRAY: u8 = 0x80;
+const MAP: u8 = 0xa0;
+const TIME_TAG: u8 = 0xc1;
+const DOUBLE: u8 = 0xfb;
 
 /// Reads a request. Returns `None` if it is not CBOR, or has values that no parameter has.
 pub(super) fn read(body: &[u8]) -> Option<Value> {
@@ -32,24 +38,76 @@ fn to_json(value: Cbor) -> Option<Value> {
     })
 }
 
+/// Writes a response. The library's writer would shorten numbers to half precision, which Smithy's specification advises
+/// against and some SDKs cannot read.
 pub(super) fn write(answer: &Answer) -> Bytes {
     let mut body = Vec::new();
-    // Writing to memory cannot fail.
-    let _infallible = ciborium::into_writer(&to_cbor(answer), &mut body);
+    write_value(answer, &mut body);
     body.into()
 }
 
-fn to_cbor(answer: &Answer) -> Cbor {
+fn write_value(answer: &Answer, body: &mut Vec<u8>) {
     match answer {
-        Answer::Text(text) => Cbor::Text(text.clone()),
-        Answer::Number(number) => Cbor::Float(*number),
-        Answer::Time(seconds) => Cbor::Tag(TIME, Box::new(Cbor::Integer((*seconds).into()))),
-        Answer::List(values) => Cbor::Array(values.iter().map(to_cbor).collect()),
-        Answer::Object(members) => {
-            Cbor::Map(members.iter().map(|(name, value)| (Cbor::Text((*name).to_owned()), to_cbor(value))).collect())
+        Answer::Text(text) => write_text(text, body),
+        Answer::Number(number) => write_double(*number, body),
+        Answer::Time(seconds) => {
+            body.push(TIME_TAG);
+            write_double(*seconds as f64, body);
         }
-        Answer::Map(entries) => {
-            Cbor::Map(entries.iter().map(|(name, value)| (Cbor::Text(name.clone()), to_cbor(value))).collect())
+        Answer::List(values) => {
+            write_head(ARRAY, values.len(), body);
+            values.iter().for_each(|value| write_value(value, body));
+        }
+        Answer::Object(members) => write_map(members, body),
+        Answer::Map(entries) => write_map(entries, body),
+    }
+}
+
+fn write_map(entries: &[(impl AsRef<str>, Answer)], body: &mut Vec<u8>) {
+    write_head(MAP, entries.len(), body);
+    for (name, value) in entries {
+        write_text(name.as_ref(), body);
+        write_value(value, body);
+    }
+}
+
+fn write_text(text: &str, body: &mut Vec<u8>) {
+    write_head(TEXT, text.len(), body);
+    body.extend_from_slice(text.as_bytes());
+}
+
+fn write_double(number: f64, body: &mut Vec<u8>) {
+    body.push(DOUBLE);
+    body.extend_from_slice(&number.to_be_bytes());
+}
+
+/// Writes a major type with a length in its shortest form (RFC 8949, §3).
+fn write_head(major: u8, length: usize, body: &mut Vec<u8>) {
+    match &(length as u64).to_be_bytes()[..] {
+        [0, 0, 0, 0, 0, 0, 0, small @ 0..24] => body.push(major | small),
+        [0, 0, 0, 0, 0, 0, 0, byte] => body.extend([major | 24, *byte]),
+        [0, 0, 0, 0, 0, 0, rest @ ..] => body.extend([major | 25].iter().chain(rest)),
+        [0, 0, 0, 0, rest @ ..] => body.extend([major | 26].iter().chain(rest)),
+        all => body.extend([major | 27].iter().chain(all)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_times_are_doubles() {
+        let written = write(&Answer::List(vec![Answer::Number(1.0), Answer::Time(2)]));
+        assert_eq!(hex::encode(written), "82fb3ff0000000000000c1fb4000000000000000");
+    }
+
+    #[test]
+    fn the_library_writes_the_same_lengths() {
+        for length in [0, 23, 24, 255, 256, 65_535, 65_536] {
+            let (text, mut expected) = ("x".repeat(length), Vec::new());
+            ciborium::into_writer(&text, &mut expected).unwrap();
+            assert_eq!(write(&Answer::Text(text)), expected, "{length}");
         }
     }
 }

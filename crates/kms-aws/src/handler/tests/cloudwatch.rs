@@ -96,7 +96,7 @@ async fn statistics_are_the_same_in_each_protocol() {
     let answer = send(&api, cbor_draft(path, &body).sign()).await;
     assert_eq!((answer.status, &answer.headers["smithy-protocol"]), (200, &HeaderValue::from_static("rpc-v2-cbor")));
     let datapoint = vec![
-        (text("Timestamp"), Cbor::Tag(1, Box::new(Cbor::Integer(MINUTE.into())))),
+        (text("Timestamp"), Cbor::Tag(1, Box::new(Cbor::Float(MINUTE as f64)))),
         (text("Sum"), Cbor::Float(2.0)),
         (text("Unit"), text("Count")),
     ];
@@ -133,7 +133,7 @@ async fn errors_have_a_code_for_each_protocol() {
     let path = "/service/GraniteServiceVersion20100801/operation/ListDashboards";
     let answer = send(&api, cbor_draft(path, &Cbor::Map(Vec::new())).sign()).await;
     let body = String::from_utf8_lossy(&answer.body);
-    assert!(body.contains("UnknownOperationException"), "{body}");
+    assert!(body.contains("com.amazonaws.cloudwatch#UnknownOperationException"), "{body}");
 
     let far = json!(MINUTE - 90_000);
     for (body, code) in [
@@ -204,10 +204,11 @@ async fn pages_of_metric_data_have_each_value_once() {
         json!({"Metric": metric, "Period": 60, "Stat": "Sum"})
     };
     let queries = json!([
-        {"Id": "d", "MetricStat": metric("NumberOfDecryptCalls"), "Label": "Decrypted"},
+        {"Id": "d", "MetricStat": metric("NumberOfDecryptCalls"), "Label": "Decrypted", "AccountId": "111122223333"},
         {"Id": "hidden", "MetricStat": metric("NumberOfEncryptRequests"), "ReturnData": false},
         {"Id": "e", "MetricStat": metric("NumberOfEncryptRequests")},
         {"Id": "none", "MetricStat": metric("Nonsense")},
+        {"Id": "other", "MetricStat": metric("NumberOfDecryptCalls"), "AccountId": "444455556666"},
     ]);
     let body = json!({"MetricDataQueries": queries, "StartTime": MINUTE - 60, "EndTime": MINUTE + 60});
     let whole = ask(&api, "GetMetricData", body.clone()).await.json();
@@ -219,6 +220,7 @@ async fn pages_of_metric_data_have_each_value_once() {
         result("d", "Decrypted", &[1.0]),
         result("e", "NumberOfEncryptRequests", &[2.0]),
         result("none", "Nonsense", &[]),
+        with(result("other", "NumberOfDecryptCalls", &[]), "StatusCode", json!("Forbidden")),
     ];
     assert_eq!(whole, json!({"MetricDataResults": results, "Messages": []}));
     let mut paged = with(body.clone(), "MaxDatapoints", json!(1));

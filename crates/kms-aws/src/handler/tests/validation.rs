@@ -93,3 +93,15 @@ async fn lengths_are_counted_in_utf16_units() {
         assert_eq!(answer.outcome.code, Some(expected));
     }
 }
+
+#[tokio::test]
+async fn a_key_id_is_ascii_and_not_empty() {
+    for (key_id, errors) in [("", "2 validation errors"), ("alias/ü", "1 validation error")] {
+        let answer =
+            super::call(&super::api(), "DescribeKey", serde_json::json!({"KeyId": key_id}).to_string().as_bytes())
+                .await
+                .json();
+        let message = answer["message"].as_str().unwrap();
+        assert!(message.starts_with(errors) && message.ends_with(r"pattern: ^\p{ASCII}+$"), "{message}");
+    }
+}
