@@ -213,7 +213,7 @@ tests:
           - exp_labels: {severity: warning, job: meridian, instance: us, certificate: api}
             exp_annotations:
               summary: "the api certificate of us expires in 10d 0h 0m 0s"
-              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. authority affects every Region. Replace it and restart the node."
+              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
       - eval_time: 1m
         alertname: MeridianResidencyRefused
         exp_alerts:

@@ -176,4 +176,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. authority affects every Region. Replace it and restart the node."
+          description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."

@@ -141,3 +141,21 @@ async fn a_check_and_a_start_name_the_wrong_file() {
     refusal("etc/node.pem");
     assert_eq!(std::fs::read_dir(machine.path("data")).unwrap().count(), 0, "nothing was written");
 }
+
+#[tokio::test]
+async fn secrets_may_be_mounted_as_in_a_pod_and_the_data_directory_must_be_writable() {
+    let machine = Machine::new();
+    std::fs::create_dir(machine.path("etc/..data")).unwrap();
+    machine.own(&machine.path("etc/..data"), 0o755, 0);
+    for name in ["principals.toml", "node-key.pem"] {
+        let (link, mounted) = (machine.path("etc").join(name), machine.path("etc/..data").join(name));
+        std::fs::rename(&link, &mounted).unwrap();
+        std::os::unix::fs::symlink(Path::new("..data").join(name), &link).unwrap();
+        machine.own(&mounted, 0o440, 0);
+    }
+    assert_eq!(machine.check(), (Some(0), String::new()));
+    set_mode(&machine.path("etc/..data/principals.toml"), 0o444);
+    machine.own(&machine.path("data"), 0o555, 0);
+    let (code, text) = machine.check();
+    assert!(code == Some(64) && text.contains("has mode 0444") && text.contains("this user cannot write to"), "{text}");
+}

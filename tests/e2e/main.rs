@@ -28,6 +28,8 @@ mod identity;
 mod identity_audit;
 mod installed;
 mod installed_service;
+mod ipv6;
+mod issuer_keys;
 mod long_absence;
 mod lost_disk;
 mod lost_majority;

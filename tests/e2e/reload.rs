@@ -110,7 +110,7 @@ async fn a_file_that_cannot_be_used_changes_nothing_and_is_reported() {
     let text = json!(reported).to_string();
     assert!(text.contains(principals) && text.contains(certificate) && !text.contains("never shown"), "{text}");
     let table = cluster.cli(&["status"]).await.done().stdout;
-    assert!(table.contains("us-east-1 could not read a file again and uses its former contents: "), "{table}");
+    assert!(table.contains("us-east-1 cannot use a file, and keeps its former contents if it had any: "), "{table}");
     assert!(cluster.log(US).contains("a file could not be read again; its former contents stay in force"));
 
     std::fs::write(file(principals), &good[0]).unwrap();

@@ -11,14 +11,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 const ROLE: &str = "arn:aws:iam::111122223333:role/deploy";
 const JOB: &str = "repo:shop:main";
 
-fn element(answer: &RawResponse, name: &str) -> String {
+pub(crate) fn element(answer: &RawResponse, name: &str) -> String {
     let body = String::from_utf8(answer.body.clone()).unwrap();
     let (_, rest) = body.split_once(&format!("<{name}>")).unwrap_or_else(|| panic!("no {name} in {body}"));
     rest.split_once("</").unwrap().0.to_owned()
 }
 
 /// Returns a request without a signature, as the SDKs send it for `AWS_WEB_IDENTITY_TOKEN_FILE`.
-async fn assume(address: &str, token: &str) -> RawResponse {
+pub(crate) async fn assume(address: &str, token: &str) -> RawResponse {
     let form = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={ROLE}&RoleSessionName=job&WebIdentityToken={token}"
     );

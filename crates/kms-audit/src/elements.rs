@@ -10,6 +10,8 @@ use std::borrow::Cow;
 const TEXT_BYTES_MAX: usize = 8 * 1024;
 /// Longest policy document, in bytes as written: 32 KiB, plus escapes of quotation marks.
 const POLICY_BYTES_MAX: usize = 48 * 1024;
+/// Longest policy document that is recorded with its indentation, in bytes.
+const POLICY_AS_GIVEN_BYTES_MAX: usize = 32 * 1024;
 
 /// Values of `requestParameters`, `responseElements` or `additionalEventData`.
 ///
@@ -113,6 +115,10 @@ impl<'a> Elements<'a> {
         for (member, value) in &self.0 {
             let name = member.name();
             match value {
+                // Indentation must not push statements out of the record. JSON has no line break within a text.
+                Value::Text(text) if text.len() > POLICY_AS_GIVEN_BYTES_MAX && member.is_policy() => {
+                    line.text(name, &text.lines().map(str::trim_ascii).collect::<String>(), POLICY_BYTES_MAX);
+                }
                 Value::Text(text) => line.text(name, text, bytes_max(*member)),
                 Value::Number(number) => line.number(name, *number),
                 Value::Flag(flag) => line.flag(name, *flag),
@@ -157,6 +163,15 @@ fn bytes_max(member: Member) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_policy_loses_its_indentation_and_not_its_end() {
+        let policy = format!("[\n{}\"last one\"]", "          1,\r\n".repeat(5_000));
+        let mut line = JsonLine::open_line();
+        Elements::new().text(Member::POLICY, policy).write(&mut line);
+        let written = line.into_text();
+        assert!(written.contains(r#"1,1,\"last one\"]"#), "{written}");
+    }
 
     #[test]
     fn members_are_written_in_the_order_of_their_names() {

@@ -155,7 +155,7 @@ impl Api {
                 answered.map_err(|fault| Failure::of_cloud_watch(&fault, form, request_id))
             }
             AwsService::Sts => {
-                let answered = self.answer_query(&parts, &body, &mut request);
+                let answered = Box::pin(self.answer_query(&parts, &body, &mut request)).await;
                 answered.map_err(|fault| Failure::of_query(&fault, request_id))
             }
         };
@@ -271,8 +271,8 @@ impl Api {
         operation.run(region, &caller, protocol, parts, body, &mut request.record.parameters).await
     }
 
-    /// Executes a request to STS. It never waits, because all its data is in this Region.
-    fn answer_query(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, StsFault> {
+    /// Executes a request to STS. It never waits for another Region.
+    async fn answer_query(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, StsFault> {
         if !AwsService::Sts.serves(parts) {
             return Err(WireError::UnknownOperation.into());
         }
@@ -281,7 +281,7 @@ impl Api {
         claims::note_action(&mut request.record, AwsService::Sts, named.unwrap_or_default());
         let operation = form.as_ref().map_err(StsFault::clone).and_then(StsOperation::of);
         let caller = if let (Ok(form), Ok(StsOperation::AssumeRoleWithWebIdentity)) = (&form, &operation) {
-            self.admit_token(form, request)?
+            self.admit_token(form, request).await?
         } else {
             match self.admit(AwsService::Sts, parts, body, request) {
                 // AWS determines the operation first, because some operations need no signature.
@@ -320,11 +320,11 @@ impl Api {
     }
 
     /// Authenticates a request by the token of an identity provider and stores the caller in the record.
-    fn admit_token(&self, form: &Form, request: &mut InProgress) -> Result<Caller, StsFault> {
+    async fn admit_token(&self, form: &Form, request: &mut InProgress) -> Result<Caller, StsFault> {
         request.outcome.operation = Some(ApiOperation::Sts(StsOperation::AssumeRoleWithWebIdentity));
         let token = WebIdentityRequest::read(form)?;
         request.record.parameters = token.shown();
-        let identity = token.authenticate(&self.gate.principals.token_issuers(), self.gate.clock.now())?;
+        let identity = token.authenticate(&self.gate.principals, self.gate.clock.now()).await?;
         Ok(request.authenticated(Arc::new(identity)))
     }
 }

@@ -11,6 +11,7 @@ mod cloudwatch;
 mod error;
 mod handler;
 mod header_text;
+mod issuer_keys;
 mod json;
 mod next_token;
 mod operations;
@@ -25,6 +26,7 @@ pub use cloudwatch::{
 };
 pub use error::{ErrorRow, Fault, MessageMember, WireError};
 pub use handler::{Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Outcome, Protocol, RequestIds, RequestKind, refusal};
+pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
 pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault};

@@ -1,12 +1,15 @@
 //! The principals that can authenticate: access keys, their secrets and identities.
 
+use crate::IssuerKeys;
 use crate::session_cache::SessionCache;
 use crate::sigv4::SigningKeys;
 use arc_swap::ArcSwap;
-use kms_service::{DirectoryKey, Identity, SecretAccessKey, SessionFault, Sessions, TokenIssuers};
+use kms_service::{
+    DirectoryKey, Identity, SecretAccessKey, SessionFault, Sessions, TokenError, TokenIssuers, WebIdentity,
+};
 use kms_types::{AccountId, Timestamp};
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 
 /// One principal and its long-term credentials.
 #[derive(Clone, Debug)]
@@ -44,6 +47,7 @@ pub struct Principals {
     directory: DirectoryEntries,
     sessions: Option<SessionCache>,
     token_issuers: ArcSwap<TokenIssuers>,
+    issuer_keys: OnceLock<Weak<dyn IssuerKeys>>,
 }
 
 /// The access key may be valid, but this Region's data about it is too old.
@@ -69,7 +73,7 @@ impl Principals {
     pub fn new(principals: impl IntoIterator<Item = Principal>) -> Result<Self, DuplicateAccessKey> {
         let bootstrap = ArcSwap::from_pointee(entries(principals)?);
         let (directory, token_issuers) = (DirectoryEntries::new(), ArcSwap::default());
-        Ok(Self { bootstrap, directory, sessions: None, token_issuers })
+        Ok(Self { bootstrap, directory, sessions: None, token_issuers, issuer_keys: OnceLock::new() })
     }
 
     /// Replaces the accepted token issuers. Initially there are none.
@@ -77,9 +81,29 @@ impl Principals {
         self.token_issuers.store(Arc::new(issuers));
     }
 
-    /// Returns the accepted token issuers.
-    pub(crate) fn token_issuers(&self) -> Arc<TokenIssuers> {
-        self.token_issuers.load_full()
+    /// Sets the source that calls [`Self::trust_token_issuers`]. Only the first call has an effect.
+    pub fn get_issuer_keys_from(&self, source: Weak<dyn IssuerKeys>) {
+        self.issuer_keys.get_or_init(|| source);
+    }
+
+    /// Verifies the token of an identity provider. If no key verifies it, tries once more with the issuer's newest keys.
+    pub(crate) async fn verify_token(&self, token: &str, now: Timestamp) -> Result<WebIdentity, TokenError> {
+        let issuers = self.token_issuers.load_full();
+        let error = match issuers.verify(token, now) {
+            // A provider may also replace a key under its former ID.
+            Err(error @ (TokenError::UnknownKey | TokenError::Signature)) => error,
+            outcome => return outcome,
+        };
+        let source = self.issuer_keys.get().and_then(Weak::upgrade);
+        let (Some(source), Some(key)) = (source, issuers.key_of(token)) else { return Err(error) };
+        if error == TokenError::UnknownKey {
+            source.report_unknown(&key);
+        }
+        // A fetch may have ended since the first try.
+        if source.refresh(&key.issuer).await || !Arc::ptr_eq(&issuers, &self.token_issuers.load()) {
+            return self.token_issuers.load().verify(token, now);
+        }
+        Err(error)
     }
 
     /// Replaces all principals. Authenticated requests continue.

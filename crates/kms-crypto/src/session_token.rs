@@ -12,7 +12,7 @@
 
 mod claims;
 
-pub use claims::{SessionClaims, SessionTags};
+pub use claims::{FederatedClaims, SessionClaims, SessionTags};
 
 use crate::aead::{Cipher, NONCE_BYTES, TAG_BYTES};
 use crate::kdf::{derive, fields};

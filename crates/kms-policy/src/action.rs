@@ -342,6 +342,15 @@ impl ActionSet {
         self.0 & (1 << action as u128) != 0
     }
 
+    /// Returns whether the sets have an action in common.
+    pub(crate) const fn meets(self, other: Self) -> bool {
+        self.0 & other.0 != 0
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        !Action::all().any(|action| self.contains(action))
+    }
+
     pub(crate) fn insert(&mut self, action: Action) {
         self.0 |= 1 << action as u128;
     }

@@ -45,7 +45,11 @@ impl Condition {
             }
         }
         if conditions.len() > CONDITIONS_MAX {
-            return Err(PolicyError::InvalidElement("Condition"));
+            return Err(PolicyError::TooLong {
+                what: "conditions in a statement",
+                size: conditions.len(),
+                limit: CONDITIONS_MAX,
+            });
         }
         Ok(conditions)
     }
@@ -81,6 +85,17 @@ impl Condition {
     pub(crate) fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         let in_values = self.values.iter().flat_map(Value::patterns).flat_map(Pattern::keys);
         std::iter::once(&self.key).chain(in_values)
+    }
+
+    /// Returns the condition key if the condition holds for every request without it.
+    pub(crate) fn key_that_may_be_absent(&self) -> Option<&ConditionKey> {
+        let holds = match self.operator {
+            Operator { comparison: Comparison::Null, .. } => self.values.contains(&Value::Boolean(true)),
+            Operator { if_exists: true, .. } | Operator { quantifier: Some(Quantifier::All), .. } => true,
+            Operator { quantifier: Some(Quantifier::Any), .. } => false,
+            Operator { quantifier: None, negated, .. } => negated,
+        };
+        holds.then_some(&self.key)
     }
 
     /// Evaluates the condition for a request, in a statement of this effect.

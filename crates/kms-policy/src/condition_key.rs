@@ -3,12 +3,16 @@
 //! A key of `kms:` that does not exist is refused when a document is parsed: a Deny with it would never apply, and its
 //! author would not notice. AWS adds global keys (`aws:`) from time to time, so an unknown one is not an error here:
 //! `Statement::parse` decides by the statement's effect. Keys of other services are accepted and have no value here.
+//! [`ConditionKey::is_unsupplied`] finds the remaining keys that a statement seems to test but never gets.
 
+mod claim;
 mod table;
 
+pub(crate) use claim::Claim;
 pub(crate) use table::NamedKey;
 
 use crate::action::{ActionSet, ON_ROLES};
+use crate::document::DocumentKind;
 use std::borrow::Cow;
 
 /// A condition key. Names are compared without case.
@@ -28,7 +32,9 @@ pub(crate) enum ConditionKey {
     RoleTag(Box<str>),
     /// `kms:RecipientAttestation:…`, with the name of the measurement in lower case.
     RecipientAttestation(Box<str>),
-    /// A key of another service, or one that no request to this service has; in lower case.
+    /// A claim of an identity provider's token. Keys of other services have the same form, and never a value.
+    Claim(Claim),
+    /// A key of `sts:` or `iam:`, or a key of `aws:` or `kms:` that no request to this service has; in lower case.
     Elsewhere(Box<str>),
     /// A global key that this version does not know, as written.
     Unknown(Box<str>),
@@ -73,11 +79,8 @@ impl ConditionKey {
             "kms" => rest(RECIPIENT_ATTESTATION).is_some(),
             "aws" if table::AWS_ELSEWHERE.contains(&key) => true,
             "aws" => return (!key.is_empty()).then(|| Self::Unknown(name.into())),
-            // Identity providers are vendors too; their names contain dots and slashes.
-            _ => {
-                let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-                !vendor.is_empty() && vendor.chars().all(is_part) && !key.is_empty()
-            }
+            "sts" | "iam" => !key.is_empty(),
+            _ => return Claim::parse(&lower).map(Self::Claim),
         };
         exists.then(|| Self::Elsewhere(lower.into_boxed_str()))
     }
@@ -92,7 +95,34 @@ impl ConditionKey {
             Self::ResourceTag(name) => Cow::Owned(format!("{RESOURCE_TAG}{name}")),
             Self::RoleTag(name) => Cow::Owned(format!("{ROLE_TAG}{name}")),
             Self::RecipientAttestation(name) => Cow::Owned(format!("{RECIPIENT_ATTESTATION}{name}")),
+            Self::Claim(claim) => Cow::Borrowed(claim.key()),
             Self::Elsewhere(name) | Self::Unknown(name) => Cow::Borrowed(name),
+        }
+    }
+
+    /// Returns whether requests for these actions never have the key although they could: a claim that sessions do not
+    /// keep, or a key of `sts:` that is misspelt or belongs to other operations.
+    pub(crate) fn is_unsupplied(&self, kind: DocumentKind, actions: ActionSet) -> bool {
+        match self {
+            Self::Claim(claim) if claim.is_of_provider() && !claim.stays_with_session() => {
+                !actions.is_empty() && (kind != DocumentKind::Trust || !actions.meets(table::WITH_TOKEN))
+            }
+            // AWS has it for other operations only, but it looks like a limit on `DurationSeconds` of AssumeRole.
+            Self::Elsewhere(name) if &**name == "sts:durationseconds" => actions.meets(ON_ROLES),
+            Self::Elsewhere(name) => {
+                !actions.is_empty() && name.strip_prefix("sts:").is_some_and(table::is_unknown_to_sts)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether versions before format level 7 take the key for absent in requests that they accept.
+    pub(crate) fn is_new(&self) -> bool {
+        match self {
+            Self::Named(NamedKey::FederatedProvider | NamedKey::Referer) => true,
+            Self::Claim(claim) => claim.is_of_provider() && !claim.stays_with_session(),
+            Self::Elsewhere(name) => matches!(&**name, "sts:roleauthorizedbyidp" | "iam:awsservicename"),
+            _ => false,
         }
     }
 
@@ -112,7 +142,7 @@ impl ConditionKey {
         match self {
             Self::Named(named) => named.actions(),
             Self::EncryptionContext(_) => table::WITH_ENCRYPTION_CONTEXT,
-            Self::PrincipalTag(_) | Self::Elsewhere(_) => table::EVERY_ACTION,
+            Self::PrincipalTag(_) | Self::Claim(_) | Self::Elsewhere(_) => table::EVERY_ACTION,
             Self::RequestTag(_) => table::WITH_TAGS,
             Self::ResourceTag(_) => table::WITH_RESOURCE_TAGS,
             Self::RoleTag(_) => ON_ROLES,
@@ -165,6 +195,7 @@ mod tests {
             ("iam:ResourceTag/Team", "iam:resourcetag/team"),
             ("sts:ExternalId", "sts:externalid"),
             ("oidc.example.com/id/AB:sub", "oidc.example.com/id/ab:sub"),
+            ("oidc.example.com:8443/id:Sub", "oidc.example.com:8443/id:sub"),
         ];
         for (name, expected) in cases {
             assert_eq!(ConditionKey::parse(name).map(|key| key.name().into_owned()).as_deref(), Some(expected));

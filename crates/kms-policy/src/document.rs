@@ -5,10 +5,10 @@ use crate::PolicyError;
 use crate::json::Json;
 use crate::statement::Statement;
 use crate::warning::{Doubt, PolicyWarning, Reading};
-use kms_types::{NameEpoch, Partition};
+use kms_types::{NameEpoch, Partition, limits};
 
 /// Largest document, in bytes; longer ones are refused before they are read.
-pub const DOCUMENT_BYTES_MAX: usize = 131_072;
+pub const DOCUMENT_BYTES_MAX: usize = limits::DIRECTORY_POLICY_BYTES_MAX;
 
 /// Most question marks in a document. Each one is a wildcard and can cost a pass over the compared text.
 const QUESTION_MARKS_MAX: usize = 1_000;
@@ -91,9 +91,10 @@ impl PolicyDocument {
     }
 
     fn read(text: &str, kind: DocumentKind, mut reading: Reading) -> Result<Self, PolicyError> {
-        if text.len() > DOCUMENT_BYTES_MAX || text.bytes().filter(|byte| *byte == b'?').count() > QUESTION_MARKS_MAX {
-            return Err(PolicyError::TooLong);
-        }
+        let check =
+            |what, size, limit| if size > limit { Err(PolicyError::TooLong { what, size, limit }) } else { Ok(()) };
+        check("bytes", text.len(), DOCUMENT_BYTES_MAX)?;
+        check("question marks", text.matches('?').count(), QUESTION_MARKS_MAX)?;
         let json = Json::parse(Self::text_to_store(text)).map_err(|error| PolicyError::NotJson(error.to_string()))?;
         let Json::Object(members) = json else { return Err(PolicyError::NotAnObject) };
         let listed = members.iter().find_map(|(name, value)| (name == "Statement").then_some(value));
@@ -127,6 +128,13 @@ impl PolicyDocument {
             return Err(PolicyError::DuplicateSid);
         }
         Ok(Self { statements, warnings: reading.into_warnings(), names: NameEpoch::FIRST })
+    }
+
+    /// Returns the key of a guard that versions before format level 7 accept but never apply.
+    #[must_use]
+    pub fn new_guard(&self) -> Option<String> {
+        let mut keys = self.statements.iter().flat_map(Statement::guarding_keys);
+        keys.find(|key| key.is_new()).map(|key| key.name().into_owned())
     }
 
     /// Sets the epoch at which the document was written: its names mean the principals that had them then.

@@ -3,9 +3,16 @@
 /// Why a document is refused. AWS KMS returns `MalformedPolicyDocumentException` unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyError {
-    /// Longer than [`crate::DOCUMENT_BYTES_MAX`], or with more than 1,000 question marks.
-    #[error("Policy document is too long.")]
-    TooLong,
+    /// Beyond a limit on bytes, question marks or conditions.
+    #[error("Policy document is too long: it has {size} {what}, and the limit is {limit}.")]
+    TooLong {
+        /// What is counted.
+        what: &'static str,
+        /// The document's number.
+        size: usize,
+        /// The largest accepted number.
+        limit: usize,
+    },
     /// Not JSON, or an object that names a member twice. Carries the reason with line and column.
     #[error("Policy document is not valid JSON: {0}.")]
     NotJson(String),
@@ -60,6 +67,15 @@ pub enum PolicyError {
     /// A condition key of `kms:` that does not exist, or one of `aws:` that is unknown here, in a Deny.
     #[error("Policy has an invalid condition key: {0}")]
     ConditionKey(String),
+    /// A guard with a condition key that the statement's requests never have.
+    #[error(
+        "Requests for the actions of this statement never have the condition key {0}, so its condition would exclude \
+         no request. Sessions keep only the claims sub, aud and amr; test other claims in the role's trust policy."
+    )]
+    UnsuppliedClaim(String),
+    /// A guard with a key of `sts:` that does not exist, or not for the statement's actions.
+    #[error("Requests for the actions of this statement never have the condition key {0}.")]
+    UnsuppliedKey(String),
     /// A condition key that has no effect in a key policy.
     #[error("Condition key {0} is effective in IAM policies only.")]
     IdentityConditionKey(String),

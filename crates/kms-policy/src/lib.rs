@@ -39,6 +39,6 @@ pub use grant::{GrantConstraints, GrantTerms};
 pub use lockout::may_put_next_policy;
 pub use principal::{Principal, PrincipalKind};
 pub use principal_text::with_principals;
-pub use request::{Facts, KeyFacts, MultiRegionKeyType, Names, Pairs, RequestContext};
+pub use request::{Facts, KeyFacts, MultiRegionKeyType, Names, Pairs, RequestContext, TokenFacts};
 pub use retirement::{RetirableGrant, decide_on_retirement};
 pub use warning::PolicyWarning;

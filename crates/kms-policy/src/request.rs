@@ -6,10 +6,12 @@ mod circumstances;
 mod facts;
 mod key_facts;
 mod parameters;
+mod token_facts;
 
 pub(crate) use facts::Fact;
 pub use facts::{Facts, Names, Pairs};
 pub use key_facts::{KeyFacts, MultiRegionKeyType};
+pub use token_facts::TokenFacts;
 
 use crate::action::Action;
 use crate::condition_key::{ConditionKey, NamedKey, equals_lowercase};
@@ -87,9 +89,9 @@ impl<'a> RequestContext<'a> {
         self
     }
 
-    /// Sets the grant that CreateGrant creates (other actions ignore it): `kms:GranteePrincipal` or
+    /// Sets the grant that CreateGrant creates: `kms:GranteePrincipal` or
     /// `kms:GranteeServicePrincipal`, `kms:GrantOperations`, `kms:GrantConstraintType`, `kms:GrantConstraintSourceArn`,
-    /// and the pairs of its constraints as the encryption context.
+    /// and the pairs of its constraints as the encryption context. RetireGrant has the constraints of its grant.
     #[must_use]
     pub const fn new_grant(mut self, terms: &'a GrantTerms<'a>) -> Self {
         self.new_grant = Some(terms);
@@ -155,6 +157,7 @@ impl<'a> RequestContext<'a> {
             ConditionKey::RequestTag(tag) => visit_tag(self.parameters.tags, tag, see),
             ConditionKey::ResourceTag(tag) | ConditionKey::RoleTag(tag) => visit_tag(self.resource_tags, tag, see),
             ConditionKey::RecipientAttestation(name) => visit_tag(self.recipient_attestation, name, see),
+            ConditionKey::Claim(claim) => self.circumstances.token.is_some_and(|token| token.visit(claim, see)),
             ConditionKey::Elsewhere(_) | ConditionKey::Unknown(_) => false,
         };
         is_present || self.other.is_some_and(|facts| facts.visit(key, see))
@@ -222,8 +225,8 @@ impl<'a> RequestContext<'a> {
 
     /// Visits the pairs of the encryption context. `None` instead of a pair means too many pairs.
     fn visit_pairs(&self, mut see: impl FnMut(Option<(&str, &str)>)) {
-        // CreateGrant has no encryption context. The constraints of its grant replace it.
-        if self.action == Action::CreateGrant {
+        // These two have no encryption context. The constraints of their grant replace it.
+        if matches!(self.action, Action::CreateGrant | Action::RetireGrant) {
             self.new_grant.iter().flat_map(|terms| terms.constraints.pairs()).for_each(|pair| see(Some(pair)));
             return;
         }

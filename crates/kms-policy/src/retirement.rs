@@ -32,7 +32,7 @@ pub fn decide_on_retirement(
     key: &KeyResource<'_>,
     grant: &RetirableGrant<'_>,
 ) -> Decision {
-    let context = request.context.on_resource_of(*key.account);
+    let context = request.context.on_resource_of(*key.account).new_grant(&grant.terms);
     let request = &AccessRequest { context: &context, ..*request };
     let principal = context.principal();
     if context.action() != Action::RetireGrant {

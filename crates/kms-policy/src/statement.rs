@@ -108,14 +108,40 @@ impl Statement {
             statement.actions = ActionSet::default();
             reading.doubt(|| Some(Doubt::UnknownKey(key)));
         }
+        statement.check_supply(kind, reading)?;
         Ok(statement)
+    }
+
+    /// Refuses a guard with a key that the statement's requests never have. Any other use of such a key allows less
+    /// than it seems to, and gets a warning.
+    fn check_supply(&self, kind: DocumentKind, reading: &mut Reading) -> Result<(), PolicyError> {
+        let is_unsupplied = |key: &&ConditionKey| key.is_unsupplied(kind, self.actions);
+        match self.guarding_keys().find(is_unsupplied) {
+            Some(key @ ConditionKey::Claim(_)) => reading.refuse(PolicyError::UnsuppliedClaim(key.name().into())),
+            Some(key) => reading.refuse(PolicyError::UnsuppliedKey(key.name().into())),
+            None => {
+                reading.doubt(|| self.keys().find(is_unsupplied).map(|key| Doubt::UnsuppliedKey(key.name().into())));
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the keys that exclude requests only if they are supplied: those of a Deny, and those of an Allow whose
+    /// condition holds without them.
+    pub(crate) fn guarding_keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        let of_deny = self.keys().filter(|_| self.effect == Effect::Deny);
+        let all = of_deny.chain(self.conditions.iter().filter_map(Condition::key_that_may_be_absent));
+        all.filter(|_| !self.actions.is_empty())
+    }
+
+    /// Returns the keys of all conditions and variables.
+    fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        self.conditions.iter().flat_map(Condition::keys).chain(self.resources.patterns().flat_map(Pattern::keys))
     }
 
     /// Returns a global condition key in a condition or a variable that this version does not know.
     fn unknown_key(&self) -> Option<String> {
-        let of_resources = self.resources.patterns().flat_map(Pattern::keys);
-        let mut keys = self.conditions.iter().flat_map(Condition::keys).chain(of_resources);
-        keys.find_map(|key| match key {
+        self.keys().find_map(|key| match key {
             ConditionKey::Unknown(name) => Some(name.to_string()),
             _ => None,
         })
@@ -227,6 +253,7 @@ fn parse_resources(value: &Json, syntax: Syntax, reading: &mut Reading) -> Resul
 /// Returns the actions that the patterns match, ignoring case. Variables are not resolved.
 fn parse_actions(value: &Json, reading: &mut Reading) -> Result<ActionSet, PolicyError> {
     let mut set = ActionSet::default();
+    let names: Vec<(Action, String)> = Action::all().map(|it| (it, it.as_str().to_ascii_lowercase())).collect();
     for text in texts(value, "Action")? {
         let has_form = text.split_once(':').is_some_and(|(vendor, name)| {
             let letters = |text: &str| {
@@ -240,9 +267,9 @@ fn parse_actions(value: &Json, reading: &mut Reading) -> Result<ActionSet, Polic
         }
         let pattern = Pattern::glob(&text.to_ascii_lowercase(), Syntax { variables: false, identity_keys: false })?;
         let mut is_known = false;
-        for action in Action::all() {
-            if pattern.matches_plainly(&action.as_str().to_ascii_lowercase()) {
-                set.insert(action);
+        for (action, name) in &names {
+            if pattern.matches_plainly(name) {
+                set.insert(*action);
                 is_known = true;
             }
         }

@@ -42,6 +42,8 @@ pub(crate) enum Doubt {
     Misspelt(String, Action),
     #[error("the condition key {0} is not known here, so the statement allows nothing")]
     UnknownKey(String),
+    #[error("requests for these actions never have the condition key {0}")]
+    UnsuppliedKey(String),
     #[error("new documents with this are refused: {0}")]
     Outdated(PolicyError),
     #[error("the document cannot be read, so it denies everything: {0}")]

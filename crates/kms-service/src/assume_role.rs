@@ -3,7 +3,7 @@
 
 use crate::authorise::Resource;
 use crate::{Authenticated, Caller, IdentityKind, KmsError, KnownRole, Service, Sessions};
-use kms_crypto::{SESSION_TOKEN_BYTES_MAX, SecretAccessKey, SessionClaims, SessionTags};
+use kms_crypto::{FederatedClaims, SESSION_TOKEN_BYTES_MAX, SecretAccessKey, SessionClaims, SessionTags};
 use kms_policy::{Action, DocumentKind, Facts, Pairs, PolicyDocument};
 use kms_types::Timestamp;
 use kms_web_identity::WebIdentity;
@@ -17,6 +17,8 @@ const DURATION_SECONDS_DEFAULT: u32 = 3_600;
 const CHAINED_SECONDS_MAX: u32 = 3_600;
 /// Most bytes of session policy and session tags together. The rest of a token is for its other members.
 const PACKED_BYTES_MAX: usize = SESSION_TOKEN_BYTES_MAX - 2_048;
+/// Bytes of that rest for the claims of a web identity token. Longer claims count as packed.
+const FEDERATED_BYTES: usize = 1_024;
 
 /// The request; its members meet the constraints of the API model.
 #[derive(Clone, Debug, Default)]
@@ -121,7 +123,13 @@ impl Service {
         let role = role.ok_or(AssumeRoleError::Internal)?;
         let chained = matches!(caller.identity.kind, IdentityKind::Session { .. });
         let seconds = duration(&request, role.entry.max_session_seconds, chained)?;
-        let packed_policy_size = packed_size(&request)?;
+        let federated = web_identity(&caller).map(|identity| FederatedClaims {
+            provider: identity.provider().to_owned(),
+            subject: identity.subject().to_owned(),
+            audience: identity.audience().to_owned(),
+            methods: identity.methods().to_vec(),
+        });
+        let packed_policy_size = packed_size(&request, federated.as_ref())?;
         let keys = identities.session_keys();
         let (epoch, key) = keys.last_key_value().ok_or(AssumeRoleError::Unconfirmed)?;
         let internal = |_| AssumeRoleError::Internal;
@@ -142,6 +150,7 @@ impl Service {
             issued_at,
             expires_at: issued_at.plus(Duration::from_secs(seconds.into())),
             chained,
+            federated,
         };
         let session = role.session(&claims.session_name, issued_at);
         let session_token = sessions.keyring().seal_session(*epoch, key, &claims).map_err(internal)?;
@@ -172,11 +181,13 @@ impl Service {
             ("sts:SourceIdentity", source_identity),
         ];
         let given = given.into_iter().filter_map(|(key, value)| Some((key, value?)));
-        let (action, facts) = match &caller.identity.kind {
-            IdentityKind::Federated(identity) => (Action::AssumeRoleWithWebIdentity, facts_of(identity)),
-            IdentityKind::Root | IdentityKind::User | IdentityKind::Session { .. } => {
-                (Action::AssumeRole, Facts::default())
+        let (action, facts) = match web_identity(caller) {
+            Some(identity) => {
+                let is_named = identity.names_role(&request.role_arn) == Some(true);
+                let facts = Facts::default().with("sts:RoleAuthorizedByIdp", [is_named.to_string()]);
+                (Action::AssumeRoleWithWebIdentity, facts)
             }
+            None => (Action::AssumeRole, Facts::default()),
         };
         let facts = given.fold(facts, |facts, (key, value)| facts.with(key, [value]));
         let facts = match &request.transitive_tag_keys {
@@ -197,13 +208,11 @@ impl Service {
     }
 }
 
-/// Returns the condition keys of a token (IAM User Guide, "Available keys for AWS OIDC federation").
-fn facts_of(identity: &WebIdentity) -> Facts {
-    let key = |name: &str| format!("{}:{name}", identity.provider());
-    let facts = Facts::default().with(&key("sub"), [identity.subject()]).with(&key("aud"), [identity.audience()]);
-    match identity.methods() {
-        [] => facts,
-        methods => facts.with(&key("amr"), methods.iter().map(String::as_str)),
+/// Returns the verified token of a caller that has one in place of a signature.
+fn web_identity(caller: &Caller) -> Option<&WebIdentity> {
+    match &caller.identity.kind {
+        IdentityKind::Federated(identity) => Some(identity),
+        IdentityKind::Root | IdentityKind::User | IdentityKind::Session { .. } => None,
     }
 }
 
@@ -254,14 +263,21 @@ fn duration(request: &AssumeRoleRequest, role_max: u32, chained: bool) -> Result
 }
 
 /// Checks the session policy. Returns the used part of the space for policy and tags, in percent.
-fn packed_size(request: &AssumeRoleRequest) -> Result<Option<u64>, AssumeRoleError> {
+fn packed_size(
+    request: &AssumeRoleRequest,
+    federated: Option<&FederatedClaims>,
+) -> Result<Option<u64>, AssumeRoleError> {
     if let Some(text) = &request.policy {
         PolicyDocument::parse(text, DocumentKind::Identity)
             .map_err(|error| AssumeRoleError::MalformedPolicy(error.to_string()))?;
     }
     // Each tag also takes 8 bytes for the lengths of its key and value.
     let tags = request.tags.iter().map(|(key, value)| key.len() + value.len() + 8);
-    let bytes = tags.sum::<usize>() + request.policy.as_ref().map_or(0, String::len);
+    let claims = federated.map_or(0, |FederatedClaims { provider, subject, audience, methods }| {
+        [provider, subject, audience].into_iter().chain(methods).map(|text| text.len() + 4).sum::<usize>()
+    });
+    let policy = request.policy.as_ref().map_or(0, String::len);
+    let bytes = tags.sum::<usize>() + policy + claims.saturating_sub(FEDERATED_BYTES);
     let percent = u64::try_from((bytes * 100).div_ceil(PACKED_BYTES_MAX)).unwrap_or(u64::MAX);
     if percent > 100 {
         return Err(AssumeRoleError::PackedPolicyTooLarge(percent));

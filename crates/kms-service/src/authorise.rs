@@ -78,9 +78,12 @@ fn with_identity<'a>(context: RequestContext<'a>, identity: &'a Identity) -> Req
     if !identity.tags.is_empty() {
         context = context.principal_tags(Pairs::of_map(&identity.tags));
     }
-    // A principal of the principals file has no unique ID. Its `principal_id` is its ARN.
-    if identity.principal_id != identity.arn {
+    // As `UserId` of GetCallerIdentity. A principal of the principals file has its ARN in place of a unique ID.
+    if !matches!(identity.kind, IdentityKind::Root) {
         context = context.user_id(&identity.principal_id);
+    }
+    if let Some(token) = &identity.token {
+        context = context.token(token);
     }
     match &identity.kind {
         // Sessions begin without a second factor.
@@ -102,6 +105,9 @@ fn with_origin<'a>(context: RequestContext<'a>, caller: &'a Caller) -> RequestCo
     }
     if let Some(agent) = &caller.origin.user_agent {
         context = context.user_agent(agent);
+    }
+    if let Some(referer) = &caller.origin.referer {
+        context = context.referer(referer);
     }
     context
 }

@@ -5,7 +5,7 @@ use crate::{Committed, RequestId};
 use kms_attestation::Attestation;
 use kms_audit::Member;
 use kms_core::control::{ControlOutcome, Refusal};
-use kms_policy::{Decision, DocumentKind, NamedPolicy, PolicyDocument, Principal, PrincipalKind};
+use kms_policy::{Decision, DocumentKind, NamedPolicy, PolicyDocument, Principal, PrincipalKind, TokenFacts};
 use kms_types::{AccountId, GrantId, KeyMaterialId, NameEpoch, Partition, Timestamp};
 use kms_web_identity::WebIdentity;
 use parking_lot::Mutex;
@@ -50,6 +50,8 @@ pub struct Identity {
     pub session_policy: Option<NamedPolicy>,
     /// Tags of the user, or of the role and its session.
     pub tags: BTreeMap<String, String>,
+    /// The condition keys of the web identity token that the caller shows, or that started its session.
+    pub token: Option<TokenFacts>,
 }
 
 /// The kinds of principal.
@@ -87,6 +89,8 @@ pub struct Origin {
     pub tls: Option<Arc<TlsConnection>>,
     /// `User-Agent`, or the protocol's equivalent.
     pub user_agent: Option<Arc<str>>,
+    /// `Referer`, which only conditions use.
+    pub referer: Option<Arc<str>>,
 }
 
 /// The negotiated parameters of a TLS connection, with the names of IANA's registry.
@@ -179,13 +183,16 @@ impl Identity {
             boundary: None,
             session_policy: None,
             tags: BTreeMap::new(),
+            token: None,
         }
     }
 
     /// Creates a caller with a token that requests a role of this account.
     #[must_use]
     pub fn federated(identity: WebIdentity, partition: Partition, account: AccountId) -> Self {
-        let arn = format!("arn:{partition}:iam::{account}:oidc-provider/{}", identity.provider());
+        let arn = provider_arn(partition, account, identity.provider());
+        let token = TokenFacts::new(identity.provider(), &arn);
+        let token = identity.claims().fold(token, |facts, (name, values)| facts.with(name, values));
         Self {
             principal_id: format!("{arn}:{}:{}", identity.audience(), identity.subject()).into(),
             arn: arn.into(),
@@ -197,6 +204,7 @@ impl Identity {
             boundary: None,
             session_policy: None,
             tags: BTreeMap::new(),
+            token: Some(token),
         }
     }
 
@@ -222,6 +230,11 @@ impl Identity {
         };
         Principal { arn: &self.arn, account: self.account, kind, named_since: self.named_since }
     }
+}
+
+/// Returns the ARN of an identity provider for the roles of an account.
+pub(crate) fn provider_arn(partition: Partition, account: AccountId, provider: &str) -> String {
+    format!("arn:{partition}:iam::{account}:oidc-provider/{provider}")
 }
 
 /// Name of the identity policy that administrators of the principals file have.

@@ -8,7 +8,7 @@ use kms_types::{KeyId, NameEpoch};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Most documents in the cache, each of at most 32 KB. They hold the default policies of this many accounts.
+/// Most documents in the cache, each of at most 128 KiB. They hold the default policies of this many accounts.
 const REMEMBERED_MAX: usize = 16;
 
 /// The most recent documents, by their text and the epoch of the names in it.

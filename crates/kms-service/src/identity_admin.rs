@@ -1,6 +1,7 @@
 //! Operators' changes of the directory of principals. Every change goes through the control log. When the call returns,
 //! the change is effective in this Region.
 
+mod bounds;
 mod reseal;
 mod roles;
 mod session_keys;
@@ -9,9 +10,9 @@ pub use roles::NewRole;
 
 use crate::{AuditDetails, KmsError, Service};
 use kms_core::control::identity::{AccessKeyEntry, CreatePrincipal, IdentityBody, PrincipalChange, PrincipalEntry};
-use kms_core::control::{ControlBody, ControlState, Refusal, RegionEntry, RegionRole};
+use kms_core::control::{ControlBody, ControlState, FormatLevel, Refusal, RegionEntry, RegionRole};
 use kms_crypto::SecretAccessKey;
-use kms_policy::{DocumentKind, PolicyDocument, PolicyError};
+use kms_policy::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument, PolicyError};
 use kms_types::{AccessKeyId, IamPath, PrincipalId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub enum IdentityError {
     /// No such user, role, access key or policy.
     #[error("{0} does not exist")]
     NotFound(String),
-    /// A limit is reached.
+    /// A limit is reached, or the change needs a higher format level.
     #[error("{0}")]
     Limit(String),
     /// An invalid policy document.
@@ -91,7 +92,7 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn change_principal(&self, id: PrincipalId, change: PrincipalChange) -> Result<(), IdentityError> {
-        let change = checked(change)?;
+        let change = self.checked(change)?;
         self.change(&id.clone(), IdentityBody::ChangePrincipal { id, change }).await
     }
 
@@ -157,11 +158,48 @@ impl Service {
     }
 
     async fn propose_identity(&self, body: IdentityBody) -> Result<Result<(), Refusal>, IdentityError> {
+        let exceeded = bounds::exceeded(&body);
         // The operator's request has its own audit record. The record of the change has its index in the control log.
-        self.propose(&AuditDetails::default(), ControlBody::Identity(body)).await.map_err(|error| match error {
-            KmsError::DependencyTimeout | KmsError::OutcomeUnknown => IdentityError::NoMajority,
-            _ => IdentityError::Internal,
+        match (self.propose(&AuditDetails::default(), ControlBody::Identity(body)).await, exceeded) {
+            (Ok(Err(Refusal::IdentityLimit)), Some(limit)) => Err(IdentityError::Limit(limit)),
+            (Ok(outcome), _) => Ok(outcome),
+            (Err(KmsError::DependencyTimeout | KmsError::OutcomeUnknown), _) => Err(IdentityError::NoMajority),
+            (Err(_), _) => Err(IdentityError::Internal),
+        }
+    }
+
+    /// Checks the policy in a change, if there is one.
+    fn checked(&self, change: PrincipalChange) -> Result<PrincipalChange, IdentityError> {
+        let checked = |text: &str| self.checked_document(text, DocumentKind::Identity).map(|(_, text)| text);
+        Ok(match change {
+            PrincipalChange::PutPolicy(name, text) => PrincipalChange::PutPolicy(name, checked(&text)?),
+            PrincipalChange::Boundary(Some(text)) => PrincipalChange::Boundary(Some(checked(&text)?)),
+            other => other,
         })
+    }
+
+    /// Checks a new policy, and that every member stores and applies it. Returns it with the text to store.
+    fn checked_document(&self, text: &str, kind: DocumentKind) -> Result<(PolicyDocument, String), IdentityError> {
+        let mut text = PolicyDocument::text_to_store(text).to_owned();
+        if text.len() > DOCUMENT_BYTES_MAX {
+            // As the AWS CLI prints it, most of a large policy is indentation. JSON has no line break within a text.
+            text = text.lines().map(str::trim_ascii).collect::<Vec<_>>().join("\n");
+        }
+        let document = PolicyDocument::parse(&text, kind)?;
+        let level = self.published().read(|_, control| control.format_level());
+        let (size, limit) = (text.len(), level.directory_policy_bytes_max());
+        if size > limit {
+            return Err(IdentityError::Limit(format!(
+                "the policy has {size} bytes, and the limit is {limit} bytes until `meridian upgrade finish` has run"
+            )));
+        }
+        if let Some(key) = document.new_guard().filter(|_| level < FormatLevel::COPIES) {
+            return Err(IdentityError::Limit(format!(
+                "Regions of the earlier version would ignore the condition on {key}; upgrade them, run `meridian \
+                 upgrade finish`, and put the policy again"
+            )));
+        }
+        Ok((document, text))
     }
 
     pub(crate) fn draw_id(&self, prefix: &str, length: usize) -> Result<String, IdentityError> {
@@ -170,21 +208,6 @@ impl Service {
         let characters = random.iter().map(|byte| char::from(ALPHABET[usize::from(byte & 31)]));
         Ok(prefix.chars().chain(characters).collect())
     }
-}
-
-/// Checks the policy in a change, if there is one.
-fn checked(change: PrincipalChange) -> Result<PrincipalChange, PolicyError> {
-    Ok(match change {
-        PrincipalChange::PutPolicy(name, text) => PrincipalChange::PutPolicy(name, checked_document(&text)?),
-        PrincipalChange::Boundary(Some(text)) => PrincipalChange::Boundary(Some(checked_document(&text)?)),
-        other => other,
-    })
-}
-
-/// Checks a new identity policy. Returns the text to store.
-fn checked_document(text: &str) -> Result<String, PolicyError> {
-    PolicyDocument::parse(text, DocumentKind::Identity)?;
-    Ok(PolicyDocument::text_to_store(text).to_owned())
 }
 
 /// Returns the Regions that serve requests.

@@ -60,7 +60,7 @@ pub use keyring::{Keks, Keyring, KeyringError, SecretName};
 pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};
 pub use kms_core::StateFault;
 pub use kms_crypto::SecretAccessKey;
-pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, WebIdentity};
+pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, TokenKey, WebIdentity};
 pub use lease::{Lease, Moment};
 pub use names::{ShownTrust, UnknownPrincipals};
 pub use operator::{FoundKey, MaterialReports};

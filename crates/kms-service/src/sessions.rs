@@ -3,10 +3,12 @@
 //! No Region stores sessions. The token has no policies of the role. They come from the directory at each request, so
 //! that a change of the role is effective as soon as it is applied.
 
+use crate::caller::provider_arn;
 use crate::{Identities, Identity, IdentityKind, Keyring, KnownRole};
-use kms_crypto::{SecretAccessKey, SessionClaims, SessionTokenKey, session_token_epoch};
-use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
+use kms_crypto::{FederatedClaims, SecretAccessKey, SessionClaims, SessionTokenKey, session_token_epoch};
+use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument, TokenFacts};
 use kms_types::Timestamp;
+use std::slice;
 use std::sync::Arc;
 
 /// Name under which an explanation mentions a session policy.
@@ -120,6 +122,10 @@ fn identity_of(claims: &SessionClaims, role: &KnownRole) -> Identity {
     }
     identity.access_key_id = Some(claims.access_key_id.as_str().into());
     identity.session_policy = claims.policy.as_deref().map(session_policy);
+    identity.token = claims.federated.as_ref().map(|FederatedClaims { provider, subject, audience, methods }| {
+        let facts = TokenFacts::new(provider, &provider_arn(role.partition, claims.account, provider));
+        facts.with("sub", slice::from_ref(subject)).with("aud", slice::from_ref(audience)).with("amr", methods)
+    });
     // For conditions, tag keys that differ only by case are the same tag.
     identity.tags.retain(|key, _| !claims.tags.keys().any(|own| own.to_lowercase() == key.to_lowercase()));
     identity.tags.extend(claims.tags.iter().map(|(key, value)| (key.clone(), value.clone())));

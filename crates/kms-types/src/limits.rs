@@ -10,8 +10,14 @@ pub const KEYS_PER_ACCOUNT_MAX: usize = 100_000;
 pub const GRANTS_PER_KEY_MAX: usize = 50_000;
 /// Most on-demand rotations of one key.
 pub const ON_DEMAND_ROTATIONS_MAX: u32 = 25;
-/// Largest key policy document, in bytes.
-pub const POLICY_BYTES_MAX: usize = 32_768;
+/// Most characters of a key policy, without white space.
+pub const KEY_POLICY_CHARS_MAX: usize = 32_768;
+/// Largest key policy, in bytes with white space (`PolicyType` of the API model).
+pub const KEY_POLICY_BYTES_MAX: usize = 131_072;
+/// Largest policy of a user or role, in bytes. AWS's largest managed policies fit with their indentation.
+pub const DIRECTORY_POLICY_BYTES_MAX: usize = 262_144;
+/// The same limit before format level 7.
+pub const EARLIER_DIRECTORY_POLICY_BYTES_MAX: usize = 32_768;
 /// Shortest and longest waiting period before a key is deleted, in days.
 pub const DELETION_WINDOW_DAYS: std::ops::RangeInclusive<u32> = 7..=30;
 /// Waiting period when the caller specifies none, in days.
@@ -42,3 +48,7 @@ pub const SESSION_KEYS_MAX: usize = 32;
 pub const POLICIES_PER_PRINCIPAL_MAX: usize = 10;
 /// Most tags of one user or role.
 pub const TAGS_PER_PRINCIPAL_MAX: usize = 50;
+/// Longest key of a tag of a user or role, in bytes: 128 characters of up to four bytes each.
+pub const PRINCIPAL_TAG_KEY_BYTES_MAX: usize = 512;
+/// Longest value of such a tag, in bytes: 256 characters of up to four bytes each.
+pub const PRINCIPAL_TAG_VALUE_BYTES_MAX: usize = 1_024;

@@ -2,6 +2,7 @@
 
 use crate::keys::VerificationKeys;
 use std::collections::BTreeSet;
+use std::net::Ipv6Addr;
 
 /// Longest URL of an issuer (`CreateOpenIDConnectProvider` in the IAM API Reference).
 const URL_BYTES_MAX: usize = 255;
@@ -11,7 +12,9 @@ const SCHEME: &str = "https://";
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IssuerError {
     /// Policies could not name the provider.
-    #[error("`{0}` is not the URL of an issuer: https://host or https://host/path, without port, query or fragment")]
+    #[error(
+        "`{0}` is not the URL of an issuer: https://host, with an optional port and path, without query or fragment"
+    )]
     Url(String),
     /// Every token names whom it is for.
     #[error("needs at least one audience, and none that is empty")]
@@ -20,11 +23,8 @@ pub enum IssuerError {
     #[error("is not a JWK set: {0}")]
     KeySet(String),
     /// No key of the set can verify a signature.
-    #[error("has no key for signatures: RSA with 2,048 bits or more, or EC on P-256 or P-384")]
+    #[error("has no key for signatures: RSA with 2,048 bits or more, or EC on P-256, P-384 or P-521")]
     NoKey,
-    /// A token could not say which of the two it was signed with.
-    #[error("has two keys with the ID `{0}`")]
-    DuplicateKeyId(String),
     /// Two issuers have the same URL.
     #[error("`{0}` is there twice")]
     DuplicateIssuer(String),
@@ -45,6 +45,14 @@ impl TokenIssuer {
     /// # Errors
     /// [`IssuerError`].
     pub fn new(url: &str, audiences: impl IntoIterator<Item = String>, jwk_set: &str) -> Result<Self, IssuerError> {
+        Self::without_keys(url, audiences)?.with_keys(jwk_set)
+    }
+
+    /// Creates an issuer whose tokens are refused until it has keys.
+    ///
+    /// # Errors
+    /// [`IssuerError::Url`] or [`IssuerError::Audience`].
+    pub fn without_keys(url: &str, audiences: impl IntoIterator<Item = String>) -> Result<Self, IssuerError> {
         if !is_issuer_url(url) {
             return Err(IssuerError::Url(url.to_owned()));
         }
@@ -52,7 +60,21 @@ impl TokenIssuer {
         if audiences.is_empty() || audiences.contains("") {
             return Err(IssuerError::Audience);
         }
-        Ok(Self { url: url.to_owned(), audiences, keys: VerificationKeys::parse(jwk_set)? })
+        Ok(Self { url: url.to_owned(), audiences, keys: VerificationKeys::default() })
+    }
+
+    /// Returns the issuer with the keys of a JWK set in place of its own.
+    ///
+    /// # Errors
+    /// [`IssuerError::KeySet`] or [`IssuerError::NoKey`].
+    pub fn with_keys(&self, jwk_set: &str) -> Result<Self, IssuerError> {
+        Ok(Self { url: self.url.clone(), audiences: self.audiences.clone(), keys: VerificationKeys::parse(jwk_set)? })
+    }
+
+    /// Returns the number of keys that can verify a signature.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.keys.len()
     }
 
     /// Returns the provider's name in ARNs and condition keys: its URL without `https://`.
@@ -69,15 +91,18 @@ impl TokenIssuer {
     }
 }
 
-/// Returns whether condition keys can contain the URL, such as `host/path:sub`: a port would end the name too early.
+/// Returns whether condition keys can contain the URL, as in `host:port/path:sub`.
 fn is_issuer_url(url: &str) -> bool {
     let Some(provider) = url.strip_prefix(SCHEME) else { return false };
-    let host = provider.split('/').next().unwrap_or_default();
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/');
-    url.len() <= URL_BYTES_MAX
-        && !host.is_empty()
-        && !host.chars().any(|c| c.is_ascii_uppercase())
-        && provider.chars().all(is_legal)
+    let (authority, path) = provider.split_once('/').unwrap_or((provider, ""));
+    let is_port = |port: &str| port.parse::<u16>().is_ok() && !port.starts_with('+');
+    let host = authority.rsplit_once(':').filter(|(_, port)| is_port(port)).map_or(authority, |(host, _)| host);
+    let is_plain = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/'));
+    let is_host = match host.strip_prefix('[').and_then(|address| address.strip_suffix(']')) {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => !host.is_empty() && is_plain(host),
+    };
+    url.len() <= URL_BYTES_MAX && is_host && !host.chars().any(|c| c.is_ascii_uppercase()) && is_plain(path)
 }
 
 /// All issuers whose tokens are accepted. The default has none, so that every token is refused.
@@ -108,7 +133,14 @@ mod tests {
 
     #[test]
     fn urls_that_policies_can_name() {
-        for url in ["https://kubernetes.default.svc", "https://gitlab.example.com/group/", "https://h/id/0-9_AZ"] {
+        for url in [
+            "https://kubernetes.default.svc",
+            "https://gitlab.example.com/group/",
+            "https://h/id/0-9_AZ",
+            "https://h:8443",
+            "https://h:1/p",
+            "https://[fd00::1]:6443",
+        ] {
             assert!(is_issuer_url(url), "{url}");
         }
         let long = format!("https://h/{}", "x".repeat(URL_BYTES_MAX));
@@ -118,7 +150,11 @@ mod tests {
             "http://h",
             "https://",
             "https:///p",
-            "https://h:8443",
+            "https://h:",
+            "https://h:+1",
+            "https://h:65536",
+            "https://h/p:1",
+            "https://[h]",
             "https://h/?q",
             "https://H/p",
             "https://a b",

@@ -1,50 +1,60 @@
 //! The keys of an issuer that can verify signatures.
 
 use crate::IssuerError;
-use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, JwkSet, KeyAlgorithm, KeyOperations, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
-use std::collections::BTreeSet;
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
+use jsonwebtoken::{Algorithm, DecodingKey};
+use serde::Deserialize;
 
 /// Shortest RSA modulus, in bytes.
 const RSA_BYTES_MIN: usize = 256;
+/// Most keys that are tried for one token, which bounds the work for a caller without credentials.
+const CANDIDATES_MAX: usize = 8;
 
 /// One key, and the signature algorithms that it is for.
 #[derive(Clone, Debug)]
 pub(crate) struct VerificationKey {
-    id: Option<String>,
+    /// Empty for a key without an ID.
+    id: String,
     /// None for a key for ES512, which the library lacks.
     pub(crate) algorithms: Vec<Algorithm>,
     pub(crate) is_for_es512: bool,
     pub(crate) key: DecodingKey,
 }
 
-/// The keys of an issuer.
-#[derive(Clone, Debug)]
+/// The keys of an issuer, those without an ID first.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct VerificationKeys(Vec<VerificationKey>);
+
+/// A JWK set whose keys are read one by one, because an unknown kind of key must not spoil the others (RFC 7517 §5).
+#[derive(Deserialize)]
+struct KeySet {
+    keys: Vec<serde_json::Value>,
+}
 
 impl VerificationKeys {
     /// Reads a JWK set; keys for anything else than signatures are left out.
     pub(crate) fn parse(jwk_set: &str) -> Result<Self, IssuerError> {
-        let set: JwkSet = serde_json::from_str(jwk_set).map_err(|error| IssuerError::KeySet(position(&error)))?;
-        let keys: Vec<VerificationKey> = set.keys.iter().filter_map(VerificationKey::of).collect();
-        if keys.is_empty() {
-            return Err(IssuerError::NoKey);
-        }
-        let mut ids = BTreeSet::new();
-        match keys.iter().filter_map(|key| key.id.as_ref()).find(|id| !ids.insert(id.as_str())) {
-            Some(id) => Err(IssuerError::DuplicateKeyId(id.clone())),
-            None => Ok(Self(keys)),
-        }
+        let set: KeySet = serde_json::from_str(jwk_set).map_err(|error| IssuerError::KeySet(position(&error)))?;
+        let read = |key| VerificationKey::of(&serde_json::from_value(key).ok()?);
+        let mut keys: Vec<VerificationKey> = set.keys.into_iter().filter_map(read).collect();
+        keys.sort_by_key(|key| !key.id.is_empty());
+        if keys.is_empty() { Err(IssuerError::NoKey) } else { Ok(Self(keys)) }
     }
 
-    /// Returns the key that a token names. A token without a key ID is accepted only if there is a single key.
-    /// Otherwise callers could make the server try all of them.
-    pub(crate) fn find(&self, id: Option<&str>) -> Option<&VerificationKey> {
-        match (id, self.0.as_slice()) {
-            (None, [only]) => Some(only),
-            (None, _) => None,
-            (Some(_), keys) => keys.iter().find(|key| key.id.as_deref() == id),
-        }
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the keys that may have signed a token: those that fit its algorithm and have its key ID, if it has one.
+    pub(crate) fn candidates(
+        &self,
+        id: Option<&str>,
+        fits: impl Fn(&VerificationKey) -> bool,
+    ) -> Vec<&VerificationKey> {
+        let is_named = |key: &VerificationKey| id.is_none_or(|id| id.is_empty() || id == key.id);
+        self.0.iter().filter(|key| is_named(key) && fits(key)).take(CANDIDATES_MAX).collect()
     }
 }
 
@@ -61,19 +71,43 @@ impl VerificationKey {
         let named =
             |algorithm: &Algorithm| common.key_algorithm.is_none_or(|own| own == KeyAlgorithm::from(*algorithm));
         let algorithms: Vec<Algorithm> = algorithms(&jwk.algorithm).iter().copied().filter(named).collect();
-        let key = DecodingKey::from_jwk(jwk).ok()?;
-        let is_long_enough = match key.kind() {
-            DecodingKeyKind::RsaModulusExponent { n, .. } => {
-                n.iter().skip_while(|byte| **byte == 0).count() >= RSA_BYTES_MIN
-            }
-            DecodingKeyKind::SecretOrDer(_) => true,
-        };
+        let key = decoding_key(&jwk.algorithm)?;
         // The library reads the name of every algorithm that it lacks as the unknown one.
         let is_for_es512 = common.key_algorithm.is_none_or(|own| own == KeyAlgorithm::UNKNOWN_ALGORITHM)
             && matches!(&jwk.algorithm, AlgorithmParameters::EllipticCurve(key) if key.curve == EllipticCurve::P521);
-        let is_usable = is_for_signatures && is_long_enough && (is_for_es512 || !algorithms.is_empty());
-        is_usable.then(|| Self { id: common.key_id.clone(), algorithms, is_for_es512, key })
+        let is_usable = is_for_signatures && (is_for_es512 || !algorithms.is_empty());
+        is_usable.then(|| Self { id: common.key_id.clone().unwrap_or_default(), algorithms, is_for_es512, key })
     }
+}
+
+/// Returns a public key with its numbers in the lengths that the verification expects.
+fn decoding_key(parameters: &AlgorithmParameters) -> Option<DecodingKey> {
+    match parameters {
+        AlgorithmParameters::RSA(key) => {
+            let (modulus, exponent) = (number(&key.n)?, number(&key.e)?);
+            (modulus.len() >= RSA_BYTES_MIN).then(|| DecodingKey::from_rsa_raw_components(&modulus, &exponent))
+        }
+        AlgorithmParameters::EllipticCurve(key) => {
+            let bytes: usize = match key.curve {
+                EllipticCurve::P256 => 32,
+                EllipticCurve::P384 => 48,
+                EllipticCurve::P521 => 66,
+                _ => return None,
+            };
+            let coordinate = |text: &str| {
+                let number = number(text)?;
+                Some(BASE64.encode([vec![0; bytes.checked_sub(number.len())?], number].concat()))
+            };
+            DecodingKey::from_ec_components(&coordinate(&key.x)?, &coordinate(&key.y)?).ok()
+        }
+        _ => None,
+    }
+}
+
+/// Decodes a number without its leading zeros, which some libraries add (RFC 7518 §6.3.1.1) and others leave out.
+fn number(text: &str) -> Option<Vec<u8>> {
+    let bytes = BASE64.decode(text.trim_end_matches('=')).ok()?;
+    Some(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
 
 /// Returns the algorithms that AWS accepts, except ES512, which is in `es512.rs`. A symmetric algorithm is never

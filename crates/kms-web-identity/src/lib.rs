@@ -6,6 +6,7 @@
 
 #![deny(clippy::indexing_slicing)]
 
+mod condition_claims;
 mod es512;
 mod issuer;
 mod keys;
@@ -13,4 +14,4 @@ mod session_claims;
 mod token;
 
 pub use issuer::{IssuerError, TokenIssuer, TokenIssuers};
-pub use token::{CLOCK_SKEW_MAX, TOKEN_BYTES_MAX, TokenError, WebIdentity};
+pub use token::{CLOCK_SKEW_MAX, TOKEN_BYTES_MAX, TokenError, TokenKey, WebIdentity};

@@ -1,4 +1,4 @@
-//! Claims about the session that a token asks for: its tags and its source identity (IAM User Guide, "Passing session tags
+//! Claims about the session that a token asks for: its roles, tags and source identity (IAM User Guide, "Passing session tags
 //! using AssumeRoleWithWebIdentity" and "Monitor and control actions taken with assumed roles").
 
 use crate::token::OneOrMany;
@@ -11,6 +11,7 @@ const TAGS: &str = "https://aws.amazon.com/tags";
 const PRINCIPAL_TAG: &str = "/principal_tags/";
 const TRANSITIVE_TAG_KEYS: &str = "/transitive_tag_keys";
 const SOURCE_IDENTITY: &str = "https://aws.amazon.com/source_identity";
+const ROLES: &str = "https://aws.amazon.com/roles";
 
 /// The claims, none of them checked.
 #[derive(Debug, Default)]
@@ -18,6 +19,8 @@ pub(crate) struct SessionClaims {
     pub(crate) tags: BTreeMap<String, OneOrMany>,
     pub(crate) transitive_tag_keys: Vec<String>,
     pub(crate) source_identity: Option<String>,
+    /// The only roles that the token may assume.
+    pub(crate) roles: Option<OneOrMany>,
 }
 
 /// The claim that holds all tags. Providers without nested claims have one claim for each tag instead.
@@ -62,6 +65,7 @@ impl<'de> Visitor<'de> for Claims {
                     found.tags.insert(key, claims.next_value()?).is_none()
                 }
                 None if name == SOURCE_IDENTITY => found.source_identity.replace(claims.next_value()?).is_none(),
+                None if name == ROLES => found.roles.replace(claims.next_value()?).is_none(),
                 Some(_) | None => {
                     claims.next_value::<IgnoredAny>()?;
                     true

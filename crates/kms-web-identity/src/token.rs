@@ -1,6 +1,8 @@
 //! The verification of a token: shape, issuer, signature, audience, times.
 
+use crate::condition_claims::{ConditionClaims, flatten};
 use crate::issuer::TokenIssuer;
+use crate::keys::VerificationKey;
 use crate::session_claims::SessionClaims;
 use crate::{TokenIssuers, es512};
 use jsonwebtoken::dangerous::insecure_decode_claims;
@@ -16,6 +18,8 @@ pub const TOKEN_BYTES_MAX: usize = 20_000;
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5 * 60);
 /// How much of an unknown issuer's URL is repeated, in characters.
 const URL_SHOWN_MAX: usize = 255;
+/// How much of a key ID is repeated, in characters.
+const KEY_ID_SHOWN_MAX: usize = 64;
 /// Longest subject, in characters (`webIdentitySubjectType` of the API model).
 const SUBJECT_LENGTH_MAX: usize = 255;
 
@@ -29,6 +33,17 @@ pub struct WebIdentity {
     tags: BTreeMap<String, String>,
     transitive_tag_keys: Vec<String>,
     source_identity: Option<String>,
+    roles: Option<Vec<String>>,
+    claims: ConditionClaims,
+}
+
+/// The key that a token names. Nothing of it is verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenKey {
+    /// The URL of a configured issuer.
+    pub issuer: String,
+    /// The start of `kid`; empty if the token has none.
+    pub key_id: String,
 }
 
 /// Why a token is refused. `Display` is AWS's text where one is known, and never repeats the whole token.
@@ -55,6 +70,12 @@ pub enum TokenError {
     /// The token is for another audience.
     #[error("Incorrect token audience")]
     Audience,
+    /// The subject has this many characters, which is too many.
+    #[error("The subject of the ID Token has {0} characters, and the limit is {SUBJECT_LENGTH_MAX}.")]
+    LongSubject(usize),
+    /// The token names the roles that it may assume, and the requested one is not among them.
+    #[error("The target role ARN is not present in the roles claim of the identity token")]
+    Role,
     /// A session tag has no value, or several.
     #[error("The session tag {0} of the ID Token must have one value")]
     SessionTag(String),
@@ -78,6 +99,7 @@ struct Claims {
     iss: Option<String>,
     sub: Option<String>,
     aud: Option<OneOrMany>,
+    azp: Option<String>,
     exp: Option<f64>,
     iat: Option<f64>,
     nbf: Option<f64>,
@@ -112,50 +134,71 @@ impl TokenIssuers {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::NotAToken);
         }
-        // These claims only select the issuer and its key. All claims are read again after the signature is verified.
-        let unverified: Claims = insecure_decode_claims(token).map_err(|_malformed| TokenError::NotAToken)?;
-        let url = unverified.iss.ok_or(TokenError::MissingClaim("iss"))?;
+        // Until the signature is verified, the claims only select the issuer.
+        let claims: Claims = insecure_decode_claims(token).map_err(|_malformed| TokenError::NotAToken)?;
+        let url = claims.iss.as_deref().ok_or(TokenError::MissingClaim("iss"))?;
         let issuer =
-            self.find(&url).ok_or_else(|| TokenError::UnknownIssuer(url.chars().take(URL_SHOWN_MAX).collect()))?;
-        judge(verified_claims(issuer, token)?, issuer, now)
+            self.find(url).ok_or_else(|| TokenError::UnknownIssuer(url.chars().take(URL_SHOWN_MAX).collect()))?;
+        check_signature(issuer, token)?;
+        let all = insecure_decode_claims(token).map_err(|_malformed| TokenError::NotAToken)?;
+        judge(claims, flatten(all), issuer, now)
+    }
+
+    /// Returns the key that a token names; `None` unless it is a token of a configured issuer.
+    #[must_use]
+    pub fn key_of(&self, token: &str) -> Option<TokenKey> {
+        let issuer = insecure_decode_claims::<Claims>(token).ok()?.iss.filter(|url| self.find(url).is_some())?;
+        let key_id = match es512::SignedToken::read(token) {
+            Some(signed) => signed.key_id().map(str::to_owned),
+            None => decode_header(token).ok()?.kid,
+        };
+        Some(TokenKey { issuer, key_id: key_id.unwrap_or_default().chars().take(KEY_ID_SHOWN_MAX).collect() })
     }
 }
 
-fn verified_claims(issuer: &TokenIssuer, token: &str) -> Result<Claims, TokenError> {
+fn check_signature(issuer: &TokenIssuer, token: &str) -> Result<(), TokenError> {
     if let Some(signed) = es512::SignedToken::read(token) {
-        let key = issuer.keys().find(signed.key_id()).filter(|key| key.is_for_es512).ok_or(TokenError::UnknownKey)?;
-        let is_signed = key.key.try_get_as_bytes().is_ok_and(|point| signed.is_signed_by(point));
-        let claims = if is_signed { insecure_decode_claims(token).ok() } else { None };
-        return claims.ok_or(TokenError::Signature);
+        let keys = issuer.keys().candidates(signed.key_id(), |key| key.is_for_es512);
+        return any_verifies(keys, |key| key.key.try_get_as_bytes().is_ok_and(|point| signed.is_signed_by(point)));
     }
     let header = decode_header(token).map_err(|_malformed| TokenError::NotAToken)?;
     // An extension that must be understood, and is not.
     if header.crit.is_some() {
         return Err(TokenError::NotAToken);
     }
-    let key = issuer.keys().find(header.kid.as_deref()).ok_or(TokenError::UnknownKey)?;
-    if !key.algorithms.contains(&header.alg) {
-        return Err(TokenError::UnknownKey);
-    }
+    let keys = issuer.keys().candidates(header.kid.as_deref(), |key| key.algorithms.contains(&header.alg));
     let mut only_signature = Validation::new(header.alg);
     // The library would go by the system's clock; `judge` checks all claims.
     only_signature.required_spec_claims = HashSet::new();
     only_signature.validate_exp = false;
     only_signature.validate_aud = false;
-    let verified = decode(token, &key.key, &only_signature).map_err(|_forged| TokenError::Signature)?;
-    Ok(verified.claims)
+    any_verifies(keys, |key| decode::<Claims>(token, &key.key, &only_signature).is_ok())
 }
 
-fn judge(claims: Claims, issuer: &TokenIssuer, now: Timestamp) -> Result<WebIdentity, TokenError> {
+fn any_verifies(keys: Vec<&VerificationKey>, verifies: impl Fn(&VerificationKey) -> bool) -> Result<(), TokenError> {
+    if keys.is_empty() {
+        return Err(TokenError::UnknownKey);
+    }
+    if keys.into_iter().any(verifies) { Ok(()) } else { Err(TokenError::Signature) }
+}
+
+fn judge(
+    claims: Claims,
+    mut all: ConditionClaims,
+    issuer: &TokenIssuer,
+    now: Timestamp,
+) -> Result<WebIdentity, TokenError> {
     let missing = TokenError::MissingClaim;
-    let Claims { iss: _, sub, aud, exp, iat, nbf, amr, of_session } = claims;
+    let Claims { iss: _, sub, aud, azp, exp, iat, nbf, amr, of_session } = claims;
     let subject = sub.filter(|subject| !subject.is_empty()).ok_or(missing("sub"))?;
     let audiences = aud.ok_or(missing("aud"))?.into_vec();
     let (exp, iat) = (exp.ok_or(missing("exp"))?, iat.ok_or(missing("iat"))?);
     if subject.chars().count() > SUBJECT_LENGTH_MAX {
-        return Err(TokenError::NotAToken);
+        return Err(TokenError::LongSubject(subject.chars().count()));
     }
-    let meant = audiences.into_iter().find(|audience| issuer.audiences().contains(audience));
+    // The authorised party takes the place of the audience (IAM User Guide, "Available keys for AWS OIDC federation").
+    let clients = azp.filter(|party| !party.is_empty()).map_or_else(|| audiences.clone(), |party| vec![party]);
+    let meant = clients.into_iter().find(|client| issuer.audiences().contains(client));
     let audience = meant.ok_or(TokenError::Audience)?;
     let seconds = Duration::from_millis(now.millis()).as_secs_f64();
     let skew = CLOCK_SKEW_MAX.as_secs_f64();
@@ -166,14 +209,32 @@ fn judge(claims: Claims, issuer: &TokenIssuer, now: Timestamp) -> Result<WebIden
         return Err(TokenError::NotYetValid);
     }
     let methods = amr.map(OneOrMany::into_vec).unwrap_or_default();
-    let SessionClaims { tags, transitive_tag_keys, source_identity } = of_session;
+    let SessionClaims { tags, transitive_tag_keys, source_identity, roles } = of_session;
     let one_value = |(key, value): (String, OneOrMany)| match <[String; 1]>::try_from(value.into_vec()) {
         Ok([value]) => Ok((key, value)),
         Err(_) => Err(TokenError::SessionTag(key)),
     };
     let tags = tags.into_iter().map(one_value).collect::<Result<_, _>>()?;
     let provider = issuer.provider().to_owned();
-    Ok(WebIdentity { provider, subject, audience, methods, tags, transitive_tag_keys, source_identity })
+    let verified = [
+        ("sub", vec![subject.clone()]),
+        ("aud", vec![audience.clone()]),
+        ("oaud", audiences),
+        ("amr", methods.clone()),
+    ];
+    all.extend(verified.map(|(name, values)| (name.to_owned(), values)));
+    let roles = roles.map(OneOrMany::into_vec);
+    Ok(WebIdentity {
+        provider,
+        subject,
+        audience,
+        methods,
+        tags,
+        transitive_tag_keys,
+        source_identity,
+        roles,
+        claims: all,
+    })
 }
 
 impl WebIdentity {
@@ -189,10 +250,21 @@ impl WebIdentity {
         &self.subject
     }
 
-    /// Returns the configured audience of the token (`aud`).
+    /// Returns the configured audience of the token: `azp` if it has one, otherwise `aud`.
     #[must_use]
     pub fn audience(&self) -> &str {
         &self.audience
+    }
+
+    /// Returns every claim with its values, for conditions. `aud` is [`Self::audience`], and `oaud` the token's `aud`.
+    pub fn claims(&self) -> impl Iterator<Item = (&str, &[String])> {
+        self.claims.iter().map(|(name, values)| (name.as_str(), values.as_slice()))
+    }
+
+    /// Returns whether the token names this role (`sts:RoleAuthorizedByIdp`); `None` if it names no roles.
+    #[must_use]
+    pub fn names_role(&self, role_arn: &str) -> Option<bool> {
+        self.roles.as_ref().map(|roles| roles.iter().any(|role| role == role_arn))
     }
 
     /// Returns the tags for the session.

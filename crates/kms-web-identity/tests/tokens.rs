@@ -1,6 +1,8 @@
 //! Every rule about tokens and keys, with tokens of a signer that shares no code with the verification.
 #![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use kms_enclave_sim::IdentityProvider;
 use kms_types::Timestamp;
 use kms_web_identity::{IssuerError, TOKEN_BYTES_MAX, TokenError, TokenIssuer, TokenIssuers, WebIdentity};
@@ -172,7 +174,7 @@ fn what_a_token_must_say() {
     }
     assert_eq!(verify(&altered(AUDIENCE, "sts.example.com")), Err(TokenError::Audience));
     assert_eq!(verify(&altered(CLUSTER, "https://other")), Err(TokenError::UnknownIssuer("https://other".into())));
-    assert_eq!(verify(&altered(POD, &"s".repeat(256))), Err(TokenError::NotAToken));
+    assert_eq!(verify(&altered(POD, &"s".repeat(256))), Err(TokenError::LongSubject(256)));
     for (from, to) in
         [("\"sub\":\"", "\"sub\":7,\"x\":\""), ("\"exp\":", "\"exp\":\"soon\",\"x\":"), ("{", "{\"sub\":\"twice\",")]
     {
@@ -194,24 +196,75 @@ fn keys_that_cannot_verify_are_not_used() {
     }
     let short = r#"{"keys":[{"kty":"RSA","n":"AAEC","e":"AQAB"}]}"#;
     assert_eq!(issuer(CI, short).unwrap_err(), IssuerError::NoKey);
-    let key = good.trim_start_matches("{\"keys\":[").trim_end_matches("]}");
-    let twice = issuer(CI, &format!("{{\"keys\":[{key},{key}]}}")).unwrap_err();
-    assert_eq!(twice, IssuerError::DuplicateKeyId("one".into()));
     assert_eq!(issuer(CI, "{\"keys\":\n secret}").unwrap_err(), IssuerError::KeySet("line 2, column 2".into()));
 }
 
+/// Verifies a token with a set of these keys.
+fn verify_with(url: &str, keys: &[serde_json::Value], token: &str) -> Result<WebIdentity, TokenError> {
+    let issuer = issuer(url, &serde_json::json!({ "keys": keys }).to_string()).unwrap();
+    TokenIssuers::new(vec![issuer]).unwrap().verify(token, Timestamp::from_millis(NOW * 1_000))
+}
+
+/// Returns the provider's key with this ID.
+fn key_of(provider: &IdentityProvider, id: &str) -> serde_json::Value {
+    let mut key = serde_json::from_str::<serde_json::Value>(&provider.key_set()).unwrap()["keys"][0].take();
+    key["kid"] = id.into();
+    key
+}
+
 #[test]
-fn a_token_without_a_key_id_means_the_only_key() {
-    let Stage { cluster, ci, .. } = &*STAGE;
-    let header = cluster.header().replace(r#""kid":"one","#, "");
-    let token = cluster.sign(&header, &cluster.claims(POD, AUDIENCE, NOW));
+fn a_token_without_a_key_id_is_tried_with_a_bounded_number_of_keys() {
+    let (ci, other) = (&STAGE.ci, IdentityProvider::elliptic(CI));
+    let token = ci.sign(&ci.header().replace(r#""kid":"one","#, ""), &ci.claims(POD, AUDIENCE, NOW));
     verify(&token).unwrap();
-    let other = ci.key_set().replace("\"one\"", "\"two\"");
-    let both = cluster.key_set().replace("]}", &other.replace("{\"keys\":[", ","));
-    let issuers = TokenIssuers::new(vec![issuer(CLUSTER, &both).unwrap()]).unwrap();
-    let at = Timestamp::from_millis(NOW * 1_000);
-    assert_eq!(issuers.verify(&token, at), Err(TokenError::UnknownKey));
-    issuers.verify(&cluster.token(POD, AUDIENCE, NOW), at).unwrap();
+    verify_with(CI, &[key_of(&other, "a"), key_of(ci, "b")], &token).unwrap();
+    verify_with(CI, &[key_of(&other, ""), key_of(ci, "")], &token).unwrap();
+    let after_many = |id| [vec![key_of(&other, "a"); 8], vec![key_of(ci, id)]].concat();
+    verify_with(CI, &after_many(""), &token).unwrap();
+    assert_eq!(verify_with(CI, &after_many("b"), &token), Err(TokenError::Signature));
+}
+
+#[test]
+fn a_key_may_be_listed_twice_and_two_keys_may_share_an_id() {
+    let (ci, other) = (&STAGE.ci, IdentityProvider::elliptic(CI));
+    let token = ci.token(POD, AUDIENCE, NOW);
+    verify_with(CI, &[key_of(ci, "one"), key_of(ci, "one")], &token).unwrap();
+    verify_with(CI, &[key_of(&other, "one"), 7.into(), key_of(ci, "one")], &token).unwrap();
+    assert_eq!(verify_with(CI, &[key_of(ci, "two")], &token), Err(TokenError::UnknownKey));
+    assert_eq!(STAGE.issuers.key_of(&token).map(|key| (key.issuer, key.key_id)), Some((CI.into(), "one".into())));
+    assert_eq!(STAGE.issuers.key_of(&altered(CLUSTER, "https://other")), None);
+}
+
+#[test]
+fn numbers_of_keys_may_have_a_leading_zero() {
+    for (provider, member) in [(&STAGE.cluster, "n"), (&STAGE.cluster, "e"), (&STAGE.ci, "x"), (&STAGE.ci, "y")] {
+        let mut key = key_of(provider, "one");
+        let number = BASE64.decode(key[member].as_str().unwrap()).unwrap();
+        key[member] = BASE64.encode([vec![0], number].concat()).into();
+        verify_with(&provider.url, &[key], &provider.token(POD, AUDIENCE, NOW)).unwrap();
+    }
+}
+
+#[test]
+fn the_authorised_party_takes_the_place_of_the_audience() {
+    let with =
+        |aud: &str, azp: &str| verify(&altered(&format!("[\"{AUDIENCE}\"]"), &format!(r#""{aud}","azp":"{azp}""#)));
+    let identity = with("account", AUDIENCE).unwrap();
+    let claim = |name| identity.claims().find(|(found, _)| *found == name).unwrap().1.concat();
+    assert_eq!((identity.audience(), claim("aud").as_str(), claim("oaud").as_str()), (AUDIENCE, AUDIENCE, "account"));
+    assert_eq!(with(AUDIENCE, "other").unwrap().audience(), "other");
+    assert_eq!(with(AUDIENCE, "a stranger"), Err(TokenError::Audience));
+}
+
+#[test]
+fn conditions_get_every_claim_as_text() {
+    let more =
+        r#""SUB":"x","oaud":"x","id":47,"ok":true,"none":null,"groups":["a","b"],"k8s":{"pod":{"name":"p"}},"sub""#;
+    let identity = verify(&altered("\"sub\"", more)).unwrap();
+    let own = identity.claims().filter(|(name, _)| !["iss", "exp", "iat", "nbf"].contains(name));
+    let own: Vec<String> = own.map(|(name, values)| format!("{name}={}", values.join(","))).collect();
+    let expected = format!("amr= aud={AUDIENCE} groups=a,b id=47 k8s/pod/name=p oaud={AUDIENCE} ok=true sub={POD}");
+    assert_eq!(own.join(" "), expected);
 }
 
 #[test]

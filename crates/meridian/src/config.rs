@@ -19,11 +19,11 @@ pub(crate) use node_toml::{
     TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub(crate) use principals::{Principal, load_principals};
-pub(crate) use private_file::read_private_text;
+pub(crate) use private_file::{read_private_text, too_open};
 pub(crate) use problems::{ConfigError, Problem};
 pub(crate) use root_key::{RootKeyError, create_root_key, read_passphrase, read_root_key};
 pub(crate) use template::{NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
-pub(crate) use token_issuers::{OidcIssuer, load_token_issuers};
+pub(crate) use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
 
 #[cfg(test)]
 mod manual;

@@ -18,6 +18,7 @@ mod metric;
 mod node;
 mod output;
 mod partition;
+mod pem_file;
 mod pki;
 mod signatures;
 mod text_file;

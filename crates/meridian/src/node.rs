@@ -6,12 +6,14 @@ pub(crate) mod backup_file;
 pub(crate) mod backups;
 mod beat;
 mod catch_up;
+mod check;
 mod clock_watch;
 mod closure;
 mod configured_files;
 mod destroyed_keys;
 pub(crate) mod handles;
 pub(crate) mod identities;
+mod issuers;
 mod kek_rotation;
 mod key_figures;
 mod last_uses;
@@ -51,9 +53,9 @@ use audit::history::RecordedEvents;
 use audit::store_trouble::StoreTrouble;
 use backups::Backups;
 use catch_up::CaughtUp;
+pub(crate) use check::check;
 use closure::ClosableLog;
 use configured_files::ConfiguredFiles;
-pub(crate) use configured_files::check;
 use futures::FutureExt as _;
 use handles::Handles;
 use kek_rotation::{KekRotation, KekRotationParts};
@@ -144,6 +146,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
         tasks.spawn(parts.counted.clone().run(stop.clone()).boxed());
+        tasks.spawn(Arc::clone(&handles.issuers).run(stop.clone()).boxed());
         serve_api(&mut tasks, config, api_listener, &handles, &parts.api, &stop);
     }
     tasks.spawn(reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()).boxed());
@@ -222,8 +225,7 @@ fn serve_api(
 /// Builds the parts in the order in which they need each other.
 async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken) -> anyhow::Result<Parts> {
     let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
-    let ConfiguredFiles { tls, principals, attestation_roots, token_issuers } = ConfiguredFiles::read(config)?;
-    tls.expired().iter().for_each(|warning| tracing::warn!("{warning}"));
+    let ConfiguredFiles { tls, principals, attestation_roots } = ConfiguredFiles::read_for_start(config)?;
     let tls = Arc::new(tls);
 
     let store_trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
@@ -249,7 +251,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
     let identity =
         Arc::new(identities::KnownPrincipals::new(config.partition, &published, &keyring, lease, &principals)?);
-    identity.principals.trust_token_issuers(token_issuers);
+    let (issuers, reload_faults) = configured_files::start_issuers(config, &identity.principals);
     let unacknowledged = Arc::new(Unacknowledged::new(Arc::clone(&clock)));
     let missing = Arc::new(missing_material::MissingMaterial::new(&published));
     let addresses = Arc::new(PeerAddresses::new(&config.peers));
@@ -304,6 +306,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         keks,
         keks_destroyed: CancellationToken::new(),
         identity,
+        issuers,
         caught_up: CaughtUp::default(),
         review,
         audit_settled: AtomicBool::new(false),
@@ -314,7 +317,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         addresses,
         partitions: Arc::new(PeerPartitions::new(config.partition)),
         tls,
-        reload_faults: Default::default(),
+        reload_faults: reload_faults.into(),
         calls: metrics::CallMetrics::of_grpc(),
     };
     Ok(Parts { store, entropy, clock: system_clock, role, handles, own_log, api, counted })

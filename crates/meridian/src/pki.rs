@@ -2,13 +2,21 @@
 //!
 //! A certificate names its holder by URI (SPIFFE); [`crate::tls::PeerIdentity`] reads it.
 
+pub(crate) mod chain;
+mod issuer;
+
 use crate::files;
+use crate::pem_file::{self, Certificates, PemError};
+use chain::ChainFault;
+use issuer::Signer;
 use kms_types::{ClusterId, RegionName};
 use rcgen::string::Ia5String;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -23,13 +31,15 @@ pub(crate) enum PkiError {
         #[source]
         source: rcgen::Error,
     },
-    /// The authority's key file cannot be read.
-    #[error("cannot read the authority's key {path}")]
-    Read {
-        path: PathBuf,
-        #[source]
-        source: std::io::Error,
-    },
+    /// A file of the authority cannot be read.
+    #[error(transparent)]
+    Read(#[from] PemError),
+    /// The authority's files do not fit together, or not for issuing.
+    #[error("the authority in {path} cannot issue certificates: {reason}")]
+    Unfit { path: PathBuf, reason: &'static str },
+    /// A new certificate does not verify under an authority.
+    #[error("the new certificate for {subject} {fault} (verified with {authority})")]
+    Refused { subject: String, fault: ChainFault, authority: PathBuf },
     /// A file could not be written.
     #[error("cannot write {path}")]
     Write {
@@ -42,8 +52,10 @@ pub(crate) enum PkiError {
 /// The authority of one cluster, able to issue.
 pub(crate) struct Authority {
     cluster_id: ClusterId,
-    certificate_pem: String,
-    issuer: Issuer<'static, KeyPair>,
+    /// The file of its certificates.
+    path: PathBuf,
+    certificates: Certificates,
+    signer: Signer,
 }
 
 impl std::fmt::Debug for Authority {
@@ -54,6 +66,10 @@ impl std::fmt::Debug for Authority {
 
 /// A certificate with its private key, both PEM.
 pub(crate) struct Issued {
+    subject: String,
+    /// The name that clients ask for, if it is a server's.
+    server_name: Option<String>,
+    /// With the intermediate certificates that it needs.
     certificate_pem: String,
     key_pem: Zeroizing<String>,
 }
@@ -92,34 +108,41 @@ impl Authority {
     pub(crate) fn create(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
         let made = |source| make_error("the cluster's authority", source);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(made)?;
-        let params = authority_params(cluster_id);
-        let certificate_pem = params.self_signed(&key).map_err(made)?.pem();
+        let certificate_pem = authority_params(cluster_id).self_signed(&key).map_err(made)?.pem();
         let key_pem = Zeroizing::new(key.serialize_pem());
         write(&directory.join(CA_KEY), key_pem.as_bytes())?;
         write(&directory.join(CA_CERTIFICATE), certificate_pem.as_bytes())?;
-        Ok(Self { cluster_id: cluster_id.clone(), certificate_pem, issuer: Issuer::new(params, key) })
+        Self::open(cluster_id, directory)
     }
 
-    /// Opens the authority that [`Authority::create`] wrote, to issue more certificates.
+    /// Opens the authority that [`Authority::create`] wrote, or a company's in the same files, to issue certificates.
     ///
     /// # Errors
     /// [`PkiError`] when the files are missing or not an authority's.
     pub(crate) fn open(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
-        let read = |path: PathBuf| match std::fs::read_to_string(&path) {
-            Ok(text) => Ok(text),
-            Err(source) => Err(PkiError::Read { path, source }),
-        };
-        let key_pem = Zeroizing::new(read(directory.join(CA_KEY))?);
-        let certificate_pem = read(directory.join(CA_CERTIFICATE))?;
-        let key = KeyPair::from_pem(&key_pem).map_err(|source| make_error("the cluster's authority", source))?;
-        let issuer = Issuer::new(authority_params(cluster_id), key);
-        Ok(Self { cluster_id: cluster_id.clone(), certificate_pem, issuer })
+        let path = directory.join(CA_CERTIFICATE);
+        let (key, certificates) = (pem_file::private_key(&directory.join(CA_KEY))?, pem_file::certificates(&path)?);
+        let unfit = |reason| PkiError::Unfit { path: path.clone(), reason };
+        let key = KeyPair::try_from(&key).map_err(|_hidden| unfit("its private key is of an unsupported kind"))?;
+        let signer = Signer::new(key, &certificates).map_err(unfit)?;
+        Ok(Self { cluster_id: cluster_id.clone(), path, certificates, signer })
     }
 
     /// Returns the authority's certificate as PEM.
     #[must_use]
-    pub(crate) fn certificate_pem(&self) -> &str {
-        &self.certificate_pem
+    pub(crate) fn certificate_pem(&self) -> String {
+        self.certificates.pem.concat()
+    }
+
+    /// Checks that the authority's certificate has not expired. Regions ignore its dates, but other clients do not.
+    ///
+    /// # Errors
+    /// [`PkiError::Unfit`].
+    pub(crate) fn check_dates(&self) -> Result<(), PkiError> {
+        if self.signer.ends_at < jiff::Timestamp::now().as_second() {
+            return Err(PkiError::Unfit { path: self.path.clone(), reason: "its certificate has expired" });
+        }
+        Ok(())
     }
 
     /// Issues the certificate of a Region's node, for serving and for calling other Regions. `hosts` are further names
@@ -140,8 +163,7 @@ impl Authority {
                 names.push(name);
             }
         }
-        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        self.issue(&format!("Region {region}"), names, usages)
+        self.issue(&format!("Region {region}"), names, Some(server_name(region)))
     }
 
     /// Issues an operator's client certificate.
@@ -150,7 +172,7 @@ impl Authority {
     /// [`PkiError::Make`].
     pub(crate) fn issue_operator(&self) -> Result<Issued, PkiError> {
         let names = vec![uri(&operator_uri(&self.cluster_id))?];
-        self.issue("operator", names, vec![ExtendedKeyUsagePurpose::ClientAuth])
+        self.issue("operator", names, None)
     }
 
     /// Issues a principal's client certificate.
@@ -159,30 +181,45 @@ impl Authority {
     /// [`PkiError::Make`].
     pub(crate) fn issue_principal(&self, name: &str) -> Result<Issued, PkiError> {
         let names = vec![uri(&principal_uri(&self.cluster_id, name))?];
-        self.issue(&format!("principal {name}"), names, vec![ExtendedKeyUsagePurpose::ClientAuth])
+        self.issue(&format!("principal {name}"), names, None)
     }
 
-    fn issue(
-        &self,
-        subject: &str,
-        names: Vec<SanType>,
-        usages: Vec<ExtendedKeyUsagePurpose>,
-    ) -> Result<Issued, PkiError> {
+    /// Issues a client's certificate, which is also a server's if it has a `server_name`, and verifies it.
+    fn issue(&self, subject: &str, names: Vec<SanType>, server_name: Option<String>) -> Result<Issued, PkiError> {
         let made = |source| make_error(subject, source);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(made)?;
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(&format!("Meridian {subject}"));
         params.subject_alt_names = names;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = usages;
-        params.use_authority_key_identifier_extension = true;
+        let as_server = server_name.is_some().then_some(ExtendedKeyUsagePurpose::ServerAuth);
+        params.extended_key_usages = as_server.into_iter().chain([ExtendedKeyUsagePurpose::ClientAuth]).collect();
+        params.use_authority_key_identifier_extension = self.signer.has_key_id;
         set_validity(&mut params, LEAF_YEARS);
-        let certificate_pem = params.signed_by(&key, &self.issuer).map_err(made)?.pem();
-        Ok(Issued { certificate_pem, key_pem: Zeroizing::new(key.serialize_pem()) })
+        let certificate_pem =
+            params.signed_by(&key, &self.signer.issuer).map_err(made)?.pem() + &self.signer.intermediates;
+        let key_pem = Zeroizing::new(key.serialize_pem());
+        let issued = Issued { subject: subject.to_owned(), server_name, certificate_pem, key_pem };
+        issued.verify(&self.certificates, &self.path)?;
+        Ok(issued)
     }
 }
 
 impl Issued {
+    /// Checks that a node that trusts the authorities in this file accepts the certificate.
+    ///
+    /// # Errors
+    /// [`PkiError::Read`] or [`PkiError::Refused`].
+    pub(crate) fn verify_with(&self, authorities: &Path) -> Result<(), PkiError> {
+        self.verify(&pem_file::certificates(authorities)?, authorities)
+    }
+
+    fn verify(&self, authorities: &Certificates, path: &Path) -> Result<(), PkiError> {
+        let own: Vec<_> = CertificateDer::pem_slice_iter(self.certificate_pem.as_bytes()).flatten().collect();
+        let verified = chain::verify(&own, &authorities.der, self.server_name.as_deref(), UnixTime::now());
+        verified.map_err(|fault| PkiError::Refused { subject: self.subject.clone(), fault, authority: path.to_owned() })
+    }
+
     /// Writes `<name>.pem` and `<name>-key.pem` into `directory`, the key readable by its owner alone.
     ///
     /// # Errors
@@ -215,8 +252,7 @@ const CA_YEARS: i32 = 20;
 /// Validity of issued certificates.
 const LEAF_YEARS: i32 = 5;
 
-/// Returns the parameters of the authority's certificate. They are the same for creating and for opening an authority,
-/// so that issued certificates name the same issuer.
+/// Returns the parameters of a new authority's certificate.
 fn authority_params(cluster_id: &ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(&format!("Meridian cluster {cluster_id}"));

@@ -5,6 +5,7 @@ use serde::de::DeserializeOwned;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
+use zeroize::Zeroizing;
 
 /// Longest file, in bytes. Reports of keys with long histories are the longest that people hand in.
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -16,8 +17,8 @@ pub(crate) enum TextFault {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// It is longer than any file that belongs here.
-    #[error("is longer than {} MiB", FILE_BYTES_MAX >> 20)]
-    TooLong,
+    #[error("has {size} bytes or more, and the limit is {limit} bytes")]
+    TooLong { size: u64, limit: usize },
     /// It has bytes of another encoding, from this line on.
     #[error("line {0} is not UTF-8 text; save the file as UTF-8")]
     Encoding(usize),
@@ -28,16 +29,25 @@ pub(crate) enum TextFault {
 /// # Errors
 /// [`TextFault`], without the file's name.
 pub(crate) fn read(path: &Path) -> Result<String, TextFault> {
-    let mut bytes = Vec::new();
-    // Reads one byte more than allowed, to detect a longer file.
-    let limit = u64::try_from(FILE_BYTES_MAX + 1).unwrap_or(u64::MAX);
-    File::open(path)?.take(limit).read_to_end(&mut bytes)?;
-    if bytes.len() > FILE_BYTES_MAX {
-        return Err(TextFault::TooLong);
-    }
     let mut text = String::new();
-    decode(&bytes, &mut text)?;
+    decode(&read_bytes(&File::open(path)?, FILE_BYTES_MAX)?, &mut text)?;
     Ok(text)
+}
+
+/// Reads a file of at most `limit` bytes, and leaves no copy of them behind.
+///
+/// # Errors
+/// [`TextFault::Io`] or [`TextFault::TooLong`].
+pub(crate) fn read_bytes(file: &File, limit: usize) -> Result<Zeroizing<Vec<u8>>, TextFault> {
+    let (size, most) = (file.metadata()?.len(), u64::try_from(limit).unwrap_or(u64::MAX));
+    if size > most {
+        return Err(TextFault::TooLong { size, limit });
+    }
+    // Sized beforehand: growth would leave copies behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(size).unwrap_or(limit) + 1));
+    // A pipe or a device has no size, so one byte more than allowed is read.
+    file.take(most + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > limit { Err(TextFault::TooLong { size: most + 1, limit }) } else { Ok(bytes) }
 }
 
 /// Decodes the bytes of a text file into an empty text. The text never grows while it is filled, so that no copy of a

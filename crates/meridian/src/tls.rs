@@ -3,19 +3,20 @@
 mod channel;
 mod credentials;
 mod dial;
-mod expiry;
 mod handshake;
 mod identity;
 mod in_force;
 mod incoming;
 mod refusals;
+mod review;
 
 #[cfg(test)]
 mod tests;
 
 use crate::config::ApiTls;
+use crate::pem_file::{self, PemError};
+use crate::pki::chain::ChainFault;
 use identity::IdentityError;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -27,6 +28,7 @@ pub(crate) use channel::{
     snapshot_channel,
 };
 pub(crate) use credentials::Credentials;
+pub(crate) use dial::first_to_answer;
 pub(crate) use handshake::{ServerTls, TlsDoor};
 pub(crate) use identity::PeerIdentity;
 pub(crate) use in_force::{NodeName, NodeTls};
@@ -36,14 +38,11 @@ pub(crate) use incoming::{Incoming, IncomingSettings, Peer, incoming};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsError {
     /// A PEM file is missing or holds something else.
-    #[error("cannot read {what} from {path}")]
-    Pem {
-        /// What was expected there.
-        what: &'static str,
-        path: PathBuf,
-        #[source]
-        source: rustls::pki_types::pem::Error,
-    },
+    #[error(transparent)]
+    Pem(#[from] PemError),
+    /// A section of a PEM file that holds no whole certificate.
+    #[error("certificate {number} in {path} is damaged")]
+    Damaged { path: PathBuf, number: usize },
     /// A file with no certificate in it.
     #[error("no certificate in {0}")]
     NoCertificate(PathBuf),
@@ -79,9 +78,10 @@ pub(crate) enum TlsError {
         path: PathBuf,
         /// File of the authority's certificate.
         authority: PathBuf,
-        #[source]
-        source: rustls::Error,
     },
+    /// A certificate that the other end of a connection refuses.
+    #[error("the certificate in {path} {fault}")]
+    Refused { path: PathBuf, fault: ChainFault },
     /// The authority's certificate cannot verify clients.
     #[error("the authority's certificate cannot be used")]
     Verifier(#[source] rustls::server::VerifierBuilderError),
@@ -117,6 +117,20 @@ pub(crate) fn api_client_config(authority: &Path) -> Result<ClientConfig, TlsErr
         .with_no_client_auth())
 }
 
+/// Creates the configuration of a client of other organisations' servers, such as identity providers. It trusts the
+/// authorities in a file; a system's bundle may have some that cannot be parsed.
+///
+/// # Errors
+/// [`TlsError`] names the file that cannot be used.
+pub(crate) fn web_client_config(authorities: &Path) -> Result<ClientConfig, TlsError> {
+    let mut roots = RootCertStore::empty();
+    if roots.add_parsable_certificates(pem_file::certificates(authorities)?.der).0 == 0 {
+        return Err(TlsError::NoCertificate(authorities.to_owned()));
+    }
+    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    Ok(builder.map_err(TlsError::Unusable)?.with_root_certificates(roots).with_no_client_auth())
+}
+
 fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates {
@@ -133,9 +147,11 @@ fn provider() -> Arc<rustls::crypto::CryptoProvider> {
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let pem = |source| TlsError::Pem { what: "certificates", path: path.to_owned(), source };
-    let found: Vec<_> = CertificateDer::pem_file_iter(path).map_err(pem)?.collect::<Result<_, _>>().map_err(pem)?;
-    if found.is_empty() { Err(TlsError::NoCertificate(path.to_owned())) } else { Ok(found) }
+    let found = pem_file::certificates(path)?.der;
+    match found.iter().position(|der| x509_parser::parse_x509_certificate(der).is_err()) {
+        Some(place) => Err(TlsError::Damaged { path: path.to_owned(), number: place + 1 }),
+        None => Ok(found),
+    }
 }
 
 /// Reads the private key of a certificate chain.
@@ -144,8 +160,7 @@ fn own_key(
     chain: &[CertificateDer<'static>],
     certificate: &Path,
 ) -> Result<PrivateKeyDer<'static>, TlsError> {
-    let pem = |source| TlsError::Pem { what: "a private key", path: path.to_owned(), source };
-    let key = PrivateKeyDer::from_pem_file(path).map_err(pem)?;
+    let key = pem_file::private_key(path)?;
     let mismatch = |source| TlsError::Key { key: path.to_owned(), certificate: certificate.to_owned(), source };
     CertifiedKey::from_der(chain.to_vec(), key.clone_key(), &provider()).map_err(mismatch)?;
     Ok(key)

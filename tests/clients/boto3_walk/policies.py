@@ -61,7 +61,7 @@ def wrong_policies_are_refused():
     refused(
         "LimitExceededException",
         "Keys support only policies up to 32768 characters long in this region. "
-        f"The supplied policy was {len(long)} characters long.",
+        f"The supplied policy was {len(''.join(long.split()))} characters long.",
         us.put_key_policy,
         KeyId=key_id,
         Policy=long,

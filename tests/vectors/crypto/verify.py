@@ -308,7 +308,7 @@ def tokens():
 def session_tokens():
     v = load("session-token-v1.txt")
     key = derive(b"meridian/v1/session-token/key", unhex(v["session_token_key"]))
-    for name, fields_of_tags in (("minimal_token", 0), ("full_token", 4), ("transitive_token", 6)):
+    for name, more in (("minimal_token", 0), ("full_token", 4), ("transitive_token", 6), ("federated_token", 12)):
         token = unhex(v[name])
         assert token[:4] == b"MST\x01"
         claims = xaes_open(key, fields(b"meridian/v1/session-token", token[:12], v["cluster_id"].encode()), token[12:])
@@ -320,7 +320,7 @@ def session_tokens():
             listed.append(rest[4 : 4 + size].decode())
             rest = rest[4 + size :]
         assert listed[:2] == ["ASIAIOSFODNN7EXAMPLE", v["secret"]]
-        assert len(listed) == 8 + fields_of_tags
+        assert len(listed) == 8 + more
 
 
 def operations():

@@ -4,7 +4,7 @@ use super::protocol::{AwsService, TARGET};
 use crate::header_text::header_text;
 use crate::json::shown_of_answer;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HOST, HeaderName, USER_AGENT};
+use http::header::{AUTHORIZATION, HOST, HeaderName, REFERER, USER_AGENT};
 use http::request::Parts;
 use kms_audit::{Elements, Member, Operation};
 use kms_service::CallRecord;
@@ -20,10 +20,11 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
     service.audited(plain(service.named_in(target).unwrap_or(target)))
 }
 
-/// Stores user agent and host of a request.
+/// Stores user agent, referer and host of a request.
 pub(super) fn note_client(record: &mut CallRecord, parts: &Parts) {
     let user_agent = parts.headers.get(USER_AGENT).and_then(header_text);
     record.origin.user_agent = user_agent.map(Arc::from);
+    record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
     if record.origin.tls.is_some() {
         // HTTP/2 has the host in the pseudo-header `:authority`.
         let authority = parts.uri.authority().map(http::uri::Authority::as_str);

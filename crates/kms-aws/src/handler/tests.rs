@@ -4,6 +4,7 @@
 mod additional_data;
 mod cloudtrail;
 mod cloudwatch;
+mod condition_keys;
 mod kinds;
 mod management;
 mod mutations;

@@ -63,6 +63,8 @@ impl StsFault {
                 | TokenError::UnknownKey
                 | TokenError::Signature
                 | TokenError::Audience
+                | TokenError::LongSubject(_)
+                | TokenError::Role
                 | TokenError::SessionTag(_)
                 | TokenError::NotYetValid,
             ) => ("InvalidIdentityToken", StatusCode::BAD_REQUEST),

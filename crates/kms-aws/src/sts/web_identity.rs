@@ -4,10 +4,11 @@
 use super::assume_role::{shown_request, shown_response, write_session};
 use super::operation::{Shown, StsOperation};
 use super::{Form, StsFault, parameters, xml};
+use crate::Principals;
 use bytes::Bytes;
 use kms_audit::{Elements, Member};
 use kms_service::{
-    AssumeRoleError, AssumeRoleRequest, Authenticated, Caller, Identity, IdentityKind, Service, Sessions, TokenIssuers,
+    AssumeRoleError, AssumeRoleRequest, Authenticated, Caller, Identity, IdentityKind, Service, Sessions, TokenError,
 };
 use kms_types::{AccountId, Partition, Timestamp};
 
@@ -37,9 +38,9 @@ impl<'a> WebIdentityRequest<'a> {
     ///
     /// # Errors
     /// [`StsFault::Token`].
-    pub(crate) fn authenticate(&self, issuers: &TokenIssuers, now: Timestamp) -> Result<Identity, StsFault> {
+    pub(crate) async fn authenticate(&self, principals: &Principals, now: Timestamp) -> Result<Identity, StsFault> {
         let partition = Partition::of_arn(&self.request.role_arn).unwrap_or_default();
-        Ok(Identity::federated(issuers.verify(self.token, now)?, partition, self.account))
+        Ok(Identity::federated(principals.verify_token(self.token, now).await?, partition, self.account))
     }
 }
 
@@ -56,6 +57,9 @@ pub(super) fn run(
     let IdentityKind::Federated(identity) = &caller.identity.kind else {
         return Err(AssumeRoleError::Internal.into());
     };
+    if identity.names_role(&request.request.role_arn) == Some(false) {
+        return Err(TokenError::Role.into());
+    }
     let (provider, identity, request_id) = (caller.arn().to_string(), identity.clone(), caller.request_id);
     let sessions = sessions.ok_or(AssumeRoleError::Unconfirmed)?;
     let request = parameters::with_claims(request.request, &identity)?;

@@ -9,7 +9,7 @@ use super::{
     AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, MembershipBody,
     PutResidencyRules, RecoveryBody,
 };
-use kms_types::NameEpoch;
+use kms_types::{NameEpoch, limits};
 
 /// A set of commands and rows of the control log. Each level includes all lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,6 +38,16 @@ impl FormatLevel {
     /// Returns the levels that this version supports above this one, ascending.
     pub fn next_levels(self) -> impl Iterator<Item = Self> {
         (self.0.saturating_add(1)..=Self::LATEST.0).map(Self)
+    }
+
+    /// Returns the size of the largest policy of a user or role that every member accepts at this level.
+    #[must_use]
+    pub fn directory_policy_bytes_max(self) -> usize {
+        if self >= Self::COPIES {
+            limits::DIRECTORY_POLICY_BYTES_MAX
+        } else {
+            limits::EARLIER_DIRECTORY_POLICY_BYTES_MAX
+        }
     }
 
     /// Returns what the level switches on, as a sentence for operators. Empty for a level that this version does not

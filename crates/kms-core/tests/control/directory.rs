@@ -166,6 +166,9 @@ fn a_user_has_limited_policies_and_tags() {
     let absent = PrincipalChange::DeletePolicy(IamName::parse("p10").unwrap());
     log.declines(change("alice", absent), Refusal::PolicyNotFound);
     log.declines(change("bob", PrincipalChange::Enabled(false)), Refusal::PrincipalNotFound);
+    log.does(&a(), ControlBody::RaiseFormat(kms_core::control::FormatLevel::COPIES));
+    log.changes(put(9, &"x".repeat(262_144)));
+    log.declines(put(9, &"x".repeat(262_145)), Refusal::IdentityLimit);
 }
 
 #[test]

@@ -2,14 +2,17 @@
 //!
 //! ```text
 //! 0      version of the claims, 1
-//! 1      flags: bit 0 is set if another session started this one, bit 1 if it has transitive tags; the others are 0
+//! 1      flags: bit 0 is set if another session started this one, bit 1 if it has transitive tags, bit 2 if the token
+//!        of an identity provider started it; the others are 0
 //! 2..10  start of the session, milliseconds since the Unix epoch, u64 big endian
 //! 10..18 expiry, in the same encoding
 //! 18..   fields, each preceded by its length (u32 big endian): access key ID, secret access key, account, role name,
 //!        unique role ID, session name, source identity, session policy, then key and value of every session tag
 //! ```
 //! An empty source identity or session policy means none. Tags are ordered by key. If bit 1 is set, each tag has a third
-//! field: `1` for a transitive one, otherwise empty.
+//! field: `1` for a transitive one, otherwise empty. If bit 2 is set, these fields come before the tags: provider,
+//! subject, audience, the number of authentication methods in decimal, and each method. A version that does not know a
+//! flag refuses the token, so it never decides without the claims that a Deny may name.
 
 use crate::kdf::fields;
 use crate::{CryptoError, SecretAccessKey, Zeroizing};
@@ -19,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const VERSION: u8 = 1;
 const CHAINED: u8 = 1;
 const TRANSITIVE: u8 = 2;
+const FEDERATED: u8 = 4;
 /// Fields before the tags.
 const FIXED_FIELDS: usize = 8;
 
@@ -54,10 +58,36 @@ pub struct SessionClaims {
     pub expires_at: Timestamp,
     /// Whether another role session started this one (role chaining).
     pub chained: bool,
+    /// The claims of the web identity token that started the session, if one did.
+    pub federated: Option<FederatedClaims>,
+}
+
+/// The claims of a web identity token that stay with its session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FederatedClaims {
+    /// The issuer's URL without `https://`.
+    pub provider: String,
+    /// `sub`.
+    pub subject: String,
+    /// `azp`, or `aud`.
+    pub audience: String,
+    /// `amr`.
+    pub methods: Vec<String>,
+}
+
+impl FederatedClaims {
+    /// Reads the fields at the start of a list. Returns the remaining ones too.
+    fn take<'a>(fields: &'a [&'a str]) -> Option<(Self, &'a [&'a str])> {
+        let (&[provider, subject, audience, count], rest) = fields.split_first_chunk()?;
+        let (methods, rest) = rest.split_at_checked(count.parse().ok()?)?;
+        let methods = methods.iter().map(|&method| method.to_owned()).collect();
+        Some((Self { provider: provider.into(), subject: subject.into(), audience: audience.into(), methods }, rest))
+    }
 }
 
 impl SessionClaims {
     pub(super) fn to_bytes(&self) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
+        let method_count = self.federated.as_ref().map_or(0, |claims| claims.methods.len()).to_string();
         let mut parts: Vec<&[u8]> = vec![
             self.access_key_id.as_bytes(),
             self.secret.expose().as_bytes(),
@@ -68,6 +98,9 @@ impl SessionClaims {
             self.source_identity.as_deref().unwrap_or_default().as_bytes(),
             self.policy.as_deref().unwrap_or_default().as_bytes(),
         ];
+        if let Some(FederatedClaims { provider, subject, audience, methods }) = &self.federated {
+            parts.extend([provider, subject, audience, &method_count].into_iter().chain(methods).map(String::as_bytes));
+        }
         let has_transitive = !self.transitive_tags.is_empty();
         for (key, value) in &self.tags {
             parts.extend([key.as_bytes(), value.as_bytes()]);
@@ -82,7 +115,8 @@ impl SessionClaims {
         let listed = Zeroizing::new(fields(&parts));
         let mut out = Zeroizing::new(Vec::with_capacity(listed.len().saturating_add(18)));
         let flag = |bit: u8, is_set: bool| if is_set { bit } else { 0 };
-        out.extend_from_slice(&[VERSION, flag(CHAINED, self.chained) | flag(TRANSITIVE, has_transitive)]);
+        let flags = flag(CHAINED, self.chained) | flag(TRANSITIVE, has_transitive);
+        out.extend_from_slice(&[VERSION, flags | flag(FEDERATED, self.federated.is_some())]);
         out.extend_from_slice(&self.issued_at.millis().to_be_bytes());
         out.extend_from_slice(&self.expires_at.millis().to_be_bytes());
         out.extend_from_slice(&listed);
@@ -92,7 +126,7 @@ impl SessionClaims {
     /// Decodes claims. Returns `None` for an unknown version or trailing bytes.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (&[version, flags], rest) = bytes.split_first_chunk()?;
-        if version != VERSION || flags & !(CHAINED | TRANSITIVE) != 0 {
+        if version != VERSION || flags & !(CHAINED | TRANSITIVE | FEDERATED) != 0 {
             return None;
         }
         let (issued_at, rest) = rest.split_first_chunk()?;
@@ -101,6 +135,10 @@ impl SessionClaims {
         let (fixed, tags) = listed.split_at_checked(FIXED_FIELDS)?;
         let &[access_key_id, secret, account, role_name, role_id, session_name, source_identity, policy] = fixed else {
             return None;
+        };
+        let (federated, tags) = match flags & FEDERATED {
+            0 => (None, tags),
+            _ => FederatedClaims::take(tags).map(|(claims, rest)| (Some(claims), rest))?,
         };
         let tags: Vec<[&str; 3]> = if flags & TRANSITIVE == 0 {
             let (pairs, odd) = tags.as_chunks::<2>();
@@ -128,6 +166,7 @@ impl SessionClaims {
             issued_at: Timestamp::from_millis(u64::from_be_bytes(*issued_at)),
             expires_at: Timestamp::from_millis(u64::from_be_bytes(*expires_at)),
             chained: flags & CHAINED != 0,
+            federated,
         })
     }
 }

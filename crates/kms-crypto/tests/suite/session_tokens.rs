@@ -3,8 +3,8 @@
 use crate::fixture::{Dry, Stream, Vectors, cluster};
 use hex::encode;
 use kms_crypto::{
-    CryptoError, SESSION_TOKEN_BYTES_MAX, SecretAccessKey, SessionClaims, SessionTokenKey, open_session_token,
-    seal_session_token, session_token_epoch,
+    CryptoError, FederatedClaims, SESSION_TOKEN_BYTES_MAX, SecretAccessKey, SessionClaims, SessionTokenKey,
+    open_session_token, seal_session_token, session_token_epoch,
 };
 use kms_types::{AccountId, ClusterId, Timestamp};
 use std::sync::LazyLock;
@@ -31,6 +31,7 @@ fn claims() -> SessionClaims {
         issued_at: Timestamp::from_millis(1_800_000_000_000),
         expires_at: Timestamp::from_millis(1_800_003_600_000),
         chained: false,
+        federated: None,
     }
 }
 
@@ -46,6 +47,12 @@ fn full_claims() -> SessionClaims {
 
 fn transitive_claims() -> SessionClaims {
     SessionClaims { transitive_tags: ["project".to_owned()].into(), ..full_claims() }
+}
+
+fn federated_claims() -> SessionClaims {
+    let [provider, subject, audience] = ["ci.example.com:8443", "repo:shop", "sts.amazonaws.com"].map(str::to_owned);
+    let federated = FederatedClaims { provider, subject, audience, methods: vec!["pwd".to_owned(), String::new()] };
+    SessionClaims { federated: Some(federated), chained: false, ..transitive_claims() }
 }
 
 /// Returns all claims as text, including the secret.
@@ -66,10 +73,13 @@ fn stored_tokens_are_reproduced_and_open() {
     let transitive = seal(&key, 2, &transitive_claims(), "frozen session token nonce, transitive");
     assert_eq!([v.text("minimal_token"), v.text("full_token")], [encode(minimal).as_str(), encode(full).as_str()]);
     assert_eq!(v.text("transitive_token"), encode(transitive));
+    let federated = seal(&key, 3, &federated_claims(), "frozen session token nonce, federated");
+    assert_eq!(v.text("federated_token"), encode(federated));
     for (name, epoch, expected) in [
         ("minimal_token", 1, claims()),
         ("full_token", 0x1_0000_0000, full_claims()),
         ("transitive_token", 2, transitive_claims()),
+        ("federated_token", 3, federated_claims()),
     ] {
         let token = v.hex(name);
         assert_eq!(session_token_epoch(&token), Ok(epoch));

@@ -47,6 +47,7 @@ pub(crate) enum NamedKey {
     WrappingKeySpec,
     CurrentTime,
     EpochTime,
+    FederatedProvider,
     IsMcpServiceAction,
     MultiFactorAuthAge,
     MultiFactorAuthPresent,
@@ -72,7 +73,7 @@ pub(crate) enum NamedKey {
 }
 
 /// Every named key in the order of the enum, its name in lower case, and the actions whose requests can have it.
-const TABLE: [(NamedKey, &str, ActionSet); 63] = {
+const TABLE: [(NamedKey, &str, ActionSet); 64] = {
     use NamedKey as K;
     [
         (K::BypassPolicyLockoutSafetyCheck, "kms:bypasspolicylockoutsafetycheck", WITH_BYPASS),
@@ -85,7 +86,7 @@ const TABLE: [(NamedKey, &str, ActionSet); 63] = {
         (K::EncryptionContextKeys, "kms:encryptioncontextkeys", WITH_ENCRYPTION_CONTEXT),
         (K::ExpirationModel, "kms:expirationmodel", ActionSet::of(&[Action::ImportKeyMaterial])),
         (K::GrantConstraintSourceArn, "kms:grantconstraintsourcearn", WITH_NEW_GRANT),
-        (K::GrantConstraintType, "kms:grantconstrainttype", WITH_NEW_GRANT),
+        (K::GrantConstraintType, "kms:grantconstrainttype", WITH_NEW_GRANT.with(&[Action::RetireGrant])),
         (K::GrantIsForAwsResource, "kms:grantisforawsresource", WITH_GRANTS),
         (K::GrantOperations, "kms:grantoperations", WITH_NEW_GRANT),
         (K::GranteePrincipal, "kms:granteeprincipal", WITH_NEW_GRANT),
@@ -120,6 +121,7 @@ const TABLE: [(NamedKey, &str, ActionSet); 63] = {
         (K::WrappingKeySpec, "kms:wrappingkeyspec", WITH_WRAPPING),
         (K::CurrentTime, "aws:currenttime", EVERY_ACTION),
         (K::EpochTime, "aws:epochtime", EVERY_ACTION),
+        (K::FederatedProvider, "aws:federatedprovider", EVERY_ACTION),
         (K::IsMcpServiceAction, "aws:ismcpserviceaction", EVERY_ACTION),
         (K::MultiFactorAuthAge, "aws:multifactorauthage", EVERY_ACTION),
         (K::MultiFactorAuthPresent, "aws:multifactorauthpresent", EVERY_ACTION),
@@ -147,7 +149,7 @@ const TABLE: [(NamedKey, &str, ActionSet); 63] = {
 
 /// Global keys that no request to this service has: there are no organisations, no VPC endpoints, and no AWS services
 /// that act for a principal. Their names without `aws:`, in lower case.
-pub(super) const AWS_ELSEWHERE: [&str; 27] = [
+pub(super) const AWS_ELSEWHERE: [&str; 26] = [
     "assumedroot",
     "calledvia",
     "calledviaawsmcp",
@@ -156,7 +158,6 @@ pub(super) const AWS_ELSEWHERE: [&str; 27] = [
     "chatbotsourcearn",
     "ec2instancesourceprivateipv4",
     "ec2instancesourcevpc",
-    "federatedprovider",
     "principalorgid",
     "principalorgmasteraccountid",
     "principalorgpaths",
@@ -177,6 +178,25 @@ pub(super) const AWS_ELSEWHERE: [&str; 27] = [
     "vpcsourceip",
 ];
 
+/// Returns whether AWS STS has no condition key of this name (Service Authorization Reference, "AWS Security Token
+/// Service"). The name is in lower case and without `sts:`.
+pub(super) fn is_unknown_to_sts(name: &str) -> bool {
+    const SUPPLIED: [&str; 5] =
+        ["externalid", "roleauthorizedbyidp", "rolesessionname", "sourceidentity", "transitivetagkeys"];
+    const OF_OTHER_OPERATIONS: [&str; 6] = [
+        "awsservicename",
+        "durationseconds",
+        "identitytokenaudience",
+        "requestcontextproviders",
+        "signingalgorithm",
+        "taskpolicyarn",
+    ];
+    !SUPPLIED.contains(&name) && !OF_OTHER_OPERATIONS.contains(&name) && !name.starts_with("requestcontext/")
+}
+
+/// The actions of a caller with the token of an identity provider.
+pub(super) const WITH_TOKEN: ActionSet =
+    ActionSet::of(&[Action::AssumeRoleWithWebIdentity, Action::SetSourceIdentity, Action::TagSession]);
 pub(super) const EVERY_ACTION: ActionSet = ActionSet::of(&[]).complement();
 /// Actions on a key, on custom key stores, and CreateKey.
 const WITH_CALLER_ACCOUNT: ActionSet = ON_KEYS.with(&[

@@ -148,8 +148,11 @@ fn each_kind_of_document_has_its_own_elements() {
 
 #[test]
 fn size_is_bounded() {
-    assert_eq!(parse(&" ".repeat(DOCUMENT_BYTES_MAX + 1)), Err(PolicyError::TooLong));
-    assert_eq!(parse(&"?".repeat(QUESTION_MARKS_MAX + 1)), Err(PolicyError::TooLong));
+    let refusal = |text: String| parse(&text).unwrap_err().to_string();
+    assert!(refusal(" ".repeat(DOCUMENT_BYTES_MAX + 1)).ends_with("it has 262145 bytes, and the limit is 262144."));
+    assert!(
+        refusal("?".repeat(QUESTION_MARKS_MAX + 1)).ends_with("it has 1001 question marks, and the limit is 1000.")
+    );
     assert!(matches!(parse(&"?".repeat(QUESTION_MARKS_MAX)), Err(PolicyError::NotJson(_))));
     assert!(matches!(parse(&"[".repeat(10_000)), Err(PolicyError::NotJson(_))));
 }

@@ -1,7 +1,7 @@
 //! The global condition keys: caller, origin and time (IAM User Guide, "AWS global condition context
 //! keys").
 
-use super::{Fact, Pairs, RequestContext};
+use super::{Fact, Pairs, RequestContext, TokenFacts};
 use crate::condition_key::NamedKey;
 use crate::principal::{Principal, PrincipalKind};
 use kms_types::Timestamp;
@@ -12,6 +12,7 @@ pub(super) struct Circumstances<'a> {
     user_id: Option<&'a str>,
     pub(super) principal_tags: Option<Pairs<'a>>,
     source_identity: Option<&'a str>,
+    pub(super) token: Option<&'a TokenFacts>,
     token_issue_time: Option<Timestamp>,
     multi_factor_auth_present: Option<bool>,
     multi_factor_auth_age: Option<u64>,
@@ -58,6 +59,7 @@ impl Circumstances<'_> {
             | NamedKey::ViaAwsMcpService
             | NamedKey::IsMcpServiceAction => Fact::Boolean(false),
             NamedKey::SourceIdentity => Fact::Text(self.source_identity?),
+            NamedKey::FederatedProvider => Fact::Text(self.token?.federated_provider()),
             NamedKey::TokenIssueTime => Fact::Moment(self.token_issue_time?),
             NamedKey::MultiFactorAuthPresent => Fact::Boolean(self.multi_factor_auth_present?),
             NamedKey::MultiFactorAuthAge => Fact::Number(self.multi_factor_auth_age?),

@@ -48,7 +48,9 @@ fn with_everything<T>(action: Action, read: impl FnOnce(&RequestContext<'_>) -> 
         constraints,
     };
     let context: EncryptionContext = pairs.clone().into_iter().collect();
+    let token = TokenFacts::new("ci.example.com", "arn:aws:iam::111122223333:oidc-provider/ci.example.com");
     let request = RequestContext::new(action, ada())
+        .token(&token)
         .user_id("AIDAEXAMPLE")
         .principal_tags(Pairs::new(&tags))
         .source_identity("ada@example.com")

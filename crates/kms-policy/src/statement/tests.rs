@@ -76,3 +76,24 @@ fn an_unknown_global_key_in_a_resource_allows_nothing() {
         parse(&format!(r#"{{"Effect":"Deny","Action":"kms:*",{element}}}"#)).unwrap_err();
     }
 }
+
+#[test]
+fn a_guard_with_a_claim_that_sessions_lack_is_refused_but_a_stored_one_keeps_its_effect() {
+    let text = |effect: &str, action: &str, condition: &str| {
+        let statement =
+            format!(r#"{{"Effect":"{effect}","Action":"{action}","Resource":"*","Condition":{{{condition}}}}}"#);
+        format!(r#"{{"Version":"2012-10-17","Statement":{statement}}}"#)
+    };
+    let new = |text: &str| PolicyDocument::parse(text, DocumentKind::Identity);
+    let refused = Some(PolicyError::UnsuppliedClaim("ci.example.com:actor".into()));
+    for (operator, value) in CONDITIONS {
+        let condition = format!(r#""{operator}":{{"ci.example.com:actor":{value}}}"#);
+        assert_eq!(new(&text("Deny", "kms:*", &condition)).err(), refused, "{condition}");
+        assert_eq!(new(&text("Deny", "s3:*", &condition)).unwrap().warnings(), [], "{condition}");
+        // An Allow is a guard if it applies without the key.
+        let allow = text("Allow", "kms:*", &condition);
+        let stored = PolicyDocument::parse_stored(&allow, DocumentKind::Identity).unwrap();
+        assert_eq!(stored.warnings().len(), 1, "{condition}");
+        assert_eq!(new(&allow).err(), refused.clone().filter(|_| lists_keys(stored)), "{condition}");
+    }
+}

@@ -200,7 +200,7 @@ fn the_worst_documents_and_requests_are_decided_in_bounded_time() {
     let many: EncryptionContext = (0..100_000).map(|number| (number.to_string(), String::new())).collect();
     let start = Instant::now();
     for document in documents {
-        assert!(document.len() <= kms_types::limits::POLICY_BYTES_MAX + 6_000, "{}", document.len());
+        assert!(document.len() <= kms_types::limits::KEY_POLICY_CHARS_MAX + 6_000, "{}", document.len());
         let document = PolicyDocument::parse(&document, DocumentKind::Key).unwrap();
         for context in [&long, &fit, &many] {
             decide_once(&document, context);

@@ -16,7 +16,7 @@ const TRUST_NAME: &str = "trust policy";
 pub struct KnownRole {
     /// The role's entry in the control log.
     pub entry: Arc<RoleEntry>,
-    partition: Partition,
+    pub(crate) partition: Partition,
     /// Its ARN, path included.
     pub arn: Arc<str>,
     /// The trust policy.
@@ -53,6 +53,7 @@ impl KnownRole {
             boundary: self.boundary.clone(),
             session_policy: None,
             tags: tags.clone(),
+            token: None,
         }
     }
 

@@ -127,5 +127,6 @@ fn user_identity(user: &PrincipalEntry, arn: &str, state: &IdentityState) -> Ide
         boundary: user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text)),
         session_policy: None,
         tags: user.tags.clone(),
+        token: None,
     }
 }

@@ -1,9 +1,9 @@
 //! Operators' changes of roles.
 
-use super::{IdentityError, checked};
+use super::IdentityError;
 use crate::Service;
 use kms_core::control::identity::{CreateRole, IdentityBody, RoleChange, RoleEntry};
-use kms_policy::{DocumentKind, PolicyDocument, PolicyError};
+use kms_policy::{DocumentKind, PolicyError};
 use kms_types::{IamPath, RoleId, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Service {
     /// [`IdentityError`].
     pub async fn change_role(&self, id: RoleId, change: RoleChange) -> Result<(), IdentityError> {
         let change = match change {
-            RoleChange::Principal(change) => RoleChange::Principal(checked(change)?),
+            RoleChange::Principal(change) => RoleChange::Principal(self.checked(change)?),
             RoleChange::Trust(text) => RoleChange::Trust(self.checked_trust(&text)?),
             RoleChange::MaxSessionSeconds(seconds) => {
                 check_session_seconds(seconds)?;
@@ -69,12 +69,12 @@ impl Service {
     }
 
     /// Checks a new trust policy and the names in it. Returns the text to store.
-    fn checked_trust(&self, text: &str) -> Result<String, PolicyError> {
-        let document = PolicyDocument::parse(text, DocumentKind::Trust)?;
+    fn checked_trust(&self, text: &str) -> Result<String, IdentityError> {
+        let (document, text) = self.checked_document(text, DocumentKind::Trust)?;
         if !document.is_of(self.partition()) || self.refused_name(document.principal_arns()).is_some() {
-            return Err(PolicyError::InvalidPrincipal);
+            return Err(PolicyError::InvalidPrincipal.into());
         }
-        Ok(PolicyDocument::text_to_store(text).to_owned())
+        Ok(text)
     }
 
     /// Deletes a role; its sessions end.

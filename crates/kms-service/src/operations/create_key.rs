@@ -9,7 +9,7 @@ use crate::{Authenticated, Caller, KmsError, Service};
 use kms_core::control::{ControlBody, CreateKeySet, InitialProperties, Refusal};
 use kms_core::regional::{CreateKey, RegionalBody};
 use kms_crypto::KeyMaterial;
-use kms_policy::{Action, KeyFacts, MultiRegionKeyType, Pairs, RequestContext};
+use kms_policy::{Action, Facts, KeyFacts, MultiRegionKeyType, Pairs, RequestContext};
 use kms_types::{KeyArn, KeyId, KeySpec, KeyUsage, KmsOperation, Origin};
 use std::time::Duration;
 
@@ -103,7 +103,9 @@ impl Service {
         create.authorise(Resource::Account)?;
         if request.multi_region {
             let role = format!("arn:{}:iam::{}:role/{SYNCHRONISING_ROLE}", self.partition(), caller.account());
-            self.access(caller, Action::CreateServiceLinkedRole).authorise(Resource::Principal(&role))?;
+            let facts = Facts::default().with("iam:AWSServiceName", ["mrk.kms.amazonaws.com"]);
+            let access = self.access(caller, Action::CreateServiceLinkedRole).with(|r| r.other(&facts));
+            access.authorise(Resource::Principal(&role))?;
         }
         if !request.tags.is_empty() {
             to(Action::TagResource).authorise(Resource::New(arn))?;

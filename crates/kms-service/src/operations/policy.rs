@@ -17,12 +17,18 @@ pub(crate) fn is_default_policy(name: Option<&str>) -> bool {
 /// Checks size and form, and compiles the document. A document that is too large is a quota error, as on AWS, not a
 /// validation error.
 pub(crate) fn check_policy(policy: &str) -> Result<PolicyDocument, KmsError> {
-    if policy.len() > limits::POLICY_BYTES_MAX {
+    let characters = policy.chars().filter(|c| !c.is_ascii_whitespace()).count();
+    if characters > limits::KEY_POLICY_CHARS_MAX {
         return Err(KmsError::LimitExceeded(format!(
-            "Keys support only policies up to {} characters long in this region. The supplied policy was {} characters long.",
-            limits::POLICY_BYTES_MAX,
-            policy.len(),
+            "Keys support only policies up to {} characters long in this region. The supplied policy was {characters} \
+             characters long.",
+            limits::KEY_POLICY_CHARS_MAX,
         )));
+    }
+    if policy.len() > limits::KEY_POLICY_BYTES_MAX {
+        let (size, limit) = (policy.len(), limits::KEY_POLICY_BYTES_MAX);
+        let error = PolicyError::TooLong { what: "bytes with its white space", size, limit };
+        return Err(KmsError::LimitExceeded(error.to_string()));
     }
     PolicyDocument::parse(policy, DocumentKind::Key).map_err(|error| match error {
         PolicyError::InvalidArn => KmsError::InvalidArn("An ARN in the specified key policy is invalid."),

@@ -11,6 +11,7 @@ mod custom_key_stores;
 mod data_key_pairs;
 mod data_keys;
 mod deletion;
+mod directory_limits;
 mod faults;
 mod grant_decisions;
 mod grants;

@@ -98,9 +98,15 @@ async fn an_invalid_or_too_large_document_is_refused() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.key(HERE).await;
     assert!(matches!(put(&cluster, &key_id, "{}".into(), true).await, Err(KmsError::MalformedPolicy(_))));
-    let padded = format!("{:32769}", policy_for(ACCOUNT));
+    let with_characters = |count: usize| {
+        let policy = policy_for(ACCOUNT).replacen('{', r#"{"Id":"ID","#, 1);
+        let others = policy.split_ascii_whitespace().map(str::len).sum::<usize>() - "ID".len();
+        policy.replacen("ID", &"x".repeat(count - others), 1) + &" \r\n\t".repeat(10_000)
+    };
     let text = "Keys support only policies up to 32768 characters long in this region. The supplied policy was 32769 \
                 characters long.";
-    assert_eq!(put(&cluster, &key_id, padded, true).await, Err(KmsError::LimitExceeded(text.into())));
-    put(&cluster, &key_id, format!("{:32768}", policy_for(ACCOUNT)), true).await.unwrap();
+    assert_eq!(put(&cluster, &key_id, with_characters(32_769), true).await, Err(KmsError::LimitExceeded(text.into())));
+    put(&cluster, &key_id, with_characters(32_768), true).await.unwrap();
+    let padded = put(&cluster, &key_id, policy_for(ACCOUNT) + &" ".repeat(131_072), true).await.unwrap_err();
+    assert!(padded.to_string().ends_with("bytes with its white space, and the limit is 131072."), "{padded}");
 }

@@ -3,10 +3,13 @@
 use super::cluster::{Cluster, from_file};
 use crate::exit::Failure;
 use crate::output;
-use crate::pki::{Authority, principal_uri};
+use crate::pem_file;
+use crate::pki::{self, Authority, Issued, principal_uri};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use x509_parser::extensions::GeneralName;
 
 /// Issue certificates with the key of a cluster's authority.
 #[derive(Debug, Args)]
@@ -16,7 +19,8 @@ Examples:
   meridian certificates renew prod eu-west-1         for the node of one Region
   meridian certificates principal prod app           a client certificate for the gRPC services
 
-DIR is what `meridian init` wrote, with the authority's key in DIR/ca. Copy the new node.pem and node-key.pem
+DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a company's.
+If a new certificate would not verify, no file is changed. Copy the new node.pem and node-key.pem
 to the Region's machine and send the node a SIGHUP (`systemctl reload meridian-node`): it uses them for new
 connections. Certificates last five years. The metric meridian_certificate_expires_seconds has the rest.")]
 pub(crate) struct CertificatesArgs {
@@ -57,6 +61,7 @@ pub(crate) fn run(args: CertificatesArgs) -> anyhow::Result<()> {
 fn open(directory: &Path) -> anyhow::Result<(Cluster, Authority)> {
     let cluster = from_file(&directory.join("cluster.toml"))?;
     let authority = Authority::open(&cluster.cluster_id, &directory.join("ca"))?;
+    authority.check_dates()?;
     Ok((cluster, authority))
 }
 
@@ -67,21 +72,59 @@ fn renew(directory: &Path, regions: &[String]) -> anyhow::Result<()> {
     {
         return Err(Failure::failed(format!("the cluster has no Region {unknown}")).into());
     }
+    let issued = issue(directory, &cluster, &authority, regions).context("no certificate was changed")?;
+    for (certificate, place, name) in issued {
+        certificate.replace(&place, name)?;
+        output::line(format_args!("{0}/{name}.pem and {0}/{name}-key.pem are new.", place.display()));
+    }
+    Ok(())
+}
+
+/// Issues and verifies all new certificates, each with the directory and the name of its files.
+fn issue(
+    directory: &Path,
+    cluster: &Cluster,
+    authority: &Authority,
+    regions: &[String],
+) -> anyhow::Result<Vec<(Issued, PathBuf, &'static str)>> {
+    let mut issued = Vec::new();
     for (region, address) in &cluster.endpoints {
         if !regions.is_empty() && !regions.iter().any(|wanted| wanted == region.as_str()) {
             continue;
         }
-        let host = address.rsplit_once(':').context("an endpoint has no port")?.0;
-        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
         let of_node = directory.join(region.as_str());
-        authority.issue_region(region, &[host])?.replace(&of_node, "node")?;
-        output::line(format_args!("{0}/node.pem and {0}/node-key.pem are new.", of_node.display()));
+        anyhow::ensure!(of_node.is_dir(), "the directory {} is missing", of_node.display());
+        let host = address.rsplit_once(':').context("an endpoint has no port")?.0;
+        let mut hosts = hosts_in(&of_node.join("node.pem"));
+        hosts.push(host.trim_start_matches('[').trim_end_matches(']').to_owned());
+        issued.push((authority.issue_region(region, &hosts)?, of_node, "node"));
     }
     if regions.is_empty() {
-        authority.issue_operator()?.replace(directory, "operator")?;
-        output::line(format_args!("{0}/operator.pem and {0}/operator-key.pem are new.", directory.display()));
+        issued.push((authority.issue_operator()?, directory.to_owned(), "operator"));
     }
-    Ok(())
+    // Operators and every node must accept every certificate.
+    let of_nodes =
+        cluster.endpoints.iter().map(|(region, _)| directory.join(region.as_str()).join(pki::CA_CERTIFICATE));
+    for trusted in of_nodes.filter(|file| file.exists()).chain([cluster.tls.ca.clone()]) {
+        issued.iter().try_for_each(|(certificate, ..)| certificate.verify_with(&trusted))?;
+    }
+    Ok(issued)
+}
+
+/// Returns the DNS names and addresses of a certificate, by which clients may reach its node; none if it is unreadable.
+fn hosts_in(file: &Path) -> Vec<String> {
+    let chain = pem_file::certificates(file).map(|found| found.der).unwrap_or_default();
+    let Some(own) = pki::chain::parsed(&chain).next() else { return Vec::new() };
+    let Ok(Some(names)) = own.subject_alternative_name() else { return Vec::new() };
+    let host = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let address = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            Some(address.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()?.to_string())
+        }
+        _ => None,
+    };
+    names.value.general_names.iter().filter_map(host).collect()
 }
 
 fn principal(directory: &Path, name: &str) -> anyhow::Result<()> {
@@ -98,34 +141,4 @@ fn principal(directory: &Path, name: &str) -> anyhow::Result<()> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::NodeConfig;
-
-    #[test]
-    fn renewed_certificates_are_new_and_fit() {
-        let directory = tempfile::tempdir().unwrap();
-        let out = directory.path().join("prod");
-        let line = format!(
-            "meridian init --out {} --cluster-id prod --account 111122223333 --region us-east-1=::1 --region eu-west-1=b.c",
-            out.display()
-        );
-        crate::cli::init::write(&crate::cli::tests::init_args(&line)).unwrap();
-        let files = ["us-east-1/node.pem", "us-east-1/node-key.pem", "eu-west-1/node.pem", "operator.pem"];
-        let read = || files.map(|file| std::fs::read(out.join(file)).unwrap());
-        let first = read();
-        renew(&out, &["us-east-1".to_owned()]).unwrap();
-        let second = read();
-        let changed = |a: &[Vec<u8>], b: &[Vec<u8>]| a.iter().zip(b).map(|(a, b)| a != b).collect::<Vec<_>>();
-        assert_eq!(changed(&first, &second), [true, true, false, false]);
-        renew(&out, &[]).unwrap();
-        assert_eq!(changed(&second, &read()), [true; 4]);
-        for region in ["us-east-1", "eu-west-1"] {
-            crate::node::check(&NodeConfig::load(&out.join(region).join("node.toml")).unwrap()).unwrap();
-        }
-        renew(&out, &["sa-east-1".to_owned()]).unwrap_err();
-        principal(&out, "app").unwrap();
-        principal(&out, "app").unwrap_err();
-        principal(&out, "a/b").unwrap_err();
-    }
-}
+mod tests;

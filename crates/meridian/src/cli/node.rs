@@ -21,7 +21,8 @@ pub(crate) struct NodeArgs {
     /// Configuration file of the node.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Check the configuration and every file that it names, then exit. Does not affect a running node.
+    /// Check that the node would start as this user and that others would accept it, then exit. Does not affect a
+    /// running node.
     #[arg(long)]
     check: bool,
     /// Process that owns this node; the node is killed when that process ends.
@@ -36,8 +37,12 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     }
     let mut config = NodeConfig::load(&args.config)?;
     if args.check {
-        node::check(&config)?.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
-        output::line(format_args!("{} is correct.", args.config.display()));
+        let checked = node::check(&config)?;
+        checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
+        match checked.unchecked {
+            None => output::line(format_args!("{} is correct.", args.config.display())),
+            Some(gap) => output::line(format_args!("No mistake was found in {}, but {gap}.", args.config.display())),
+        }
         return Ok(());
     }
     let log = logging::init(&config.log)?;

@@ -9,7 +9,7 @@ use crate::text_file;
 use clap::Args;
 use kms_types::{ClusterId, Partition, RegionName};
 use serde::Deserialize;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 /// File of a Region's root key.
@@ -90,7 +90,9 @@ impl NodeDirectories<'_> {
         if settings.systemd {
             files::replace(&directory.join(systemd::UNIT_NAME), systemd::UNIT.as_bytes(), 0o644)?;
         }
-        let anywhere = |port| SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
+        // On Linux, `[::]` accepts IPv4 clients too. It is not the default, because a machine may lack IPv6.
+        let any: IpAddr = if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let anywhere = |port| SocketAddr::new(any, port);
         let template = NodeTemplate {
             region: &node.region,
             partition,
@@ -170,13 +172,17 @@ pub(super) fn region_name(value: &str) -> Result<RegionName, String> {
     RegionName::parse(value).map_err(|_invalid| format!("`{value}` is not a Region name such as eu-west-1"))
 }
 
-/// Checks a host name or address.
+/// Checks a host name or address. Returns an IPv6 address without brackets.
 ///
 /// # Errors
 /// A sentence that says what is wrong.
 pub(super) fn host_name(host: &str) -> Result<String, String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | ':');
-    if host.is_empty() || !host.chars().all(plain) || (host.contains(':') && host.parse::<Ipv6Addr>().is_err()) {
+    let bare = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
+    if bare.parse::<Ipv6Addr>().is_ok() {
+        return Ok(bare.to_owned());
+    }
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
+    if host.is_empty() || !host.chars().all(plain) {
         return Err(format!("`{host}` is not a host name or address (ports are given by --grpc-port)"));
     }
     Ok(host.to_owned())
@@ -186,6 +192,17 @@ pub(super) fn host_name(host: &str) -> Result<String, String> {
 mod tests {
     use super::*;
     use kms_core::control::RegionRole;
+
+    #[test]
+    fn an_ipv6_address_may_have_brackets_but_no_port() {
+        assert_eq!(
+            [host_name("[fd00::1]"), host_name("fd00::1")],
+            [Ok("fd00::1".to_owned()), Ok("fd00::1".to_owned())]
+        );
+        for host in ["[fd00::1]:8720", "[example.net]", "example.net:8720", "[]"] {
+            host_name(host).unwrap_err();
+        }
+    }
 
     #[test]
     fn a_repetition_uses_the_files_and_a_later_node_keeps_the_root_key() {

@@ -186,7 +186,7 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
         let roles: Vec<RegionRole> = config.peers.iter().map(|peer| peer.role).collect();
         assert_eq!(roles, [RegionRole::Full, RegionRole::Full, RegionRole::Witness]);
         assert_eq!(config.peers.last().map(|peer| peer.address.as_str()), Some("[::1]:8720"));
-        assert_eq!(crate::node::check(&config).unwrap(), [""; 0]);
+        assert_eq!(crate::node::check(&config).unwrap().warnings, [""; 0]);
         assert!(!out.join(region).join("ca-key.pem").exists(), "the authority's key stays where it was made");
     }
     let keys: Vec<_> = ["us-east-1", "eu-west-1"].map(|r| read_root_key(&out.join(r).join("root.key")).unwrap()).into();

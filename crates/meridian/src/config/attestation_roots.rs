@@ -1,6 +1,7 @@
 //! The authorities whose attestation documents are accepted: AWS's, and those of the configuration.
 
 use super::{ConfigError, Problem};
+use crate::pem_file;
 use kms_service::TrustRoots;
 use std::path::{Path, PathBuf};
 
@@ -12,7 +13,7 @@ pub(crate) fn load_attestation_roots(files: &[PathBuf]) -> Result<TrustRoots, Co
     let mistake = |path: &Path, message: String| ConfigError::one(path, Problem::new("attestation.roots", message));
     let built_in = TrustRoots::aws().map_err(|error| mistake(Path::new("(built in)"), error.to_string()))?;
     files.iter().try_fold(built_in, |roots, path| {
-        let pem = std::fs::read(path).map_err(|error| mistake(path, format!("cannot be read: {error}")))?;
-        roots.with_pem(&pem).map_err(|error| mistake(path, error.to_string()))
+        let pem = pem_file::certificates(path).map_err(|error| mistake(path, error.to_string()))?.pem.concat();
+        roots.with_pem(pem.as_bytes()).map_err(|error| mistake(path, error.to_string()))
     })
 }

@@ -29,3 +29,12 @@ pub(super) fn is_credential(path: &Path) -> bool {
         _ => false,
     }
 }
+
+/// Returns the file with the authorities that this machine trusts: `$SSL_CERT_FILE`, or its distribution's bundle.
+pub(super) fn system_authorities() -> PathBuf {
+    const DEBIAN: &str = "/etc/ssl/certs/ca-certificates.crt";
+    const BUNDLES: [&str; 4] =
+        [DEBIAN, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];
+    let bundle = || BUNDLES.into_iter().find(|file| Path::new(file).exists()).unwrap_or(DEBIAN).into();
+    std::env::var_os("SSL_CERT_FILE").map_or_else(bundle, PathBuf::from)
+}

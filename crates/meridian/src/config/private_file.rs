@@ -1,8 +1,8 @@
 //! Reads small files that hold a secret, and refuses those that other accounts may touch.
 
 use super::{Problem, environment};
-use crate::text_file;
-use std::io::Read as _;
+use crate::text_file::{self, TextFault};
+use rustix::process::{getegid, geteuid, getgroups};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use zeroize::Zeroizing;
@@ -18,46 +18,70 @@ pub(crate) fn read_private_text(path: &Path) -> Result<Zeroizing<String>, Proble
     Ok(text)
 }
 
-/// Reads a small file that holds a secret; refuses one that its group or others may touch.
+/// Reads a small file that holds a secret; refuses one that other accounts may touch. Links are followed.
 pub(super) fn read_private_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Problem> {
-    let unreadable = |error: std::io::Error| Problem::new("file", format!("cannot be read: {error}"));
-    let mut file = std::fs::File::open(path).map_err(unreadable)?;
+    let unreadable = |fault: TextFault| Problem::new("file", format!("cannot be read: {fault}"));
+    let file = std::fs::File::open(path).map_err(|error| unreadable(error.into()))?;
     // From the open file, so that the file checked is the file read.
-    let metadata = file.metadata().map_err(unreadable)?;
-    if !is_private(metadata.mode(), metadata.uid(), environment::is_credential(path)) {
-        let mode = metadata.mode() & 0o777;
-        return Err(Problem::new("file", format!("has mode {mode:04o}; its owner alone may read it (chmod 0600)")));
+    let metadata = file.metadata().map_err(|error| unreadable(error.into()))?;
+    let is_for_reader = environment::is_credential(path) || is_readers_group(metadata.gid(), metadata.mode());
+    if !is_private(metadata.mode(), metadata.uid(), is_for_reader) {
+        return Err(Problem::new("file", too_open(metadata.mode())));
     }
-    let length = usize::try_from(metadata.len()).unwrap_or(usize::MAX).min(FILE_BYTES_MAX);
-    // Sized beforehand: growth would leave copies of the secret behind.
-    let mut bytes = Zeroizing::new(Vec::with_capacity(length + 1));
-    let limit = u64::try_from(FILE_BYTES_MAX).unwrap_or(u64::MAX);
-    file.by_ref().take(limit).read_to_end(&mut bytes).map_err(unreadable)?;
-    Ok(bytes)
+    text_file::read_bytes(&file, FILE_BYTES_MAX).map_err(unreadable)
 }
 
-/// Returns whether only the reader and root can read a file. systemd gives a service its credentials as files of root
-/// with mode 0440, where the group's bits are the mask of an ACL that admits the service's user alone.
-const fn is_private(mode: u32, owner: u32, is_credential: bool) -> bool {
-    mode & 0o077 == 0 || (is_credential && owner == 0 && mode & 0o037 == 0)
+/// Describes the mode of a secret's file that other accounts may touch, and the accepted ones.
+pub(crate) fn too_open(mode: u32) -> String {
+    format!(
+        "has mode {:04o}; its owner alone may read it (chmod 0600), or it belongs to root and a group of this process \
+         (mode 0440)",
+        mode & 0o777
+    )
+}
+
+/// Returns whether this process is in the group of a file.
+fn is_readers_group(group: u32, mode: u32) -> bool {
+    // Every file that root creates has this group, so only a read-only one counts as a mounted secret.
+    if group == 0 && geteuid().is_root() && mode & 0o200 != 0 {
+        return false;
+    }
+    getgroups().unwrap_or_default().into_iter().chain([getegid()]).any(|own| own.as_raw() == group)
+}
+
+/// Returns whether only root and the reader can read a file. systemd, Kubernetes and Docker hand secrets over as files
+/// of root with mode 0440. `is_for_reader` is whether the group's bits admit the reader: with systemd they are the mask of
+/// an ACL, and otherwise the group is the container's.
+const fn is_private(mode: u32, owner: u32, is_for_reader: bool) -> bool {
+    mode & 0o077 == 0 || (is_for_reader && owner == 0 && mode & 0o037 == 0)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::is_private;
+    use super::*;
 
     #[test]
-    fn the_group_may_read_credentials_of_root_and_nothing_else() {
-        for (mode, owner, is_credential, expected) in [
+    fn the_readers_group_may_read_files_of_root_and_nothing_else() {
+        for (mode, owner, is_for_reader, expected) in [
             (0o100_600, 1000, false, true),
             (0o100_400, 0, true, true),
             (0o100_440, 0, true, true),
+            (0o100_640, 0, true, true),
             (0o100_440, 0, false, false),
             (0o100_440, 1000, true, false),
             (0o100_460, 0, true, false),
             (0o100_444, 0, true, false),
         ] {
-            assert_eq!(is_private(mode, owner, is_credential), expected, "{mode:o} {owner} {is_credential}");
+            assert_eq!(is_private(mode, owner, is_for_reader), expected, "{mode:o} {owner} {is_for_reader}");
         }
+        assert!(is_readers_group(getegid().as_raw(), 0o440) && !is_readers_group(u32::MAX - 7, 0o440));
+    }
+
+    #[test]
+    fn a_long_file_is_refused_instead_of_cut() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(5_000_000).unwrap();
+        let message = read_private_file(file.path()).unwrap_err().message;
+        assert!(message.ends_with("has 5000000 bytes or more, and the limit is 4194304 bytes"), "{message}");
     }
 }

@@ -91,9 +91,9 @@ impl NodeTemplate<'_> {
             let roots: Vec<String> = self.attestation_roots.iter().map(|file| quote(file)).collect();
             line("\n[attestation]\nroots", format!("[{}]", roots.join(", ")));
         }
-        for OidcIssuer { url, keys, audiences } in self.oidc_issuers {
+        for OidcIssuer { url, keys, audiences, .. } in self.oidc_issuers {
             line("\n[[sts.oidc_issuers]]\nurl", quote(url));
-            line("keys", quote(&keys.display().to_string()));
+            keys.iter().for_each(|keys| line("keys", quote(&keys.display().to_string())));
             let audiences: Vec<String> = audiences.iter().map(|audience| quote(audience)).collect();
             line("audiences", format!("[{}]", audiences.join(", ")));
         }

@@ -110,7 +110,8 @@ fn generated_file_is_accepted_and_relative_paths_start_beside_it() {
     assert_eq!(config.attestation_roots, [Path::new("/etc/meridian/sim\"1.pem"), Path::new("/sim2.pem")]);
     let issuer = OidcIssuer {
         url: "https://ci.example.com".to_owned(),
-        keys: PathBuf::from("/etc/meridian/ci\"keys.json"),
+        keys: Some(PathBuf::from("/etc/meridian/ci\"keys.json")),
+        fetch: None,
         audiences: vec!["sts.amazonaws.com".to_owned()],
     };
     assert_eq!(config.oidc_issuers, [issuer]);
@@ -170,7 +171,7 @@ fn issuers_need_a_file_with_keys_that_verify() {
     let folder = tempfile::tempdir().unwrap();
     let keys = folder.path().join("keys.json");
     let issuer = OidcIssuer::parse(&format!("https://ci.example.com={}", keys.display())).unwrap();
-    let mistake = || load_token_issuers(std::slice::from_ref(&issuer)).unwrap_err().to_string();
+    let mistake = || check_token_issuers(std::slice::from_ref(&issuer)).unwrap_err().to_string();
     assert!(mistake().contains("sts.oidc_issuers: cannot be read"), "{}", mistake());
     for (text, expected) in [
         ("a secret", "is not a JWK set: line 1, column 1"),

@@ -7,7 +7,7 @@ use super::ports::{self, RegionPorts};
 use super::runtime_file::{self, RegionEndpoints, RuntimeFile};
 use super::supervisor::Plan;
 use crate::config::{
-    NodeTemplate, OidcIssuer, Peer, RootKeyPlace, load_attestation_roots, load_principals, load_token_issuers,
+    NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots, load_principals,
     raft_timing_ms, with_peers,
 };
 use crate::files;
@@ -38,10 +38,10 @@ impl Configurations {
         load_attestation_roots(&options.attestation_roots)?;
         let roots = options.attestation_roots.iter().map(|file| text(&std::path::absolute(file)?));
         let attestation_roots = roots.collect::<anyhow::Result<Vec<String>>>()?;
-        load_token_issuers(&options.oidc_issuers)?;
+        check_token_issuers(&options.oidc_issuers)?;
         let absolute = |issuer: &OidcIssuer| {
-            let keys = std::path::absolute(&issuer.keys)?;
-            text(&keys)?;
+            let keys = issuer.keys.as_ref().map(std::path::absolute).transpose()?;
+            keys.as_deref().map(text).transpose()?;
             Ok(OidcIssuer { keys, ..issuer.clone() })
         };
         let oidc_issuers = options.oidc_issuers.iter().map(absolute).collect::<anyhow::Result<Vec<OidcIssuer>>>()?;

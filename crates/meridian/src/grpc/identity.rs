@@ -37,7 +37,7 @@ pub(super) fn new_request_id() -> RequestId {
 pub(super) fn origin_of<T>(request: &Request<T>) -> Origin {
     let user_agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
     let source_ip = request.extensions().get::<Peer>().and_then(|peer| peer.address);
-    Origin { source_ip, secure_transport: true, tls: None, user_agent: user_agent.map(Into::into) }
+    Origin { source_ip, secure_transport: true, user_agent: user_agent.map(Into::into), ..Origin::default() }
 }
 
 pub(super) fn admit_operators(request: Request<()>) -> Result<Request<()>, Status> {

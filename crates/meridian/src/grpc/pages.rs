@@ -3,7 +3,7 @@
 use prost::Message;
 use tonic::Status;
 
-/// Bytes of a page. The largest item, a user with ten policies of 32 KiB, is smaller.
+/// Bytes of a page. A larger item has a page of its own: a role with twelve documents has 3 MiB at most.
 pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a list of keys, whose clients have always continued after the last one.
 pub(super) const KEYS_BYTES_MAX: usize = 7 << 19;

@@ -24,13 +24,17 @@ const LEVEL_PAUSE: Duration = Duration::from_millis(20);
 /// Returns whether the control log remembers deleted principals. A new cluster does so within a second, any other one
 /// once its upgrade from the first release is finished.
 async fn are_deletions_remembered(handles: &Handles) -> bool {
+    settled_level(handles).await >= FormatLevel::IDENTITIES
+}
+
+/// Returns the format level, after a short wait for a new cluster to raise it. Which policies are accepted depends on it.
+async fn settled_level(handles: &Handles) -> FormatLevel {
     let started = Instant::now();
     loop {
         let level = handles.service.published().read(|_, control| control.format_level());
-        let remembered = level >= FormatLevel::IDENTITIES;
         // Only a new cluster raises the level automatically, and it begins with the first one.
-        if remembered || level > FormatLevel::FIRST || started.elapsed() > LEVEL_WAIT {
-            return remembered;
+        if level > FormatLevel::FIRST || started.elapsed() > LEVEL_WAIT {
+            return level;
         }
         tokio::time::sleep(LEVEL_PAUSE).await;
     }

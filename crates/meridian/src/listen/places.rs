@@ -91,7 +91,8 @@ where
         };
         while tasks.try_join_next().is_some() {}
         let (socket, peer) = match accepted {
-            Ok(accepted) => accepted,
+            // A listener on `[::]` sees IPv4 addresses as IPv6 ones.
+            Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
             Err(error) => {
                 tracing::warn!(%error, listener = door.name, "a connection could not be accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -96,7 +96,7 @@ async fn connection(
         }
         None => (Box::new(socket), None),
     };
-    let origin = Origin { source_ip: Some(source_ip), secure_transport: tls.is_some(), tls, user_agent: None };
+    let origin = Origin { source_ip: Some(source_ip), secure_transport: tls.is_some(), tls, ..Origin::default() };
     let server = kms_http::http_server(client.limits.api_request_timeout);
     let client = Arc::new(Client { origin, ..client });
     let connection = kms_http::serve_http(&server, socket, Some(watcher), move |request| {

@@ -5,6 +5,7 @@ use super::audit::store_trouble::StoreTrouble;
 use super::backups::Backups;
 use super::catch_up::CaughtUp;
 use super::identities::KnownPrincipals;
+use super::issuers::Issuers;
 use super::kek_rotation::KekRotation;
 use super::metrics::CallMetrics;
 use super::missing_material::MissingMaterial;
@@ -52,6 +53,8 @@ pub(crate) struct Handles {
     pub(crate) backups: Backups,
     /// The directory of principals.
     pub(crate) identity: Arc<KnownPrincipals>,
+    /// The keys of identity providers.
+    pub(crate) issuers: Arc<Issuers>,
     /// Whether this Region has caught up with the control log since the start.
     pub(crate) caught_up: CaughtUp,
     /// Compares the store with the control log.

@@ -4,15 +4,16 @@
 mod kek_files;
 mod keks;
 mod ownership;
+mod summary;
 
 pub(crate) use kek_files::KekFiles;
 pub(in crate::node) use kek_files::directory;
 #[cfg(test)]
 pub(in crate::node) use ownership::tests::config as test_config;
+pub(crate) use summary::{RootKeyCheck, check_root_key};
 
 use crate::config::{self, NodeConfig, RootKeyProvider};
 use crate::exit::Failure;
-use anyhow::Context as _;
 use kms_crypto::{
     CryptoError, Entropy, KekEpoch, KeptFor, KeptKeys, PassphraseParams, RegionKek, RootKey, SealingKey, SigningKey,
     kept_salt,
@@ -55,7 +56,7 @@ pub(crate) fn open(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy
     ownership::check_owner(config, store)?;
     let root = root_key(config, store, entropy)?;
     let check = check_value(config, &root);
-    match store.get(Keyspace::Node, CHECK_KEY)? {
+    let keys = match store.get(Keyspace::Node, CHECK_KEY)? {
         Some(stored) if stored == check => load(config, store, &root, entropy),
         Some(_) => {
             let mut wrapped = KekFiles::peek(&config.data_dir)?;
@@ -66,7 +67,9 @@ pub(crate) fn open(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy
             Err(ownership::explain_mismatch(config, &root, &wrapped, has_salt).into())
         }
         None => create(config, store, entropy, &root, check),
-    }
+    }?;
+    summary::write(config, store.get(Keyspace::Node, SALT_KEY)?);
+    Ok(keys)
 }
 
 /// Reads the root key again for a new epoch, because the node does not keep it.
@@ -83,22 +86,6 @@ pub(crate) fn reread_root_key(
         Some(stored) if stored == check_value(config, &root) => Ok(root),
         _ => anyhow::bail!("the root key has changed since this node started; give the Region its own root key back"),
     }
-}
-
-/// Compares the root key with the wrapped Region KEKs, which are files, without opening the store: a running node has
-/// that open. A passphrase is not compared, because its salt is in the store.
-///
-/// # Errors
-/// Fails when the root key opens none of them.
-pub(crate) fn check_root_key(config: &NodeConfig) -> anyhow::Result<()> {
-    let RootKeyProvider::File(path) = &config.root_key else { return Ok(()) };
-    let root = RootKey::from_bytes(config::read_root_key(path)?.as_slice())?;
-    let wrapped = KekFiles::peek(&config.data_dir)
-        .with_context(|| format!("the Region KEKs in {} cannot be read", config.data_dir.display()))?;
-    if wrapped.is_empty() || wrapped.iter().any(|kek| RegionKek::unwrap(kek, &root, &config.region).is_ok()) {
-        return Ok(());
-    }
-    Err(ownership::explain_mismatch(config, &root, &wrapped, false).into())
 }
 
 fn check_value(config: &NodeConfig, root: &RootKey) -> [u8; 16] {

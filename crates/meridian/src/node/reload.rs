@@ -6,7 +6,7 @@
 
 use super::handles::Handles;
 use crate::blocking;
-use crate::config::{NodeConfig, load_principals, load_token_issuers};
+use crate::config::{NodeConfig, load_principals};
 use crate::exit::with_causes;
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
@@ -74,13 +74,12 @@ fn read_again(
         tracing::info!(%region, "the address of this Region in node.toml has changed");
     }
     let principals = load_principals(&config.principals_file, Some(config.partition)).map_err(anyhow::Error::from);
-    let issuers = load_token_issuers(&config.oidc_issuers).map_err(anyhow::Error::from);
+    faults.extend(node.issuers.configure(&config.oidc_issuers));
     let results = [
         log.set(&config.log.filter),
         node.tls.reload_cluster(&config.tls).map_err(anyhow::Error::from),
         config.api_tls.as_ref().map_or(Ok(()), |files| node.tls.reload_api(files)).map_err(anyhow::Error::from),
         principals.and_then(|principals| Ok(node.identity.replace_file(&principals)?)),
-        issuers.map(|issuers| node.identity.principals.trust_token_issuers(issuers)),
     ];
     faults.extend(results.into_iter().filter_map(Result::err));
     let mut faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error))).collect();
@@ -111,6 +110,6 @@ async fn report(handles: &Handles, faults: Vec<String>) {
 }
 
 /// Joins a text of several lines, such as a list of mistakes.
-fn in_one_line(text: &str) -> String {
+pub(super) fn in_one_line(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join(" ")
 }

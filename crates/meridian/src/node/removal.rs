@@ -60,6 +60,17 @@ pub(super) fn refuse_removed(config: &NodeConfig) -> anyhow::Result<()> {
     fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
 }
 
+/// Checks, without changing anything, that this node has not left its cluster.
+///
+/// # Errors
+/// The error of [`refuse_removed`].
+pub(super) fn check_member(config: &NodeConfig) -> anyhow::Result<()> {
+    match fs::read_to_string(config.data_dir.join(MARKER)) {
+        Ok(number) if number.trim() == config.node_id.to_string() => Err(farewell(config).into()),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the error with which a node ends after its control log has stopped. When its Region has left the cluster, its
 /// KEKs are destroyed first, and its audit log records the removal.
 pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig, handles: &Handles) -> anyhow::Error {

@@ -1,17 +1,16 @@
 //! The certificate, key and authority with which a node or an operator takes part in a cluster.
 
-use super::expiry::first_end;
 use super::identity::uri_of;
 use super::{TlsError, VERSIONS, certificates, own_key, provider, roots};
 use crate::config::TlsFiles;
 use crate::pki;
+use crate::pki::chain::{self, ChainFault, Validity};
 use kms_types::{ClusterId, RegionName};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{CertificateError, ClientConfig, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// A certificate chain with its key, and the authority that it and its counterparts must come from.
 #[derive(Debug)]
@@ -45,30 +44,25 @@ impl Credentials {
     /// [`TlsError`] names the file and what differs.
     pub(crate) fn check_region(&self, cluster_id: &ClusterId, region: &RegionName) -> Result<(), TlsError> {
         let expected = pki::region_uri(cluster_id, region);
-        let (own, intermediates) =
-            self.chain.split_first().ok_or_else(|| TlsError::NoCertificate(self.files.cert.clone()))?;
+        let own = self.chain.first().ok_or_else(|| TlsError::NoCertificate(self.files.cert.clone()))?;
         let found = uri_of(own).map_err(|error| TlsError::Nameless { path: self.files.cert.clone(), error })?;
         if found != expected {
             return Err(TlsError::Foreign { path: self.files.cert.clone(), found, expected });
         }
-        let verifier = self.client_verifier()?;
-        // The authority was valid when it issued the certificate, or has been renewed since.
-        let issued =
-            x509_parser::parse_x509_certificate(own).map_or(0, |(_, read)| read.validity().not_before.timestamp());
-        let issued = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(issued).unwrap_or_default()));
-        let verify = |at| verifier.verify_client_cert(own, intermediates, at);
-        match verify(issued).or_else(|_| verify(UnixTime::now())) {
-            Ok(_) => Ok(()),
-            Err(rustls::Error::InvalidCertificate(
-                CertificateError::Expired
-                | CertificateError::ExpiredContext { .. }
-                | CertificateError::NotValidYet
-                | CertificateError::NotValidYetContext { .. },
-            )) => Ok(()),
-            Err(source) => {
-                let (path, authority) = (self.files.cert.clone(), self.files.ca.clone());
-                Err(TlsError::Issuer { path, authority, source })
-            }
+        self.verify(None)
+    }
+
+    /// Verifies the own chain as a client's, and with `server_name` as a server's too, apart from its dates.
+    ///
+    /// # Errors
+    /// [`TlsError`] names the file and what it lacks.
+    pub(super) fn verify(&self, server_name: Option<&str>) -> Result<(), TlsError> {
+        let at = self.validity().map_or_else(UnixTime::now, Validity::nearest);
+        let path = self.files.cert.clone();
+        match chain::verify(&self.chain, &self.authority_chain, server_name, at) {
+            Ok(()) | Err(ChainFault::Expired | ChainFault::NotYetValid) => Ok(()),
+            Err(ChainFault::Issuer) => Err(TlsError::Issuer { path, authority: self.files.ca.clone() }),
+            Err(fault) => Err(TlsError::Refused { path, fault }),
         }
     }
 
@@ -108,8 +102,8 @@ impl Credentials {
             .map_err(TlsError::Verifier)
     }
 
-    /// Returns when the own chain and the authority's certificates expire; see [`first_end`].
-    pub(super) fn ends(&self) -> [Option<i64>; 2] {
-        [first_end(&self.chain), first_end(&self.authority_chain)]
+    /// Returns the validity of the own chain.
+    pub(super) fn validity(&self) -> Option<Validity> {
+        Validity::of(&self.chain, &self.authority_chain)
     }
 }

@@ -1,11 +1,11 @@
 //! The certificates that a running node uses. Each kind can be read again and replaced; open connections keep theirs.
 
-use super::expiry::{CertificateEnd, first_end};
+use super::review::Review;
 use super::{ClientTls, Credentials, ServerTls, TlsError, api_server_config, certificates};
 use crate::config::{ApiTls, TlsFiles};
+use crate::pki::server_name;
 use arc_swap::ArcSwap;
 use kms_types::{ClusterId, RegionName};
-use rustls::pki_types::UnixTime;
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
 
@@ -16,13 +16,22 @@ pub(crate) struct NodeName {
     pub(crate) region: RegionName,
 }
 
+/// The end of a certificate in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct CertificateEnd {
+    /// `api`: of the AWS KMS API; `cluster`: the node's own, for the gRPC listener and for peers; `authority`: the one
+    /// that has issued the node's own.
+    pub(crate) certificate: &'static str,
+    /// Seconds since the Unix epoch.
+    pub(crate) ends_at: i64,
+}
+
 #[derive(Debug)]
 pub(crate) struct NodeTls {
     name: NodeName,
     server: Arc<ServerTls>,
     client: Arc<ClientTls>,
-    /// Ends of the node's own certificate and of the authority's.
-    cluster_ends: ArcSwap<[Option<i64>; 2]>,
+    review: ArcSwap<Review>,
     api: Option<ApiCertificate>,
 }
 
@@ -30,7 +39,7 @@ pub(crate) struct NodeTls {
 #[derive(Debug)]
 struct ApiCertificate {
     server: Arc<ServerTls>,
-    end: ArcSwap<Option<i64>>,
+    review: ArcSwap<Review>,
 }
 
 impl NodeTls {
@@ -41,13 +50,13 @@ impl NodeTls {
     pub(crate) fn load(files: &TlsFiles, api: Option<&ApiTls>, name: NodeName) -> Result<Self, Vec<TlsError>> {
         match (load_cluster(files, &name), api.map(load_api).transpose()) {
             (Ok((credentials, server, client)), Ok(api)) => Ok(Self {
-                name,
                 server: Arc::new(ServerTls::new(server)),
                 client: Arc::new(ClientTls::new(client)),
-                cluster_ends: ArcSwap::from_pointee(credentials.ends()),
-                api: api.map(|(server, end)| ApiCertificate {
+                review: ArcSwap::from_pointee(Review::of_node(&credentials, &name.region)),
+                name,
+                api: api.map(|(server, review)| ApiCertificate {
                     server: Arc::new(ServerTls::new(server)),
-                    end: ArcSwap::from_pointee(end),
+                    review: ArcSwap::from_pointee(review),
                 }),
             }),
             (cluster, api) => Err(cluster.err().into_iter().chain(api.err()).collect()),
@@ -60,9 +69,11 @@ impl NodeTls {
     /// [`TlsError`] names the file that cannot be used; the former certificates stay in force.
     pub(crate) fn reload_cluster(&self, files: &TlsFiles) -> Result<(), TlsError> {
         let (credentials, server, client) = load_cluster(files, &self.name)?;
+        // A start accepts a certificate without the name or usage of a server, but it must not replace one that works.
+        credentials.verify(Some(&server_name(&self.name.region)))?;
         self.server.store(server);
         self.client.store(client);
-        self.cluster_ends.store(Arc::new(credentials.ends()));
+        self.review.store(logged(Review::of_node(&credentials, &self.name.region)));
         Ok(())
     }
 
@@ -72,9 +83,9 @@ impl NodeTls {
     /// [`TlsError`] names the file that cannot be used; the former certificate stays in force.
     pub(crate) fn reload_api(&self, files: &ApiTls) -> Result<(), TlsError> {
         if let Some(api) = &self.api {
-            let (server, end) = load_api(files)?;
+            let (server, review) = load_api(files)?;
             api.server.store(server);
-            api.end.store(Arc::new(end));
+            api.review.store(logged(review));
         }
         Ok(())
     }
@@ -94,29 +105,36 @@ impl NodeTls {
         self.api.as_ref().map(|api| Arc::clone(&api.server))
     }
 
-    /// Warns about each certificate in force that has expired.
-    pub(crate) fn expired(&self) -> Vec<String> {
-        let now = i64::try_from(UnixTime::now().as_secs()).unwrap_or(i64::MAX);
-        let ended = self.certificate_ends().into_iter().filter(|end| end.ends_at < now);
-        ended.map(|end| consequence(end.certificate).to_owned()).collect()
+    /// Returns why others refuse the certificates in force or can steal their keys, as found when they were read.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        let mut faults = self.review.load().faults.clone();
+        let of_api = self.api.iter().flat_map(|api| api.review.load().faults.clone());
+        // The API and the cluster may use the same key.
+        faults.extend(of_api.filter(|fault| !faults.contains(fault)).collect::<Vec<_>>());
+        faults
+    }
+
+    /// Warns if the authority in use has expired. To rustls, an authority has no dates.
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        let has_expired = self.review.load().authority_ends_at? < jiff::Timestamp::now().as_second();
+        has_expired.then_some(
+            "the certificate of the cluster's authority has expired: Regions and operators still accept each other, but \
+             clients that check its dates, such as the AWS CLI, refuse the certificates that it has issued",
+        )
     }
 
     /// Returns when each kind of certificate in force expires. Omits one that cannot be parsed; TLS refuses it.
     pub(crate) fn certificate_ends(&self) -> Vec<CertificateEnd> {
-        let [cluster, authority] = **self.cluster_ends.load();
-        let api = self.api.as_ref().and_then(|api| **api.end.load());
-        let ends = [("api", api), ("cluster", cluster), ("authority", authority)];
+        let (cluster, api) = (self.review.load(), self.api.as_ref().and_then(|api| api.review.load().ends_at));
+        let ends = [("api", api), ("cluster", cluster.ends_at), ("authority", cluster.authority_ends_at)];
         ends.into_iter().filter_map(|(certificate, end)| Some(CertificateEnd { certificate, ends_at: end? })).collect()
     }
 }
 
-/// Returns the consequence of an expired certificate for the node.
-fn consequence(certificate: &str) -> &'static str {
-    match certificate {
-        "api" => "the certificate of the AWS KMS API has expired: clients refuse the connection",
-        "cluster" => "the certificate of this node has expired: other Regions and operators refuse it",
-        _ => "the certificate of the cluster's authority has expired: the Regions refuse each other",
-    }
+/// Logs the faults of a certificate that has been read again.
+fn logged(review: Review) -> Arc<Review> {
+    review.faults.iter().for_each(|fault| tracing::warn!("{fault}"));
+    Arc::new(review)
 }
 
 type ClusterTls = (Credentials, Arc<ServerConfig>, Arc<ClientConfig>);
@@ -128,6 +146,6 @@ fn load_cluster(files: &TlsFiles, name: &NodeName) -> Result<ClusterTls, TlsErro
     Ok((credentials, server, client))
 }
 
-fn load_api(files: &ApiTls) -> Result<(Arc<ServerConfig>, Option<i64>), TlsError> {
-    Ok((api_server_config(files)?, first_end(&certificates(&files.cert)?)))
+fn load_api(files: &ApiTls) -> Result<(Arc<ServerConfig>, Review), TlsError> {
+    Ok((api_server_config(files)?, Review::of_api(files, &certificates(&files.cert)?)))
 }

@@ -170,7 +170,7 @@ impl Connected for TlsConnection {
     type ConnectInfo = Peer;
 
     fn connect_info(&self) -> Peer {
-        let address = self.stream.get_ref().0.get_ref().peer_addr().ok().map(|address| address.ip());
+        let address = self.stream.get_ref().0.get_ref().peer_addr().ok().map(|address| address.ip().to_canonical());
         Peer { identity: self.identity.clone(), address, usage: Arc::clone(&self.usage) }
     }
 }

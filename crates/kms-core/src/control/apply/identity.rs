@@ -18,9 +18,6 @@ use std::sync::Arc;
 /// Longest unique ID and certificate URI, in bytes.
 const UNIQUE_ID_BYTES_MAX: usize = 128;
 const CERTIFICATE_BYTES_MAX: usize = 2_048;
-/// Longest key and value of a tag, in bytes: 128 and 256 characters of up to four bytes each.
-const TAG_KEY_BYTES_MAX: usize = 512;
-const TAG_VALUE_BYTES_MAX: usize = 1_024;
 
 type Changes = Result<Vec<IdentityChange>, Refusal>;
 
@@ -85,7 +82,7 @@ impl ControlState {
         let found = self.identities.principal(id).ok_or(Refusal::PrincipalNotFound)?;
         let mut entry = PrincipalEntry::clone(found);
         let PrincipalEntry { enabled, policies, boundary, .. } = &mut entry;
-        Common { enabled, policies, boundary }.change(change)?;
+        Common { enabled, policies, boundary }.change(change, self.format_level)?;
         put_principal(entry)
     }
 
@@ -166,11 +163,11 @@ struct Common<'a> {
 }
 
 impl Common<'_> {
-    fn change(self, change: &PrincipalChange) -> Result<(), Refusal> {
+    fn change(self, change: &PrincipalChange, level: FormatLevel) -> Result<(), Refusal> {
         match change {
             PrincipalChange::Enabled(enabled) => *self.enabled = *enabled,
             PrincipalChange::PutPolicy(name, document) => {
-                check_document(document)?;
+                check_document(document, level)?;
                 let is_new = !self.policies.contains_key(name);
                 if is_new && self.policies.len() >= limits::POLICIES_PER_PRINCIPAL_MAX {
                     return Err(Refusal::IdentityLimit);
@@ -181,7 +178,7 @@ impl Common<'_> {
                 self.policies.remove(name).ok_or(Refusal::PolicyNotFound)?;
             }
             PrincipalChange::Boundary(Some(document)) => {
-                check_document(document)?;
+                check_document(document, level)?;
                 *self.boundary = Some(document.clone());
             }
             PrincipalChange::Boundary(None) => {
@@ -198,14 +195,19 @@ fn check_unique_id(id: &str) -> Result<(), Refusal> {
 
 fn check_tags(tags: &BTreeMap<String, String>) -> Result<(), Refusal> {
     let fits = |(key, value): (&String, &String)| {
-        (1..=TAG_KEY_BYTES_MAX).contains(&key.len()) && value.len() <= TAG_VALUE_BYTES_MAX
+        (1..=limits::PRINCIPAL_TAG_KEY_BYTES_MAX).contains(&key.len())
+            && value.len() <= limits::PRINCIPAL_TAG_VALUE_BYTES_MAX
     };
     let all_fit = tags.len() <= limits::TAGS_PER_PRINCIPAL_MAX && tags.iter().all(fits);
     if all_fit { Ok(()) } else { Err(Refusal::IdentityLimit) }
 }
 
-fn check_document(document: &str) -> Result<(), Refusal> {
-    if (1..=limits::POLICY_BYTES_MAX).contains(&document.len()) { Ok(()) } else { Err(Refusal::IdentityLimit) }
+fn check_document(document: &str, level: FormatLevel) -> Result<(), Refusal> {
+    if (1..=level.directory_policy_bytes_max()).contains(&document.len()) {
+        Ok(())
+    } else {
+        Err(Refusal::IdentityLimit)
+    }
 }
 
 fn put_principal(entry: PrincipalEntry) -> Changes {

@@ -32,7 +32,7 @@ fn each_key_exists_for_its_actions_only() {
         ("kms:EncryptionContextKeys", format!("{symmetric} CreateGrant RetireGrant")),
         ("kms:ExpirationModel", "ImportKeyMaterial".to_owned()),
         ("kms:GrantConstraintSourceArn", "CreateGrant".to_owned()),
-        ("kms:GrantConstraintType", "CreateGrant".to_owned()),
+        ("kms:GrantConstraintType", "CreateGrant RetireGrant".to_owned()),
         ("kms:GrantIsForAWSResource", "CreateGrant ListGrants RevokeGrant".to_owned()),
         ("kms:GrantOperations", "CreateGrant".to_owned()),
         ("kms:GranteePrincipal", "CreateGrant".to_owned()),
@@ -111,5 +111,25 @@ fn aliases_and_tags_of_a_key_are_for_identity_policies() {
     ];
     for (name, expected) in cases {
         assert_eq!(ConditionKey::parse(name).unwrap().is_for_identity_policies(), expected, "{name}");
+    }
+}
+
+#[test]
+fn every_key_is_supplied_or_never_present_or_refused_in_a_guard() {
+    let table = include_str!("../../../../../tests/vectors/policy/condition-keys.txt");
+    let rows: Vec<_> =
+        table.lines().filter(|line| !line.starts_with('#')).filter_map(|it| it.split_once(' ')).collect();
+    let known = NamedKey::all().map(|key| key.name().to_owned()).chain(AWS_ELSEWHERE.map(|name| format!("aws:{name}")));
+    for name in known {
+        assert!(rows.iter().any(|(key, _)| key.eq_ignore_ascii_case(&name)), "{name} is not in the table");
+    }
+    for (key, fate) in rows {
+        let (kind, scope) = match fate.trim() {
+            "AssumeRoleWithWebIdentity" => (crate::DocumentKind::Trust, r#""Principal":"*""#),
+            _ => (crate::DocumentKind::Identity, r#""Resource":"*""#),
+        };
+        let condition = format!(r#""Condition":{{"StringEquals":{{"{key}":"x"}}}}"#);
+        let text = format!(r#"{{"Statement":{{"Effect":"Deny","Action":"*",{scope},{condition}}}}}"#);
+        assert_eq!(crate::PolicyDocument::parse(&text, kind).is_err(), fate.trim() == "refused", "{key}");
     }
 }

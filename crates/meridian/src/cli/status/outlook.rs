@@ -124,7 +124,8 @@ impl Outlook {
 fn reload_faults(status: &StatusResponse) -> impl Iterator<Item = String> {
     let region = &status.region;
     let faults = status.reload_faults.iter();
-    faults.map(move |fault| format!("{region} could not read a file again and uses its former contents: {fault}."))
+    faults
+        .map(move |fault| format!("{region} cannot use a file, and keeps its former contents if it had any: {fault}."))
 }
 
 /// Describes what a Region that lost its disk no longer has; `None` if it has not lost it.

@@ -37,7 +37,7 @@ impl Checker {
             }
         };
         let listen = listen?;
-        if tls.is_none() && !listen.ip().is_loopback() {
+        if tls.is_none() && !listen.ip().to_canonical().is_loopback() {
             self.problem("api.listen", "is not a loopback address, so api.cert and api.key are required");
             return None;
         }

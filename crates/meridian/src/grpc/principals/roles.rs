@@ -2,7 +2,7 @@
 
 use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
-    principal_name, shown_name, status_word,
+    principal_name, settled_level, shown_name, status_word,
 };
 use crate::grpc::pages::page_or_all;
 use crate::grpc::recording::Call;
@@ -31,6 +31,7 @@ impl RolesService {
         let pb::CreateRoleRequest { role, path, trust, max_session_seconds, tags } = request;
         let (id, path, tags) = (role_id(role)?, iam_path(&path)?, tags.into_iter().collect());
         let new = NewRole { id, path, trust, max_session_seconds, tags };
+        settled_level(&self.handles).await;
         let created = self.handles.service.create_role(new).await;
         created.map(|entry| self.described(&entry)).map_err(|error| from_identity(&error))
     }
@@ -38,6 +39,7 @@ impl RolesService {
     async fn change(&self, role: Option<pb::RoleName>, change: RoleChange) -> Result<pb::Role, Status> {
         let id = role_id(role)?;
         let service = &self.handles.service;
+        settled_level(&self.handles).await;
         service.change_role(id.clone(), change).await.map_err(|error| from_identity(&error))?;
         service.role(&id).map(|entry| self.described(&entry)).map_err(|error| from_identity(&error))
     }

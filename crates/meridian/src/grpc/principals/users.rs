@@ -2,7 +2,7 @@
 
 use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
-    principal_name, shown_name, status_word,
+    principal_name, settled_level, shown_name, status_word,
 };
 use crate::grpc::pages::page_or_all;
 use crate::grpc::recording::Call;
@@ -54,6 +54,7 @@ impl IdentityService {
 
     async fn change(&self, user: Option<pb::UserName>, change: PrincipalChange) -> Result<pb::User, Status> {
         let id = user_id(user)?;
+        settled_level(&self.handles).await;
         let changed = self.handles.service.change_principal(id.clone(), change).await;
         changed.map_err(|error| from_identity(&error))?;
         self.describe(&id)

@@ -1,6 +1,6 @@
 //! Describes the difference when store and configuration do not match. The data is not changed.
 
-use crate::config::{NodeConfig, RootKeyProvider};
+use crate::config::{NodeConfig, RootKeyProvider, read_passphrase};
 use crate::exit::Failure;
 use kms_control::StoreOwner;
 use kms_crypto::{RegionKek, RootKey};
@@ -19,7 +19,8 @@ pub(super) fn check_owner(config: &NodeConfig, store: &dyn Store) -> anyhow::Res
     }
 }
 
-fn compare(config: &NodeConfig, owner: &StoreOwner) -> Result<(), Failure> {
+/// Names the keys of node.toml that differ from the store's owner.
+pub(super) fn compare(config: &NodeConfig, owner: &StoreOwner) -> Result<(), Failure> {
     let differences = [
         (owner.cluster_id != config.cluster_id, "cluster_id"),
         (owner.region != config.region, "region"),
@@ -73,7 +74,11 @@ pub(super) fn explain_mismatch(
         RootKeyProvider::File(path) => (format!("the root key in {}", path.display()), ""),
         RootKeyProvider::Passphrase { passphrase_file } => (
             format!("the passphrase in {}", passphrase_file.display()),
-            "; if its root key was in a file, name that in root_key.file",
+            if read_passphrase(passphrase_file).is_ok_and(|text| text.starts_with('\u{feff}')) {
+                "; the file begins with a byte-order mark, which counts as a part of the passphrase"
+            } else {
+                "; if its root key was in a file, name that in root_key.file"
+            },
         ),
     };
     Failure::configuration(format!(
@@ -94,7 +99,7 @@ pub(super) fn provider_changed(config: &NodeConfig) -> Failure {
 
 #[cfg(test)]
 pub(in crate::node) mod tests {
-    use super::super::{CHECK_KEY, open};
+    use super::super::{CHECK_KEY, RootKeyCheck, check_root_key, open};
     use crate::config::{NodeConfig, NodeTemplate, Peer, RootKeyPlace, create_root_key, raft_timing_ms};
     use crate::exit::{Exit, exit_of};
     use crate::node::system::SystemEntropy;
@@ -145,6 +150,23 @@ pub(in crate::node) mod tests {
         let file = directory.join("node.toml");
         std::fs::write(&file, text).unwrap();
         NodeConfig::load(&file).unwrap()
+    }
+
+    #[test]
+    fn the_check_compares_a_passphrase_and_the_owner_without_the_store() {
+        let directory = tempfile::tempdir().unwrap();
+        let (at, passphrase_file) = (directory.path(), directory.path().join("pass"));
+        let root_key = super::RootKeyProvider::Passphrase { passphrase_file: passphrase_file.clone() };
+        let config = NodeConfig { root_key, ..config(at, "prod", 1, "unused") };
+        crate::files::create_private(&passphrase_file, b"correct horse battery").unwrap();
+        open(&config, &MemoryStore::default(), &SystemEntropy).unwrap();
+        assert_eq!(check_root_key(&config).unwrap(), RootKeyCheck::Fits);
+        let mistake = |config: &NodeConfig| check_root_key(config).unwrap_err().to_string();
+        assert!(mistake(&NodeConfig { node_id: 2, ..config.clone() }).contains("correct node_id in node.toml"));
+        std::fs::write(&passphrase_file, "\u{feff}correct horse battery").unwrap();
+        assert!(mistake(&config).contains("begins with a byte-order mark"));
+        std::fs::remove_file(at.join("store.toml")).unwrap();
+        assert_eq!(check_root_key(&config).unwrap(), RootKeyCheck::SaltUnknown);
     }
 
     #[test]

@@ -10,7 +10,7 @@ impl ControlState {
     pub(super) fn create_role(&self, at: Timestamp, body: &CreateRole) -> Changes {
         check_unique_id(&body.unique_id)?;
         check_session_seconds(body.max_session_seconds)?;
-        check_document(&body.trust)?;
+        check_document(&body.trust, self.format_level)?;
         check_tags(&body.tags)?;
         let same_unique_id = |role: &Arc<RoleEntry>| role.unique_id == body.unique_id;
         if self.identities.role(&body.id).is_some() || self.identities.roles().any(same_unique_id) {
@@ -39,10 +39,10 @@ impl ControlState {
         match change {
             RoleChange::Principal(change) => {
                 let RoleEntry { enabled, policies, boundary, .. } = &mut entry;
-                Common { enabled, policies, boundary }.change(change)?;
+                Common { enabled, policies, boundary }.change(change, self.format_level)?;
             }
             RoleChange::Trust(document) => {
-                check_document(document)?;
+                check_document(document, self.format_level)?;
                 entry.trust.clone_from(document);
                 entry.trust_names = self.identities.latest_epoch();
             }

@@ -1,0 +1,71 @@
+//! Limits of users and roles, and policies that only the latest format level accepts.
+
+use super::support::principals::document;
+use super::support::{ACCOUNT, Cluster};
+use kms_core::control::identity::PrincipalChange;
+use kms_core::control::{ControlBody, FormatLevel};
+use kms_service::{NewPrincipal, NewRole};
+use kms_types::{AccountId, IamName, IamPath, PrincipalId, RoleId};
+use std::collections::BTreeMap;
+
+const HERE: &str = "us-east-1";
+
+fn ada() -> PrincipalId {
+    PrincipalId { account: AccountId::parse(ACCOUNT).unwrap(), name: IamName::parse("ada").unwrap() }
+}
+
+async fn create(cluster: &Cluster, tags: usize) -> Result<(), String> {
+    let tags = (0..tags).map(|number| (number.to_string(), String::new())).collect();
+    let new = NewPrincipal { id: ada(), path: IamPath::default(), certificate: None, tags };
+    cluster.at(HERE).create_principal(new).await.map(drop).map_err(|error| error.to_string())
+}
+
+async fn put(cluster: &Cluster, name: usize, bytes: usize) -> Result<(), String> {
+    put_indented(cluster, name, bytes, 0).await
+}
+
+async fn put_indented(cluster: &Cluster, name: usize, bytes: usize, indentation: usize) -> Result<(), String> {
+    let text = document(r#"{"Sid":"","Effect":"Allow","Action":"kms:List*","Resource":"*"}"#);
+    let text =
+        " ".repeat(indentation) + &text.replacen(r#""""#, &format!(r#""{}""#, "x".repeat(bytes - text.len())), 1);
+    let change = PrincipalChange::PutPolicy(IamName::parse(&format!("p{name}")).unwrap(), text);
+    cluster.at(HERE).change_principal(ada(), change).await.map_err(|error| error.to_string())
+}
+
+#[tokio::test]
+async fn a_refusal_names_the_limit_and_the_size() {
+    let cluster = Cluster::new(&[HERE]);
+    assert_eq!(create(&cluster, 51).await.unwrap_err(), "the request has 51 tags, and the limit is 50");
+    create(&cluster, 50).await.unwrap();
+    put(&cluster, 0, 32_768).await.unwrap();
+    let early = put(&cluster, 0, 32_769).await.unwrap_err();
+    assert!(early.contains("32769 bytes, and the limit is 32768 bytes until `meridian upgrade finish`"), "{early}");
+    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::COPIES)));
+    for name in 0..10 {
+        put(&cluster, name, 262_144).await.unwrap();
+    }
+    put_indented(&cluster, 0, 262_144, 100_000).await.unwrap();
+    assert!(put(&cluster, 0, 262_145).await.unwrap_err().ends_with("262145 bytes, and the limit is 262144."));
+    assert_eq!(put(&cluster, 10, 200).await.unwrap_err(), "the user has 10 policies already, and the limit is 10");
+}
+
+#[tokio::test]
+async fn a_guard_that_an_earlier_version_would_ignore_waits_for_the_end_of_the_upgrade() {
+    let cluster = Cluster::new(&[HERE]);
+    let create = async |name: &str, effect: &str, claim: &str| {
+        let trust = document(&format!(
+            r#"{{"Effect":"{effect}","Principal":"*","Action":"sts:*",
+                "Condition":{{"StringEquals":{{"ci.example.com:{claim}":"x"}}}}}}"#
+        ));
+        let id = RoleId { account: ada().account, name: IamName::parse(name).unwrap() };
+        let new = NewRole { id, path: IamPath::default(), trust, max_session_seconds: None, tags: BTreeMap::new() };
+        cluster.at(HERE).create_role(new).await.map(drop).map_err(|error| error.to_string())
+    };
+    create("evaluated", "Deny", "sub").await.unwrap();
+    create("closed", "Allow", "actor").await.unwrap();
+    assert!(
+        create("open", "Deny", "actor").await.unwrap_err().contains("ignore the condition on ci.example.com:actor")
+    );
+    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::COPIES)));
+    create("open", "Deny", "actor").await.unwrap();
+}

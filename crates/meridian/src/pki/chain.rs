@@ -1,0 +1,121 @@
+//! Decides whether the members of a cluster accept a certificate chain, and which certificates it depends on.
+
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{CertificateError, RootCertStore};
+use std::sync::Arc;
+use std::time::Duration;
+use x509_parser::certificate::X509Certificate;
+
+/// Why the other end of a connection refuses a certificate. The text follows "the certificate".
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ChainFault {
+    #[error("has expired")]
+    Expired,
+    #[error("is not valid yet; compare the clocks")]
+    NotYetValid,
+    #[error("lacks the DNS name {0}")]
+    Name(String),
+    #[error("lacks the extended key usage {0}")]
+    Usage(&'static str),
+    #[error("was not issued by the authority")]
+    Issuer,
+    #[error("is refused by TLS: {0}")]
+    Other(String),
+}
+
+/// Verifies a chain at a time, as TLS does: as a client's, and with `server_name` as a server's too.
+///
+/// # Errors
+/// The first [`ChainFault`].
+pub(crate) fn verify(
+    chain: &[CertificateDer<'_>],
+    authorities: &[CertificateDer<'_>],
+    server_name: Option<&str>,
+    at: UnixTime,
+) -> Result<(), ChainFault> {
+    let other = |error: &dyn std::error::Error| ChainFault::Other(error.to_string());
+    let (own, intermediates) = chain.split_first().ok_or(ChainFault::Issuer)?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(authorities.iter().cloned());
+    let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider)).build();
+    let as_client = of_clients.map_err(|error| other(&error))?.verify_client_cert(own, intermediates, at);
+    as_client.map_err(|error| fault_of(&error, "clientAuth", ""))?;
+    let Some(name) = server_name else { return Ok(()) };
+    let of_servers = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
+    let asked = ServerName::try_from(name).map_err(|error| other(&error))?;
+    let as_server = of_servers.map_err(|error| other(&error))?.verify_server_cert(own, intermediates, &asked, &[], at);
+    as_server.map(drop).map_err(|error| fault_of(&error, "serverAuth", name))
+}
+
+fn fault_of(error: &rustls::Error, usage: &'static str, name: &str) -> ChainFault {
+    use CertificateError as E;
+    match error {
+        rustls::Error::InvalidCertificate(fault) => match fault {
+            E::Expired | E::ExpiredContext { .. } => ChainFault::Expired,
+            E::NotValidYet | E::NotValidYetContext { .. } => ChainFault::NotYetValid,
+            E::NotValidForName | E::NotValidForNameContext { .. } => ChainFault::Name(name.to_owned()),
+            E::InvalidPurpose | E::InvalidPurposeContext { .. } => ChainFault::Usage(usage),
+            E::UnknownIssuer | E::BadSignature => ChainFault::Issuer,
+            other => ChainFault::Other(other.to_string()),
+        },
+        other => ChainFault::Other(other.to_string()),
+    }
+}
+
+/// Parses the certificates that can be parsed. TLS refuses the others.
+pub(crate) fn parsed<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = X509Certificate<'a>> {
+    certificates.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok().map(|(_, read)| read))
+}
+
+/// Returns whether a certificate is that of a root authority.
+pub(super) fn is_root(certificate: &X509Certificate<'_>) -> bool {
+    certificate.subject().as_raw() == certificate.issuer().as_raw()
+}
+
+/// The time in which a certificate and the intermediate ones that it needs are all valid, in seconds since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Validity {
+    pub(crate) from: i64,
+    pub(crate) until: i64,
+}
+
+impl Validity {
+    /// Follows the issuers from the first certificate of a chain up to a root or one of `authorities`. Spare certificates
+    /// do not count, and of two for one issuer only the one that lasts longer.
+    pub(crate) fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<Self> {
+        let mut rest: Vec<_> = parsed(chain.get(1..)?).filter(|certificate| !is_root(certificate)).collect();
+        rest.sort_by_key(|certificate| certificate.validity().not_after.timestamp());
+        let (mut next, mut validity) = (parsed(chain).next()?, Self { from: i64::MIN, until: i64::MAX });
+        loop {
+            validity.from = validity.from.max(next.validity().not_before.timestamp());
+            validity.until = validity.until.min(next.validity().not_after.timestamp());
+            let has_issued = |issuer: &X509Certificate<'_>| issuer.subject().as_raw() == next.issuer().as_raw();
+            match rest.iter().rposition(has_issued) {
+                Some(place) if !parsed(authorities).any(|authority| has_issued(&authority)) => {
+                    next = rest.remove(place)
+                }
+                _ => return Some(validity),
+            }
+        }
+    }
+
+    /// Returns the time in it that is nearest to now, at which a chain shows its faults other than its dates.
+    pub(crate) fn nearest(self) -> UnixTime {
+        let seconds = jiff::Timestamp::now().as_second().min(self.until).max(self.from);
+        UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
+    }
+}
+
+/// Returns until when an authority that has issued a chain is valid, in seconds since the Unix epoch. Other authorities in
+/// the list do not count.
+pub(crate) fn authority_end(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<i64> {
+    let end = |authority: &[CertificateDer<'_>]| {
+        verify(chain, authority, None, Validity::of(chain, authority)?.nearest()).ok()?;
+        Some(parsed(authority).next()?.validity().not_after.timestamp())
+    };
+    authorities.chunks(1).filter_map(end).max()
+}
