@@ -15,7 +15,12 @@ const FAILED_CALLS_MAX: usize = 300;
 /// Also detects nodes that call an unreachable Region without a pause.
 #[tokio::test]
 async fn two_regions_and_a_witness_survive_the_loss_of_the_primary() {
-    let mut cluster = Installed::start(&[US, EU], &[WITNESS]).await;
+    let mut cluster = Installed::make(&[US, EU], &[WITNESS]);
+    for region in [EU, WITNESS] {
+        // With debug lines the log has every failed call, and no summaries.
+        cluster.set(region, "log", "filter = \"info,kms_control=debug\"");
+    }
+    cluster.start_all().await;
     let (key_id, ciphertext) = shared_ciphertext(&cluster).await;
 
     cluster.kill(US);

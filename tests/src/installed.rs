@@ -215,6 +215,16 @@ impl Installed {
         std::fs::write(&file, text + more).expect("the configuration can be written");
     }
 
+    /// Adds a line to an existing section of a Region's configuration.
+    pub fn set(&self, region: &str, section: &str, line: &str) {
+        let file = self.directory().join(region).join("node.toml");
+        let text = std::fs::read_to_string(&file).expect("init wrote the configuration");
+        let head = format!("[{section}]\n");
+        assert!(text.contains(&head), "{text}");
+        std::fs::write(&file, text.replace(&head, &format!("{head}{line}\n")))
+            .expect("the configuration can be written");
+    }
+
     /// Calls an operation over TLS as the administrator that `init` created. Returns status and body.
     pub async fn call(&self, region: &str, operation: &str, body: &Value) -> (u16, Value) {
         let response = self.request(region, operation, body).send_tls(&self.api(region), &self.authority()).await;
@@ -250,7 +260,9 @@ impl Installed {
         RawRequest::signed(&self.api(region), &self.administrator(region), operation, body.to_string())
     }
 
-    fn administrator(&self, region: &str) -> Signer {
+    /// Returns the credentials that `init` created, for signatures for a Region.
+    #[must_use]
+    pub fn administrator(&self, region: &str) -> Signer {
         let file = self.directory().join(region).join("principals.toml");
         let text = std::fs::read_to_string(&file).expect("init wrote the principals");
         let value = |name: &str| {
@@ -283,6 +295,12 @@ impl Installed {
     pub fn reload(&self, region: &str) {
         let process = self.nodes[self.index(region)].process.as_ref().expect("the node runs");
         kill_process(pid_of(process), Signal::HUP).expect("the node's process is alive");
+    }
+
+    /// Sends SIGTERM to a Region's node, and does not wait; see [`Installed::ended`].
+    pub fn terminate(&self, region: &str) {
+        let process = self.nodes[self.index(region)].process.as_ref().expect("the node runs");
+        kill_process(pid_of(process), Signal::TERM).expect("the node's process is alive");
     }
 
     /// Stops a Region's node as a service manager would. Returns its exit status and how long it took.

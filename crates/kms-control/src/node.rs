@@ -20,6 +20,7 @@ mod raft_members;
 mod recover;
 mod refill;
 mod relaying;
+mod resign;
 mod sightings;
 mod standing;
 mod status;
@@ -39,6 +40,7 @@ use crate::snapshot::SnapshotStore;
 use crate::state_machine::{Shared, StateMachine};
 use crate::types::TypeConfig;
 use agreement::Agreement;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlState, ProposalId};
 use kms_proto::rpc;
@@ -50,6 +52,7 @@ use sightings::Sightings;
 use standing::{Joining, Standing};
 use std::fmt;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -278,11 +281,13 @@ impl ControlNode {
 impl Inner {
     fn spawn_tasks(self: &Arc<Self>, remembered: Vec<Member>) {
         let spawn = |task: futures::future::BoxFuture<'static, ()>| {
-            let stop = self.stop.clone();
+            let inner = Arc::clone(self);
             self.tasks.spawn(async move {
-                tokio::select! {
-                    () = stop.cancelled() => {}
-                    () = task => {}
+                let ended = inner.stop.run_until_cancelled(AssertUnwindSafe(task).catch_unwind()).await;
+                if matches!(ended, Some(Err(_))) {
+                    // Without the task this node would look healthy, but no longer probe or compare.
+                    drop(inner.shared.halt(ControlError::Raft("one of its tasks has panicked".to_owned())));
+                    drop(inner.raft.shutdown().await);
                 }
             });
         };

@@ -139,7 +139,7 @@ impl Shared {
     }
 
     /// Records the first fault for the caller of `stopped`, and converts it for openraft, which stops.
-    fn halt(&self, error: ControlError) -> io::Error {
+    pub(crate) fn halt(&self, error: ControlError) -> io::Error {
         tracing::error!(error = &error as &dyn std::error::Error, "the control state has failed; this node stops");
         drop(self.fault.set(error.clone()));
         error.into()

@@ -35,7 +35,7 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-use crate::exit::{Exit, exit_of, with_causes};
+use crate::exit::{Exit, Reported, exit_of, with_causes};
 use crate::output;
 use clap::{Parser, Subcommand};
 use futures::FutureExt as _;
@@ -96,6 +96,9 @@ pub(crate) fn main() -> ExitCode {
     match run(arguments.command, started) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
+            if let Some(Reported(exit)) = error.downcast_ref() {
+                return (*exit).into();
+            }
             output::note(format_args!("meridian: {}", with_causes(&error)));
             exit_of(&error).into()
         }

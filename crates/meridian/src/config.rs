@@ -11,6 +11,7 @@ mod problems;
 mod root_key;
 mod template;
 mod token_issuers;
+mod written;
 
 pub(crate) use attestation_roots::load_attestation_roots;
 pub(crate) use environment::runtime_directory;
@@ -24,6 +25,7 @@ pub(crate) use problems::{ConfigError, Problem};
 pub(crate) use root_key::{RootKeyError, create_root_key, read_passphrase, read_root_key};
 pub(crate) use template::{NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub(crate) use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
+pub(crate) use written::Written;
 
 #[cfg(test)]
 mod manual;

@@ -106,6 +106,11 @@ impl fmt::Display for Failure {
 
 impl std::error::Error for Failure {}
 
+/// An error that is in the log already. It is not printed again: standard error may block, or be read as JSON.
+#[derive(Debug, thiserror::Error)]
+#[error("the log has the cause")]
+pub(crate) struct Reported(pub(crate) Exit);
+
 /// Returns the exit code for an error.
 pub(crate) fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {

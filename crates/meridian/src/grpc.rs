@@ -95,13 +95,16 @@ impl Server {
         let data_plane = data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
         let mut routes = Routes::default()
             .with(kms_server::SERVICE_NAME, kms_server::serve(Arc::new(data_plane)))
-            .with(peers.name(), InterceptedService::new(peers, admit_regions))
             .with(health_server::SERVICE_NAME, health)
             .with(server_reflection_server::SERVICE_NAME, reflection)
             .with(alpha_reflection_server::SERVICE_NAME, alpha_reflection);
         for service in operator_services {
             routes = routes.with(service.name(), InterceptedService::new(service, identity::admit_operators));
         }
+        // Raft is needed until the other calls have ended.
+        let routes = routes
+            .finished_before(&self.handles.stopping)
+            .with(peers.name(), InterceptedService::new(peers, admit_regions));
         let serving = serve_routes(routes, incoming, shutdown.clone());
         let deadline = async {
             shutdown.cancelled().await;

@@ -8,13 +8,15 @@ mod descriptors;
 mod guarded;
 mod places;
 mod proxies;
+mod stopping;
 mod usage;
 
 pub(crate) use admission::Admission;
 pub(crate) use descriptors::{OPERATIONS_CONNECTIONS_MAX, fit};
 pub(crate) use guarded::Guarded;
 pub(crate) use places::{Door, accept, turn_away};
-pub(crate) use proxies::Proxies;
+pub(crate) use proxies::{Proxies, skip_proxy_header};
+pub(crate) use stopping::Stopping;
 pub(crate) use usage::{Patience, Usage};
 
 #[cfg(test)]

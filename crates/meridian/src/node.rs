@@ -34,7 +34,9 @@ pub(crate) mod reload;
 pub(crate) mod removal;
 mod review;
 mod schedules;
+mod stop;
 pub(crate) mod system;
+mod tasks;
 pub(crate) mod traces;
 mod unacknowledged;
 mod workers;
@@ -43,7 +45,7 @@ use crate::blocking;
 use crate::config::NodeConfig;
 use crate::exit::Failure;
 use crate::grpc;
-use crate::listen::{Admission, Proxies, turn_away};
+use crate::listen::{Proxies, turn_away};
 use crate::signatures::RegionSigner;
 use audit::RegionAudit;
 use audit::checkpoints::{Checkpoints, OwnLog};
@@ -56,7 +58,6 @@ use catch_up::CaughtUp;
 pub(crate) use check::check;
 use closure::ClosableLog;
 use configured_files::ConfiguredFiles;
-use futures::FutureExt as _;
 use handles::Handles;
 use kek_rotation::{KekRotation, KekRotationParts};
 use key_figures::CountedRequests;
@@ -76,9 +77,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
+use stop::Running;
 use system::{SystemClock, SystemEntropy};
+use tasks::{Deaths, Tasks};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use traces::{TracedLog, Traces};
 use unacknowledged::Unacknowledged;
@@ -104,76 +106,74 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     let api_listener = bind("api_listen", config.api_listen).await?;
     let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
-    let failed = CancellationToken::new();
+    let (failed, deaths) = (CancellationToken::new(), Deaths::default());
+    deaths.watch_libraries();
     let parts = build(config, started, &failed).await?;
     let handles = Arc::new(parts.handles);
 
-    let stop = CancellationToken::new();
-    // Boxed, because tokio's code for a task is compiled again for each type of future.
-    let mut tasks = JoinSet::new();
+    let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
+    let stop = tasks.stop_token();
     let reconciler = reconciler::run(
         Arc::clone(&handles.service),
         Arc::clone(&handles.pending),
         Arc::clone(&handles.missing),
         stop.clone(),
     );
-    tasks.spawn(reconciler.boxed());
-    tasks.spawn(schedules::run(Arc::clone(&handles.service), stop.clone()).boxed());
-    tasks.spawn(Arc::clone(&handles.keks).run(stop.clone()).boxed());
-    tasks.spawn(last_uses::run(Arc::clone(&handles.service), stop.clone()).boxed());
-    tasks.spawn(destroyed_keys::run(Arc::clone(&handles.service), stop.clone()).boxed());
+    tasks.spawn("reconciler", reconciler);
+    tasks.spawn("schedules", schedules::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn("Region KEK rotation", Arc::clone(&handles.keks).run(stop.clone()));
+    tasks.spawn("last uses", last_uses::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
     let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
-    tasks.spawn(line.run(stop.clone()).boxed());
+    tasks.spawn("list of Regions", line.run(stop.clone()));
     let audit_directory = audit::directory(&config.data_dir);
     let (recorded_to, signed) = (RecordedTo::default(), parts.own_log.signed());
     let interval = config.audit.checkpoint_interval;
     let checkpoints =
         Checkpoints::new(Arc::clone(&handles), audit_directory, interval, recorded_to.clone(), parts.own_log);
-    tasks.spawn(checkpoints.run(stop.clone()).boxed());
+    tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
     let events = Events::new(Arc::clone(&handles), Arc::clone(&parts.store), recorded_to)?;
-    tasks.spawn(events.run(stop.clone()).boxed());
-    tasks.spawn(Faults::new(Arc::clone(&handles)).run(stop.clone()).boxed());
-    tasks.spawn(clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()).boxed());
-    tasks.spawn(Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()).boxed());
+    tasks.spawn("audit events", events.run(stop.clone()));
+    tasks.spawn("audit faults", Faults::new(Arc::clone(&handles)).run(stop.clone()));
+    tasks.spawn(
+        "clock watch",
+        clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()),
+    );
+    tasks.spawn_finite(
+        "store trouble",
+        Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()),
+    );
     if parts.role == RegionRole::Full {
         let identities = Arc::clone(&handles.identity.identities);
-        tasks.spawn(identities::confirm(handles.control.clone(), identities, stop.clone()).boxed());
-        tasks.spawn(identities::keep_secrets(Arc::clone(&handles.service), stop.clone()).boxed());
+        tasks.spawn("identity lease", identities::confirm(handles.control.clone(), identities, stop.clone()));
+        tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
     }
     let patience = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
-    tasks.spawn(catch_up::run(Arc::clone(&handles), signed, patience, stop.clone()).boxed());
-    tasks.spawn(ops::serve(ops_listener, Arc::clone(&handles), stop.clone()).boxed());
+    tasks.spawn_finite("catching up", catch_up::run(Arc::clone(&handles), signed, patience, stop.clone()));
+    tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
-        tasks.spawn(parts.counted.clone().run(stop.clone()).boxed());
-        tasks.spawn(Arc::clone(&handles.issuers).run(stop.clone()).boxed());
-        serve_api(&mut tasks, config, api_listener, &handles, &parts.api, &stop);
+        tasks.spawn("key metrics", parts.counted.clone().run(stop.clone()));
+        tasks.spawn("issuer keys", Arc::clone(&handles.issuers).run(stop.clone()));
+        serve_api(&mut api, config, api_listener, &handles, &parts.api);
     }
-    tasks.spawn(reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()).boxed());
+    tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
     let server = grpc::Server::new(config, Arc::clone(&handles));
-    let (mut grpc, stop_grpc) = (JoinSet::new(), CancellationToken::new());
-    grpc.spawn(server.serve(grpc_listener, stop_grpc.clone()).boxed());
+    grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
     tracing::info!(region = %config.region, elapsed_ms = millis(started.elapsed()), "node started");
 
     let outcome = tokio::select! {
+        // A task may end because the store or the control log has, whose error is more useful.
+        biased;
         () = shutdown.cancelled() => Ok(()),
         () = failed.cancelled() => Err(anyhow::anyhow!("the store of this Region has failed; see the log")),
         error = handles.control.stopped() => Err(removal::control_log_stopped(error, config, &handles).await),
+        error = deaths.first() => Err(error),
     };
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
     tracing::info!(region = %config.region, "node stops");
-    stop.cancel();
-    let finished = async {
-        while tasks.join_next().await.is_some() {}
-        // Until here the leader had to reach this Region: requests in progress wait for entries of the control log.
-        handles.control.leave().await;
-        stop_grpc.cancel();
-        while grpc.join_next().await.is_some() {}
-    };
-    if tokio::time::timeout(config.limits.shutdown_grace + Duration::from_secs(1), finished).await.is_err() {
-        tracing::warn!("some tasks did not end in time");
-    }
+    Running { api, background: tasks, grpc }.stop(&handles, &config.limits, outcome.is_err()).await;
     // After the last request.
     last_uses::save(&handles.service).await;
     if parts.role == RegionRole::Full {
@@ -200,26 +200,22 @@ struct Parts {
 /// Opens the API once the Region has caught up with the control log. Connections wait until then, but not for longer
 /// than a request may take: catching up can take hours, and a client whose connection is closed can try another Region.
 fn serve_api(
-    tasks: &mut JoinSet<()>,
+    tasks: &mut Tasks,
     config: &NodeConfig,
     listener: TcpListener,
     handles: &Arc<Handles>,
     api: &Arc<api::Front>,
-    stop: &CancellationToken,
 ) {
-    let (handles, api, stop) = (Arc::clone(handles), Arc::clone(api), stop.clone());
+    let (handles, api, stop) = (Arc::clone(handles), Arc::clone(api), tasks.stop_token());
     let (proxies, limits) = (Proxies::new(config.api_proxies.clone()), config.limits);
-    tasks.spawn(
-        async move {
-            tokio::select! {
-                () = handles.caught_up.done() => {}
-                () = turn_away(&listener, limits.api_request_timeout) => return,
-                () = stop.cancelled() => return,
-            }
-            api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
+    tasks.spawn("AWS API", async move {
+        tokio::select! {
+            () = handles.caught_up.done() => {}
+            () = turn_away(&listener, limits.api_request_timeout) => return,
+            () = stop.cancelled() => return,
         }
-        .boxed(),
-    );
+        api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
+    });
 }
 
 /// Builds the parts in the order in which they need each other.
@@ -286,9 +282,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let service = Arc::new(Service::new(settings, published, keyring, ports));
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
-    let admission = Arc::new(Admission::new(config.limits.requests_max));
-    let (metrics, front_traces) = (metrics::CallMetrics::of_api(), traces.clone());
-    let api = Arc::new(api::Front { api, metrics, traces: front_traces, admission: Arc::clone(&admission) });
+    let api = Arc::new(api::Front::new(config, api, traces.clone()));
     let handles = Handles {
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
@@ -302,7 +296,8 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         registration,
         signer,
         audit,
-        admission,
+        admission: Arc::clone(&api.admission),
+        stopping: Arc::clone(&api.stopping),
         keks,
         keks_destroyed: CancellationToken::new(),
         identity,

@@ -1,4 +1,5 @@
 //! Mutual TLS within the cluster: TLS 1.3 only, every certificate issued by the cluster's own authority.
+//! The AWS API has a certificate of any authority, and accepts TLS 1.2 too.
 
 mod channel;
 mod credentials;
@@ -96,7 +97,7 @@ pub(crate) fn api_server_config(files: &ApiTls) -> Result<Arc<ServerConfig>, Tls
     let chain = certificates(&files.cert)?;
     let key = own_key(&files.key, &chain, &files.cert)?;
     let mut config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(VERSIONS)
+        .with_protocol_versions(API_VERSIONS)
         .map_err(TlsError::Unusable)?
         .with_no_client_auth()
         .with_single_cert(chain, key)
@@ -140,6 +141,8 @@ fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsE
 }
 
 static VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TLS13];
+/// AWS accepts TLS 1.2 too. rustls has only its suites with forward secrecy (ECDHE) and authenticated encryption.
+static API_VERSIONS: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TLS13, &rustls::version::TLS12];
 
 /// Returns our provider of cryptography. The process-wide default is not used, because other libraries can change it.
 fn provider() -> Arc<rustls::crypto::CryptoProvider> {

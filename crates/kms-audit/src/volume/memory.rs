@@ -91,6 +91,17 @@ impl MemoryVolume {
         self.lock().steps
     }
 
+    /// Returns the directory as the next process finds it after `kill -9`: what was not synced can be read, but is
+    /// still lost in a power cut.
+    #[must_use]
+    pub fn after_kill(&self) -> Self {
+        let state = self.lock();
+        let (files, names, durable_names) = (state.files.clone(), state.names.clone(), state.durable_names.clone());
+        let (next_file, capacity) = (state.next_file, state.capacity);
+        let state = State { files, names, durable_names, next_file, capacity, ..State::default() };
+        Self { state: Arc::new(Mutex::new(state)) }
+    }
+
     /// Returns the directory as it is after the power cut.
     #[must_use]
     pub fn after(&self, cut: PowerCut) -> Self {

@@ -13,7 +13,7 @@ pub(super) struct DayFile {
     synced: u64,
     /// The bytes after `synced`, which are durable in the journal.
     journaled: Vec<u8>,
-    /// Whether the file may contain anything else after `synced`.
+    /// Whether the file may contain anything else after `synced`, or has not been synced since it was opened.
     dirty: bool,
 }
 
@@ -27,7 +27,9 @@ impl DayFile {
         journaled: Vec<u8>,
     ) -> io::Result<Self> {
         let file = volume.open_or_create(&day_file(log.region(), day))?;
-        let dirty = !journaled.is_empty() || file.length()? != synced;
+        // A killed writer may have left bytes that are only in the page cache. They are read like any others, so the file
+        // must be synced before the head file names its end.
+        let dirty = !journaled.is_empty() || file.length()? > 0 || synced > 0;
         // The file's name must be durable before its content counts as durable.
         volume.sync_names()?;
         Ok(Self { day, file, synced, journaled, dirty })

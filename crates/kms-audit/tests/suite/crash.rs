@@ -93,6 +93,21 @@ fn a_second_power_cut_during_the_recovery_loses_no_acknowledged_record() {
 }
 
 #[test]
+fn a_power_cut_during_the_start_after_a_kill_loses_no_acknowledged_record() {
+    let killed = node(JOURNAL);
+    let log = killed.open();
+    log.allow_journal();
+    let acknowledged = [1, 2].map(|number| (number, append(&log, decrypt(number, DAY_ONE))));
+    let left = killed.volume.after_kill();
+    for step in 0..12 {
+        let started = killed.on(left.after_kill());
+        started.volume.cut_power_at_step(step);
+        drop(AuditLog::open(started.ports(), started.log.clone(), &started.options));
+        check(&started.on(started.volume.after(PowerCut::LosesUnsynced)), &acknowledged, &format!("step {step}"));
+    }
+}
+
+#[test]
 fn a_failed_step_is_an_error_and_the_reopened_log_continues() {
     for journal in [0, JOURNAL] {
         let whole = node(journal);

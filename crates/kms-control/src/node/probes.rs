@@ -25,6 +25,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// Probes of an idle cluster are about this many times further apart. The interval must stay shorter than the time for
 /// which a member counts as connected after its last probe.
 const IDLE_FACTOR: u32 = 3;
+/// Time between two log lines about a member that stays unreachable.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The latest answer of every member that has been asked.
 #[derive(Debug, Default)]
@@ -114,10 +116,14 @@ pub(super) async fn probe_members(inner: Arc<Inner>) {
             let probe = || inner.tasks.track_future(watch_member(Arc::clone(&inner), node_id));
             probing.entry(node_id).or_insert_with(|| tasks.spawn(probe()));
         }
-        while tasks.try_join_next().is_some() {}
-        // Fails only when the node is gone.
-        if members.changed().await.is_err() {
-            return;
+        tokio::select! {
+            // Fails only when the node is gone.
+            changed = members.changed() => if changed.is_err() {
+                return;
+            },
+            Some(ended) = tasks.join_next() => if let Some(panic) = ended.err().and_then(|end| end.try_into_panic().ok()) {
+                std::panic::resume_unwind(panic);
+            },
         }
     }
 }
@@ -132,6 +138,7 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
     let deadline = inner.config.call_deadline();
     let mut applied = inner.shared.applied_index();
     let (mut was_reachable, mut last_index, mut due) = (None, None, Instant::now());
+    let (mut since, mut logged) = (due, due);
     loop {
         if inner.probes.is_idle() {
             let interval = inner.config.probe_interval();
@@ -180,10 +187,15 @@ async fn probe_for_ever(inner: &Inner, node_id: u64, failed: watch::Sender<u32>)
         });
         if was_reachable != Some(problem.is_none()) {
             was_reachable = Some(problem.is_none());
+            (since, logged) = (asked, asked);
             match problem {
                 None => tracing::info!(region = %link.member.region, "peer reachable"),
                 Some(problem) => tracing::warn!(region = %link.member.region, problem, "peer unreachable"),
             }
+        } else if let Some(problem) = problem.filter(|_| logged.elapsed() >= REMINDER_INTERVAL) {
+            logged = asked;
+            let for_seconds = since.elapsed().as_secs();
+            tracing::warn!(region = %link.member.region, problem, for_seconds, "peer still unreachable");
         }
     }
 }

@@ -124,6 +124,12 @@ impl ControlNode {
     pub fn status(&self) -> ControlStatus {
         self.inner.status()
     }
+
+    /// Returns the other member that serves a Region.
+    #[must_use]
+    pub fn peer_in(&self, region: &RegionName) -> Option<crate::Member> {
+        self.inner.members.peer_in(region)
+    }
 }
 
 impl Inner {

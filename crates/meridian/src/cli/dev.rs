@@ -96,7 +96,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
     if let Some(twice) = sorted.windows(2).find(|pair| pair.first() == pair.last()).and_then(<[_]>::first) {
         return Err(Failure::usage(format!("Region {twice} is named twice")).into());
     }
-    let _log = logging::init(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() })?;
+    let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
     let options = DevOptions {
         data_dir: args.data_dir,
         base_port: args.port,

@@ -1,11 +1,14 @@
 //! `meridian node`: runs one Region in this process.
 
 use super::signals;
-use crate::config::NodeConfig;
+use crate::config::{LogConfig, LogFormat, NodeConfig, Written};
+use crate::exit::{Reported, exit_of, with_causes};
+use crate::logging::Log;
 use crate::node::reload::Reload;
 use crate::output;
-use crate::{hardening, listen, logging, node};
+use crate::{hardening, listen, node};
 use clap::Args;
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 /// Run one Region's node in the foreground until SIGTERM or Ctrl-C.
@@ -35,8 +38,8 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
         // Before any thread starts, so that nothing can continue after the parent has ended.
         hardening::die_with_parent(parent)?;
     }
-    let mut config = NodeConfig::load(&args.config)?;
     if args.check {
+        let config = NodeConfig::load(&args.config)?;
         let checked = node::check(&config)?;
         checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
         match checked.unchecked {
@@ -45,12 +48,34 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
         }
         return Ok(());
     }
-    let log = logging::init(&config.log)?;
+    // Before any file is read: without a handler, SIGHUP ends the process.
+    let runtime = super::runtime()?;
+    let signals = runtime.block_on(async { signals::listen() })?;
+    let written = Written::read(&args.config)?;
+    let mut config = written.check().map_err(|error| refuse(&written, error.into()))?;
+    let log = Log::start(&config.log, Some(config.region.clone()))?;
     hardening::harden_process();
     listen::fit(&mut config.limits, hardening::raise_descriptor_limit());
-    super::runtime()?.block_on(async {
-        let signals = signals::listen()?;
-        let reload = Reload { file: args.config, log, requests: signals.reloads };
-        node::run(config, reload, signals.shutdown).await
-    })
+    let reload = Reload { started_with: written, log: log.filter(), requests: signals.reloads };
+    let outcome = runtime.block_on(node::run(config, reload, signals.shutdown));
+    // The parts of the node may still log while they are dropped.
+    drop(runtime);
+    outcome.map_err(|error| logged(&log, &error))
+}
+
+/// Reports the mistakes in a node.toml: as a list for people, or as a line of the log if a program reads JSON there.
+fn refuse(written: &Written, error: anyhow::Error) -> anyhow::Error {
+    if std::io::stderr().is_terminal() || !written.asks_for_json() {
+        return error;
+    }
+    match Log::start(&LogConfig { format: LogFormat::Json, filter: "off".to_owned() }, written.region()) {
+        Ok(log) => logged(&log, &error),
+        Err(_no_log) => error,
+    }
+}
+
+/// Logs the error with which the node ends. Returns an error that only carries its exit code.
+fn logged(log: &Log, error: &anyhow::Error) -> anyhow::Error {
+    log.fatal(with_causes(error));
+    Reported(exit_of(error)).into()
 }

@@ -35,18 +35,19 @@ pub(super) fn listen() -> anyhow::Result<Signals> {
         async move {
             loop {
                 tokio::select! {
-                    _ = terminate.recv() => break,
-                    _ = interrupt.recv() => break,
-                    _ = hangup.recv() => {
+                    Some(()) = terminate.recv() => cancelled.cancel(),
+                    Some(()) = interrupt.recv() => cancelled.cancel(),
+                    Some(()) = hangup.recv() => {
                         if had_terminal && !has_terminal() {
-                            break;
+                            cancelled.cancel();
+                        } else {
+                            // Fails while a reload waits already.
+                            let _asked = asked.try_send(());
                         }
-                        // Fails while a reload waits already.
-                        let _asked = asked.try_send(());
                     }
+                    else => return,
                 }
             }
-            cancelled.cancel();
         }
         .boxed(),
     ));

@@ -165,10 +165,7 @@ impl NodeConfig {
     /// # Errors
     /// [`ConfigError`] with every mistake that was found.
     pub(crate) fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = text_file::read(path)
-            .map_err(|fault| ConfigError::one(path, Problem::new("file", format!("cannot be read: {fault}"))))?;
-        let base = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        Self::parse(&text, base).map_err(|problems| ConfigError::new(path, problems))
+        super::Written::read(path)?.check()
     }
 
     /// Checks the text of a configuration file; relative paths start at `base`.

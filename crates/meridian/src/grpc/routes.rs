@@ -1,6 +1,7 @@
 //! Passes each call to the service that its path names.
 
-use futures::TryFutureExt as _;
+use crate::listen::Stopping;
+use futures::{FutureExt as _, TryFutureExt as _};
 use http::{Request, Response};
 use kms_proto::rpc::{self, HttpReply};
 use std::convert::Infallible;
@@ -27,6 +28,20 @@ impl Routes {
             Box::pin(service.clone().oneshot(request).map_ok(|response| response.map(Body::new)))
         };
         Arc::make_mut(&mut self.0).push((name, Arc::new(route)));
+        self
+    }
+
+    /// Makes a stopping node finish the calls of the services added so far, and refuse new ones.
+    pub(crate) fn finished_before(mut self, stopping: &Arc<Stopping>) -> Self {
+        for (_, route) in Arc::make_mut(&mut self.0) {
+            let (inner, stopping) = (Arc::clone(route), Arc::clone(stopping));
+            *route = Arc::new(move |request| match stopping.begin_call() {
+                Some(call) => Box::pin(inner(request).inspect(move |_| drop(call))),
+                None => {
+                    Box::pin(std::future::ready(Ok(tonic::Status::unavailable("this node is stopping").into_http())))
+                }
+            });
+        }
         self
     }
 }

@@ -7,7 +7,7 @@ use prometheus::IntCounterVec;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,11 @@ const SWEEP_MIN: usize = 64;
 
 /// A client counts as a stranger if it is not authenticated within this time. A TLS handshake takes two round trips.
 const INTRODUCTION: Duration = Duration::from_secs(1);
+
+/// A client that has had an answer within this time probably sends another request.
+const NEXT_REQUEST: Duration = Duration::from_millis(250);
+/// Pause between two checks for such clients at shutdown.
+const SETTLE_PAUSE: Duration = Duration::from_millis(10);
 
 static REFUSED: LazyLock<IntCounterVec> = LazyLock::new(|| {
     let help = "New connections closed at once because every place was in use";
@@ -69,6 +74,24 @@ pub(crate) async fn turn_away(listener: &TcpListener, wait: Duration) {
     }
 }
 
+/// The connections of a listener. Dropping them closes them.
+pub(crate) struct Connections {
+    tasks: JoinSet<()>,
+    open: Vec<Open>,
+}
+
+impl Connections {
+    /// Waits briefly for requests that are probably on their way: on new connections, and on those that have just had
+    /// one. A client cannot tell whether a request took effect if its connection is closed without an answer.
+    pub(crate) async fn settle(&self) {
+        let expects_request = |open: &Open| !open.task.is_finished() && open.usage.expects_request(NEXT_REQUEST);
+        let began = Instant::now();
+        while self.open.iter().any(expects_request) && began.elapsed() < INTRODUCTION {
+            tokio::time::sleep(SETTLE_PAUSE).await;
+        }
+    }
+}
+
 /// Accepts connections and runs `serve` for each until `shutdown` is cancelled; returns the connections that are open
 /// then.
 pub(crate) async fn accept<F>(
@@ -76,56 +99,67 @@ pub(crate) async fn accept<F>(
     door: Door,
     shutdown: &CancellationToken,
     serve: impl Fn(TcpStream, SocketAddr, Arc<Usage>) -> F,
-) -> JoinSet<()>
+) -> Connections
 where
     F: Future<Output = ()> + Send + 'static,
 {
     let (refused, displaced) = (REFUSED.with_label_values(&[door.name]), DISPLACED.with_label_values(&[door.name]));
-    let mut tasks = JoinSet::new();
-    let mut open: Vec<Open> = Vec::new();
+    let mut connections = Connections { tasks: JoinSet::new(), open: Vec::new() };
     let mut sweep_at = SWEEP_MIN;
-    loop {
-        let accepted = tokio::select! {
-            () = shutdown.cancelled() => return tasks,
-            accepted = listener.accept() => accepted,
-        };
+    let mut admit = |socket: TcpStream, peer: SocketAddr| {
+        let Connections { tasks, open } = &mut connections;
         while tasks.try_join_next().is_some() {}
-        let (socket, peer) = match accepted {
-            // A listener on `[::]` sees IPv4 addresses as IPv6 ones.
-            Ok((socket, peer)) => (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port())),
-            Err(error) => {
-                tracing::warn!(%error, listener = door.name, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-                continue;
-            }
-        };
+        // A listener on `[::]` sees IPv4 addresses as IPv6 ones.
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         if open.len() >= sweep_at.min(door.places) {
             open.retain(|connection| !connection.task.is_finished());
             sweep_at = open.len().saturating_mul(2).max(SWEEP_MIN);
         }
         if open.len() >= door.places {
-            let Some(least_used) = least_used(&open) else {
+            let Some(least_used) = least_used(open) else {
                 // All connections are in use for requests of authenticated clients. The new client gets a closed
                 // connection and can retry.
-                refused.inc();
-                continue;
+                return refused.inc();
             };
             open.swap_remove(least_used).close();
             displaced.inc();
         } else if door.strangers < open.len()
-            && let Some(stranger) = oldest_stranger(&open, door.strangers)
+            && let Some(stranger) = oldest_stranger(open, door.strangers)
         {
             open.swap_remove(stranger).close();
             displaced.inc();
         }
         if let Err(error) = tune(&socket) {
-            tracing::debug!(%error, listener = door.name, "a connection ended at once");
-            continue;
+            return tracing::debug!(%error, listener = door.name, "a connection ended at once");
         }
         let usage = Usage::new(door.patience);
         let task = tasks.spawn(serve(socket, peer, Arc::clone(&usage)).boxed());
         open.push(Open { usage, task });
+    };
+    while let Some(accepted) = shutdown.run_until_cancelled(listener.accept()).await {
+        match accepted {
+            Ok((socket, peer)) => admit(socket, peer),
+            Err(error) => {
+                tracing::warn!(%error, listener = door.name, "a connection could not be accepted");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
     }
+    close(listener, door.places).into_iter().for_each(|(socket, peer)| admit(socket, peer));
+    connections
+}
+
+/// Closes a listener. Returns up to `most` connections that the kernel had accepted, and would reset otherwise.
+fn close(listener: TcpListener, most: usize) -> Vec<(TcpStream, SocketAddr)> {
+    // tokio's `accept` finds only the connections that its event loop has seen.
+    let Ok(listener) = listener.into_std() else { return Vec::new() };
+    let waiting: Vec<_> = std::iter::from_fn(|| listener.accept().ok()).take(most).collect();
+    drop(listener);
+    let adopt = |(socket, peer): (std::net::TcpStream, SocketAddr)| {
+        socket.set_nonblocking(true).ok()?;
+        Some((TcpStream::from_std(socket).ok()?, peer))
+    };
+    waiting.into_iter().filter_map(adopt).collect()
 }
 
 fn least_used(open: &[Open]) -> Option<usize> {

@@ -5,6 +5,7 @@
 //! IP address. The second kind must not get the proxy's address in conditions on `aws:SourceIp`.
 
 use ipnet::IpNet;
+use kms_http::Socket;
 use parking_lot::Mutex;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -84,10 +85,31 @@ impl Proxies {
     }
 }
 
+/// Returns an HTTP connection without its header, if it has one. For a listener that does not use the client's address,
+/// and so need not know its proxies. `None` if the connection has ended.
+pub(crate) async fn skip_proxy_header(mut socket: impl Socket + 'static) -> Option<Box<dyn Socket>> {
+    // Every HTTP request is longer than this.
+    let mut start = [0; SIGNATURE.len()];
+    socket.read_exact(&mut start).await.ok()?;
+    match read_rest(start, &mut socket).await {
+        Ok(_) | Err(HeaderError::Damaged) => Some(Box::new(socket)),
+        Err(HeaderError::Missing) => {
+            let (reader, writer) = tokio::io::split(socket);
+            Some(Box::new(tokio::io::join(io::Cursor::new(start).chain(reader), writer)))
+        }
+        Err(HeaderError::Ended(_)) => None,
+    }
+}
+
 /// Reads a header and no data after it.
 async fn read_header<S: AsyncRead + Unpin>(socket: &mut S) -> Result<Sender, HeaderError> {
     let mut start = [0; SIGNATURE.len()];
     socket.read_exact(&mut start).await?;
+    read_rest(start, socket).await
+}
+
+/// Reads the rest of a header that begins with `start`.
+async fn read_rest<S: AsyncRead + Unpin>(start: [u8; SIGNATURE.len()], socket: &mut S) -> Result<Sender, HeaderError> {
     if start == SIGNATURE {
         let (command, family, length) = (socket.read_u8().await?, socket.read_u8().await?, socket.read_u16().await?);
         let length = usize::from(length);

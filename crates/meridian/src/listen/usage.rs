@@ -135,6 +135,11 @@ impl Usage {
         (!needed).then(|| (trusted, self.quiet_since()))
     }
 
+    /// Returns whether the client has not sent its first request yet, or its latest one ended within `lately`.
+    pub(super) fn expects_request(&self, lately: Duration) -> bool {
+        !self.had_request.load(Ordering::Acquire) || self.quiet_since().elapsed() < lately
+    }
+
     /// Returns whether the client is authenticated.
     pub(super) fn is_trusted(&self) -> bool {
         self.trusted.load(Ordering::Acquire)

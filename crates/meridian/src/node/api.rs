@@ -4,13 +4,14 @@ mod body;
 
 use super::metrics::CallMetrics;
 use super::traces::Traces;
-use crate::config::Limits;
-use crate::listen::{self, Admission, Door, Guarded, Patience, Proxies, Usage};
+use crate::config::{Limits, NodeConfig};
+use crate::listen::{self, Admission, Door, Guarded, Patience, Proxies, Stopping, Usage};
 use crate::tls::{ServerTls, TlsDoor};
 use bytes::Bytes;
 use futures::future::Either;
+use http::header::{CONNECTION, HeaderValue};
 use http::request::Parts;
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::server::graceful::GracefulShutdown;
@@ -33,6 +34,15 @@ pub(crate) struct Front {
     /// Absent when traces are off.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) stopping: Arc<Stopping>,
+}
+
+impl Front {
+    /// Creates the front of an API. A process can create one.
+    pub(crate) fn new(config: &NodeConfig, api: Api, traces: Option<Arc<Traces>>) -> Self {
+        let admission = Arc::new(Admission::new(config.limits.requests_max));
+        Self { api, metrics: CallMetrics::of_api(), traces, admission, stopping: Arc::default() }
+    }
 }
 
 /// Serves the API on `listener` until shutdown, then lets requests in progress finish within the grace period.
@@ -62,7 +72,11 @@ pub(crate) async fn serve(
         }
     });
     let connections = connections.await;
-    if tokio::time::timeout(limits.shutdown_grace, graceful.shutdown()).await.is_err() {
+    let finished = async {
+        connections.settle().await;
+        graceful.shutdown().await;
+    };
+    if tokio::time::timeout(limits.shutdown_grace, finished).await.is_err() {
         tracing::warn!("requests in progress were cut off at shutdown");
     }
     drop(connections);
@@ -124,7 +138,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     let _in_use = usage.begin();
     usage.resumed().await;
     let (head, body) = request.into_parts();
-    let kind = RequestKind::of(&head);
+    let (kind, is_http_1) = (RequestKind::of(&head), head.version < Version::HTTP_2);
     // Changes wait for disks and other Regions, in queues of their own.
     let place = kind.is_immediate.then(|| api.admission.admit());
     let (mut response, outcome) = if matches!(place, Some(None)) {
@@ -135,6 +149,10 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
         work(&client, kind, head, body).await
     };
     api.metrics.record(outcome.operation.map(ApiOperation::name), outcome.code, started.elapsed());
+    if api.stopping.is_announced() && is_http_1 {
+        // The client then sends no request that would cross the end of the connection. HTTP/2 has GOAWAY for this.
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
     names.spell(&mut response);
     response.map(Full::new)
 }

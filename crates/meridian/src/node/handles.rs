@@ -16,7 +16,7 @@ use super::registration::Registration;
 use super::review::Review;
 use super::traces::Traces;
 use super::unacknowledged::Unacknowledged;
-use crate::listen::Admission;
+use crate::listen::{Admission, Stopping};
 use crate::signatures::RegionSigner;
 use crate::tls::NodeTls;
 use kms_control::{ControlNode, ControlRole, SnapshotProgress};
@@ -46,6 +46,8 @@ pub(crate) struct Handles {
     pub(crate) audit: Arc<RegionAudit>,
     /// The requests in work, over both APIs.
     pub(crate) admission: Arc<Admission>,
+    /// Whether the node is stopping.
+    pub(crate) stopping: Arc<Stopping>,
     pub(crate) keks: Arc<KekRotation>,
     /// Cancelled when this node has left the cluster and has destroyed its Region KEKs.
     pub(crate) keks_destroyed: CancellationToken,
@@ -121,6 +123,9 @@ impl Handles {
     }
 
     fn obstacle(&self) -> Option<Cow<'static, str>> {
+        if self.stopping.is_announced() {
+            return Some("this node is stopping".into());
+        }
         let status = self.control.status();
         if status.role == ControlRole::Stopped {
             return Some("the control log of this Region has stopped".into());

@@ -12,21 +12,33 @@ pub(crate) use calls::CallMetrics;
 use exposition::{Exposition, Kind};
 use gauge::{gauge, gauge_of_region};
 use kms_audit::{Day, LogState, WriterStatus};
-use kms_control::{ControlRole, ControlStatus};
+use kms_control::ControlStatus;
 use kms_core::control::FormatLevel;
 
-/// Sets the gauges from the node's state; called when metrics are read. Returns the series of single keys, which come
-/// and go, as text.
-pub(crate) fn observe(node: &super::handles::Handles) -> String {
-    observe_control_log(&node.control.status());
+/// Returns all series of a node in Prometheus' text form.
+pub(crate) fn scrape(node: &super::handles::Handles) -> String {
+    // A second scrape must not clear the gauges while this one reads them.
+    static SCRAPING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+    let _alone = SCRAPING.lock();
+    gauge::clear();
+    let of_keys = observe(node);
+    crate::metric::text() + &of_keys
+}
+
+/// Sets the gauges from the node's state. Returns the series of single keys as text.
+fn observe(node: &super::handles::Handles) -> String {
+    observe_control_log(&node.control.status(), node.control.leads_a_majority());
     observe_audit(&node.audit.status());
-    let lease = node.identity.identities.lease();
-    gauge(
-        "meridian_identity_confirmed_age_seconds",
-        "Seconds since the directory of principals was confirmed with a majority; -1 before the first time",
-        lease.age().map_or(-1.0, |age| age.as_secs_f64()),
-    );
-    gauge("meridian_identity_lease_holds", "1 while principals of the directory are accepted", lease.holds());
+    // A witness serves no principals, and never takes the lease.
+    if !node.is_witness() {
+        let lease = node.identity.identities.lease();
+        gauge(
+            "meridian_identity_confirmed_age_seconds",
+            "Seconds since the directory of principals was confirmed with a majority; -1 before the first time",
+            lease.age().map_or(-1.0, |age| age.as_secs_f64()),
+        );
+        gauge("meridian_identity_lease_holds", "1 while principals of the directory are accepted", lease.holds());
+    }
     let (keys, multi_region, staged) = node.service.published().read(|regional, control| {
         let staged = control.key_sets().filter(|set| set.staged().is_some()).count();
         (regional.key_count(), control.key_sets().filter(|s| s.is_held_by(node.service.region())).count(), staged)
@@ -75,9 +87,9 @@ fn observe_damaged_days(days: &[Day], series: &mut Exposition) {
     days.iter().for_each(|day| series.sample(NAME, &[("day", &day.to_string())], 1));
 }
 
-fn observe_control_log(status: &ControlStatus) {
+fn observe_control_log(status: &ControlStatus, leads: bool) {
     gauge("meridian_raft_term", "Raft term", status.term);
-    gauge("meridian_raft_is_leader", "1 while this Region leads the control log", status.role == ControlRole::Leader);
+    gauge("meridian_raft_is_leader", "1 while this Region leads the control log and a majority answers it", leads);
     gauge("meridian_raft_last_log_index", "Last index in this Region's log", status.last_log);
     gauge("meridian_raft_committed_index", "Last index known to be committed", status.committed);
     gauge("meridian_raft_applied_index", "Last index applied in this Region", status.applied);

@@ -4,7 +4,6 @@ use super::clock_watch::{self, Doubt};
 use super::handles::Handles;
 use super::metrics;
 use crate::listen::{self, Door, Guarded, OPERATIONS_CONNECTIONS_MAX, Patience};
-use crate::metric;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
@@ -29,7 +28,10 @@ pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown
     let connections = listen::accept(listener, door, &shutdown, |socket, _, usage| {
         let handles = Arc::clone(&handles);
         async move {
-            let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
+            // Load balancers begin their health checks like their other connections.
+            let Some(socket) = listen::skip_proxy_header(Guarded::new(socket, Arc::clone(&usage))).await else {
+                return;
+            };
             let mut server = kms_http::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
             // `Guarded` has the deadline for heads.
             server.http1().header_read_timeout(None).max_buf_size(HEAD_BYTES_MAX);
@@ -46,14 +48,12 @@ pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown
 }
 
 fn answer(handles: &Handles, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-    match (request.method(), request.uri().path()) {
-        (&Method::GET, "/metrics") => {
-            // Some series are gathered while others are set: both belong to one moment.
-            let of_keys = metrics::observe(handles);
-            text(StatusCode::OK, metric::text() + &of_keys)
-        }
-        (&Method::GET, "/healthz") => text(StatusCode::OK, "ok\n".into()),
-        (&Method::GET, "/readyz") => match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {
+    // hyper leaves out the body of an answer to HEAD. HAProxy checks with OPTIONS unless it is given a method.
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
+    match request.uri().path() {
+        "/metrics" if is_read => text(StatusCode::OK, metrics::scrape(handles)),
+        "/healthz" if is_read => text(StatusCode::OK, "ok\n".into()),
+        "/readyz" if is_read => match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {
             (Some(reason), _) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             (None, Some(Doubt::Outvoted(reason))) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
             (None, Some(Doubt::Unclear(reason))) => text(StatusCode::OK, format!("ready, but {reason}\n")),

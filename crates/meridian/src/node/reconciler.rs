@@ -8,11 +8,13 @@ use super::missing_material::MissingMaterial;
 use super::peer_addresses::PeerAddresses;
 use super::review::Review;
 use super::unacknowledged::Unacknowledged;
+use futures::FutureExt as _;
 use kms_core::control::{ControlChange, ControlEffect, ControlState};
 use kms_service::{Progress, Service};
 use kms_types::KeyId;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -156,7 +158,11 @@ pub(crate) async fn run(
         for key_id in pending.take(room, &in_flight) {
             in_flight.insert(key_id);
             let service = Arc::clone(&service);
-            working.spawn(async move { (key_id, service.synchronise(&key_id).await) });
+            working.spawn(async move {
+                // After a panic the key is retried as after an error. It would otherwise stay in flight permanently.
+                let result = AssertUnwindSafe(service.synchronise(&key_id)).catch_unwind().await;
+                (key_id, result.unwrap_or(Err(kms_service::KmsError::Internal)))
+            });
         }
         let next_due = later.first().map(|(at, _)| *at);
         let due = async {

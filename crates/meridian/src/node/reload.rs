@@ -6,11 +6,10 @@
 
 use super::handles::Handles;
 use crate::blocking;
-use crate::config::{NodeConfig, load_principals};
+use crate::config::{NodeConfig, Written, load_principals};
 use crate::exit::with_causes;
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
-use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -21,8 +20,8 @@ const COMPONENT: &str = "Configuration";
 /// What a reload needs, beside the running node.
 #[derive(Debug)]
 pub(crate) struct Reload {
-    /// `node.toml`.
-    pub(crate) file: PathBuf,
+    /// `node.toml` as it was at the start.
+    pub(crate) started_with: Written,
     /// The filter of this process's log.
     pub(crate) log: LogFilter,
     /// A message for each reload that is asked for.
@@ -31,8 +30,8 @@ pub(crate) struct Reload {
 
 /// Serves requests for a reload until shutdown. `config` is what the node was started with.
 pub(crate) async fn run(reload: Reload, config: NodeConfig, handles: Arc<Handles>, shutdown: CancellationToken) {
-    let Reload { file, log, mut requests } = reload;
-    let (mut config, source) = (config, Arc::new((file, log)));
+    let Reload { started_with, log, mut requests } = reload;
+    let (mut config, source) = (config, Arc::new((started_with, log)));
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -53,13 +52,13 @@ pub(crate) async fn run(reload: Reload, config: NodeConfig, handles: Arc<Handles
 
 /// Reads everything again. Returns the configuration to go by from now on, and what could not be used.
 fn read_again(
-    file: &std::path::Path,
+    started_with: &Written,
     log: &LogFilter,
     former: NodeConfig,
     node: &Handles,
 ) -> (NodeConfig, Vec<String>) {
     let mut faults: Vec<anyhow::Error> = Vec::new();
-    let config = match NodeConfig::load(file) {
+    let config = match load(started_with) {
         // Everything else in the file needs a start.
         Ok(NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, .. }) => {
             NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, ..former }
@@ -86,6 +85,17 @@ fn read_again(
     // The API and the cluster may use the same certificate.
     faults.dedup();
     (config, faults)
+}
+
+/// Reads node.toml again, and logs the changed keys that a reload does not apply.
+fn load(started_with: &Written) -> Result<NodeConfig, crate::config::ConfigError> {
+    let written = Written::read(started_with.path())?;
+    let config = written.check()?;
+    let keys = started_with.keys_that_need_a_restart(&written).join(", ");
+    if !keys.is_empty() {
+        tracing::warn!(keys, "these keys of node.toml have changed, and take effect only after a restart");
+    }
+    Ok(config)
 }
 
 async fn report(handles: &Handles, faults: Vec<String>) {

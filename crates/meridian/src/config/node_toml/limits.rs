@@ -19,6 +19,7 @@ pub(super) struct RawLimits {
     pub(super) grpc_idle_timeout_ms: Option<u64>,
     pub(super) material_cache_entries: Option<u64>,
     pub(super) store_cache_bytes: Option<u64>,
+    pub(super) shutdown_drain_ms: Option<u64>,
     pub(super) shutdown_grace_ms: Option<u64>,
 }
 
@@ -49,6 +50,8 @@ pub(crate) struct Limits {
     pub(crate) material_cache_entries: usize,
     /// Size of the store's cache, in bytes as they are on disk.
     pub(crate) store_cache_bytes: usize,
+    /// Time for which a stopping node is not ready and still serves, so that load balancers notice the stop.
+    pub(crate) shutdown_drain: Duration,
     /// Longest time that requests in progress are given at shutdown.
     pub(crate) shutdown_grace: Duration,
 }
@@ -80,6 +83,7 @@ impl Checker {
             api_idle_timeout: millis("api_idle_timeout_ms", raw.api_idle_timeout_ms, 65_000, 100..=3_600_000),
             api_request_timeout: millis("api_request_timeout_ms", raw.api_request_timeout_ms, 10_000, 100..=120_000),
             grpc_idle_timeout: millis("grpc_idle_timeout_ms", raw.grpc_idle_timeout_ms, 300_000, 1_000..=86_400_000),
+            shutdown_drain: millis("shutdown_drain_ms", raw.shutdown_drain_ms, 0, 0..=120_000),
             shutdown_grace: millis("shutdown_grace_ms", raw.shutdown_grace_ms, 5_000, 0..=60_000),
             grpc_connections_max: grpc_connections,
             grpc_handshakes_max: self.count("limits.grpc_handshakes_max", raw.grpc_handshakes_max, 64, 1..=4_096),

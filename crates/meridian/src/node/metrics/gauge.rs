@@ -5,6 +5,13 @@ use parking_lot::Mutex;
 use prometheus::GaugeVec;
 use std::collections::BTreeMap;
 
+static FAMILIES: Mutex<BTreeMap<&str, GaugeVec>> = Mutex::new(BTreeMap::new());
+
+/// Removes every series. Those that are not set again, such as those of a removed Region, disappear.
+pub(super) fn clear() {
+    FAMILIES.lock().values().for_each(GaugeVec::reset);
+}
+
 /// Sets a gauge. `help` explains it in the answer to a scrape.
 pub(super) fn gauge(name: &'static str, help: &'static str, value: impl Value) {
     set(name, help, &[], &[], value.into_f64());
@@ -17,7 +24,6 @@ pub(super) fn gauge_of_region(name: &'static str, help: &'static str, region: &s
 
 /// Sets the gauge that has these values of its labels. The first call for a name registers the family.
 pub(super) fn set(name: &'static str, help: &'static str, labels: &[&str], values: &[&str], value: f64) {
-    static FAMILIES: Mutex<BTreeMap<&str, GaugeVec>> = Mutex::new(BTreeMap::new());
     let mut families = FAMILIES.lock();
     families.entry(name).or_insert_with(|| metric::gauges(name, help, labels)).with_label_values(values).set(value);
 }

@@ -1,0 +1,58 @@
+//! Handing leadership over before a stop, so that the other members need not wait for an election timeout.
+
+use super::ControlNode;
+use super::status::{ControlRole, PeerProbe};
+use futures::future::BoxFuture;
+use openraft::async_runtime::WatchReceiver as _;
+use std::time::Duration;
+
+impl ControlNode {
+    /// Returns whether this node leads and a majority has answered it lately. openraft keeps a leader in its role when
+    /// it loses its majority.
+    #[must_use]
+    pub fn leads_a_majority(&self) -> bool {
+        let silence_max = self.inner.config.election_max_ms.saturating_mul(2);
+        self.status().quorum_ack_ms.is_some_and(|silence| silence <= silence_max)
+    }
+
+    /// Stops standing for election. If this node leads, hands leadership to another member, and waits for that member for
+    /// at most the longest election time.
+    #[must_use]
+    pub fn resign(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            inner.raft.runtime_config().elect(false);
+            let Some(next) = self.successor() else { return };
+            let mut metrics = inner.raft.server_metrics();
+            let handed_over = async {
+                inner.raft.trigger().transfer_leader(next.node_id).await.ok()?;
+                while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == inner.config.node_id) {
+                    metrics.changed().await.ok()?;
+                }
+                Some(())
+            };
+            match tokio::time::timeout(Duration::from_millis(inner.config.election_max_ms), handed_over).await {
+                Ok(Some(())) => tracing::info!(to = %next.region, "leadership was handed over"),
+                Ok(None) | Err(_) => tracing::info!(to = %next.region, "leadership was not taken over in time"),
+            }
+        })
+    }
+
+    /// Returns the voter that can take over soonest: one with every entry, and then the best connected and the nearest.
+    fn successor(&self) -> Option<PeerProbe> {
+        let inner = &self.inner;
+        // While members are given up, only this node can lead.
+        if !self.leads_a_majority() || !inner.given_up.nodes().is_empty() {
+            return None;
+        }
+        let follows = |peer: &PeerProbe| peer.reachable && peer.role != Some(ControlRole::Stopped);
+        let able = self.status().peers.into_iter().filter(|peer| peer.voter && follows(peer));
+        able.max_by_key(|peer| {
+            let is_current = inner.lacks_at_most(peer.node_id, ENTRIES_IN_FLIGHT);
+            (!peer.joining, is_current, peer.connected.len(), std::cmp::Reverse(peer.round_trip))
+        })
+    }
+}
+
+/// Entries that a member which keeps up may lack under load. It receives them before it stands for election.
+const ENTRIES_IN_FLIGHT: u64 = 100;

@@ -1,0 +1,51 @@
+//! The order in which a node stops. Each step still has what it needs: requests wait for background tasks, and both wait
+//! for the control log, whose leader reaches this node through the gRPC server.
+
+use super::handles::Handles;
+use super::tasks::Tasks;
+use crate::config::Limits;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Time in addition to the grace period, so that a listener can report the requests that it cuts off.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// The tasks of a node, in the order in which they are stopped.
+#[derive(Debug)]
+pub(super) struct Running {
+    /// The listener of the AWS API.
+    pub(super) api: Tasks,
+    /// Background work, and the operations port.
+    pub(super) background: Tasks,
+    /// The gRPC server.
+    pub(super) grpc: Tasks,
+}
+
+impl Running {
+    /// Stops all tasks. A node that `has_failed` does not wait for load balancers.
+    pub(super) async fn stop(mut self, handles: &Handles, limits: &Limits, has_failed: bool) {
+        handles.stopping.announce();
+        if !has_failed && !limits.shutdown_drain.is_zero() {
+            tracing::info!(
+                seconds = limits.shutdown_drain.as_secs_f64(),
+                "not ready; still serving for the drain time"
+            );
+            tokio::time::sleep(limits.shutdown_drain).await;
+        }
+        let patience = limits.shutdown_grace + MARGIN;
+        let calls = timeout(limits.shutdown_grace, handles.stopping.finish_calls());
+        let (requests, calls) = tokio::join!(timeout(patience, self.api.stop()), calls);
+        if requests.is_err() || calls.is_err() {
+            tracing::warn!("some requests did not end in time");
+        }
+        handles.control.resign().await;
+        let rest = async {
+            self.background.stop().await;
+            handles.control.leave().await;
+            self.grpc.stop().await;
+        };
+        if timeout(patience, rest).await.is_err() {
+            tracing::warn!("some tasks did not end in time");
+        }
+    }
+}
