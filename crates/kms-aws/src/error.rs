@@ -42,7 +42,7 @@ pub enum WireError {
     /// The node is starting, stopping or overloaded.
     #[error("The service is not available. Try again.")]
     ServiceUnavailable,
-    /// The requested Region cannot be reached. Only the front door returns this; the text names the Region.
+    /// The requested Region cannot be reached. The text names the Region.
     #[error("{0}")]
     RegionUnavailable(String),
     /// An internal error outside of an operation.
@@ -220,9 +220,12 @@ impl ErrorRow {
             S::Unconfirmed => Self::service("ServiceUnavailableException", StatusCode::SERVICE_UNAVAILABLE),
             S::UnrecognizedClient => Self::caller("UnrecognizedClientException"),
             S::ExpiredToken => Self::caller("ExpiredTokenException"),
-            S::UnsignedHeader(_) | S::Mismatch | S::Expired(_) | S::NotYetCurrent(_) | S::Scope(_) => {
-                Self::caller("InvalidSignatureException")
-            }
+            S::UnsignedHeader(_)
+            | S::Mismatch
+            | S::Expired(_)
+            | S::NotYetCurrent(_)
+            | S::Scope(_)
+            | S::OtherRegion(_) => Self::caller("InvalidSignatureException"),
         }
     }
 }

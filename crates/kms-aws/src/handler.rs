@@ -3,8 +3,10 @@
 
 mod answer;
 mod claims;
+mod other_region;
 mod protocol;
 
+pub use other_region::Content;
 pub use protocol::{ApiOperation, Protocol, RequestKind};
 
 use crate::cloudtrail::{CloudTrailOperation, EventHistory};

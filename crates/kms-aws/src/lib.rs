@@ -25,7 +25,9 @@ pub use cloudwatch::{
     CloudWatchFault, CloudWatchOperation, CloudWatchProtocol, FiguresFault, KeyFigures, KnownMetrics,
 };
 pub use error::{ErrorRow, Fault, MessageMember, WireError};
-pub use handler::{Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Outcome, Protocol, RequestIds, RequestKind, refusal};
+pub use handler::{
+    Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Content, Outcome, Protocol, RequestIds, RequestKind, refusal,
+};
 pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};

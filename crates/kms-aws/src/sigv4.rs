@@ -79,6 +79,10 @@ pub enum SignatureFault {
     /// The credential scope has another Region, service or date. The text names all wrong parts.
     #[error("{0}")]
     Scope(ScopeFault),
+    /// The request is signed for another Region of the cluster, and is not forwarded. The text names the reason and that
+    /// Region's endpoint.
+    #[error("Credential should be scoped to a valid region. {0}")]
+    OtherRegion(String),
 }
 
 /// The times in the error for a date outside of the window, in SigV4's form.
@@ -161,16 +165,37 @@ pub(crate) fn is_signed_for(parts: &Parts, service: &str) -> bool {
         || form_urlencoded::parse(query.as_bytes()).any(|(name, value)| name == "X-Amz-Credential" && names(&value))
 }
 
+/// Returns the Region for which a request claims to be signed, unless it is `own`.
+pub(crate) fn other_region(parts: &Parts, own: &RegionName) -> Option<RegionName> {
+    // Nearly every request is for this Region, which is the third part of its credential scope.
+    let authorization = parts.headers.get(AUTHORIZATION).map_or(&[][..], http::HeaderValue::as_bytes);
+    let rest = memchr::memchr_iter(b'/', authorization).nth(1).and_then(|slash| authorization.get(slash + 1..));
+    if rest.and_then(|rest| rest.strip_prefix(own.as_str().as_bytes())).is_some_and(|rest| rest.starts_with(b"/")) {
+        return None;
+    }
+    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    // With a given lifetime, `X-Amz-Expires` is left to the Region that verifies the request.
+    let presented = Presented::find(parts, &query, Some(CLOCK_SKEW_MAX)).ok()?;
+    let [_, _, region, ..] = presented.scope.parts();
+    RegionName::parse(region).ok().filter(|region| region != own)
+}
+
 /// Verifies signatures for one Region and service.
 #[derive(Clone, Debug)]
 pub(crate) struct Verifier {
     region: RegionName,
     service: &'static str,
+    caches_keys: bool,
 }
 
 impl Verifier {
     pub(crate) fn new(region: RegionName, service: &'static str) -> Self {
-        Self { region, service }
+        Self { region, service, caches_keys: service == KMS }
+    }
+
+    /// Creates a verifier whose signing keys do not replace those of this Region in the principals' caches.
+    pub(crate) const fn of_other_region(region: RegionName, service: &'static str) -> Self {
+        Self { region, service, caches_keys: false }
     }
 
     /// Returns how long requests and presigned requests are valid.
@@ -199,7 +224,7 @@ impl Verifier {
         let canonical = canonical::hash(parts, &query, &presented, body).ok_or(SignatureFault::Mismatch)?;
         let secret = &entry.principal.secret;
         let scope = signing_key::Scope { date: &presented.stamp, region: self.region.as_str(), service: self.service };
-        let key = if self.service == KMS {
+        let key = if self.caches_keys {
             entry.signing_keys.get_or_derive(secret, scope)
         } else {
             Arc::new(SigningKey::derive(secret, scope))

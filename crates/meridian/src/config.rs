@@ -16,8 +16,8 @@ mod written;
 pub(crate) use attestation_roots::load_attestation_roots;
 pub(crate) use environment::runtime_directory;
 pub(crate) use node_toml::{
-    ApiTls, BackupRecipients, IDENTITY_LEASE_MIN, Limits, LogConfig, LogFormat, NodeConfig, Peer, RootKeyProvider,
-    TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
+    ApiTls, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig, LogFormat, NodeConfig, Peer,
+    RootKeyProvider, TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub(crate) use principals::{Principal, load_principals};
 pub(crate) use private_file::{read_private_text, too_open};

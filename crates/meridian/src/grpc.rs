@@ -1,7 +1,7 @@
 //! The gRPC services of a node: data plane, operator's view and peers, over mutual TLS.
 //!
 //! Each service admits one kind of certificate: principals call the data plane, operators the cluster service, Regions
-//! the peer service. A certificate that TLS verified but that is of another kind gets `PERMISSION_DENIED`.
+//! the peer and forwarding services. A certificate that TLS verified but that is of another kind gets `PERMISSION_DENIED`.
 
 mod access;
 mod audit;
@@ -12,6 +12,7 @@ mod copies;
 mod data_plane;
 mod deadline;
 mod drills;
+mod forwarding;
 mod identity;
 mod members;
 mod pages;
@@ -26,6 +27,7 @@ mod status;
 mod upgrade;
 
 use crate::config::{BackupRecipients, Limits, NodeConfig};
+use crate::node::api::Front;
 use crate::node::handles::Handles;
 use crate::tls::{self, IncomingSettings, Peer, PeerIdentity};
 use kms_proto::cluster::v1 as pb;
@@ -59,17 +61,19 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct Server {
     handles: Arc<Handles>,
     callers: Arc<CallerLookup>,
+    forwarding: forwarding::ForwardingService,
     settings: IncomingSettings,
     limits: Limits,
     backup_recipients: BackupRecipients,
 }
 
 impl Server {
-    pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>) -> Self {
+    pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>) -> Self {
+        let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), api);
         let settings = incoming_settings(config);
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
         let backup_recipients = config.backup_recipients.clone();
-        Self { handles, callers, settings, limits: config.limits, backup_recipients }
+        Self { handles, callers, forwarding, settings, limits: config.limits, backup_recipients }
     }
 
     /// Serves until shutdown, then lets calls in progress finish within the grace period.
@@ -91,10 +95,12 @@ impl Server {
         };
         let partitions = Arc::clone(&self.handles.partitions);
         let peers = self.handles.control.peer_server();
+        let forwarding = self.forwarding.server();
         let admit_regions = move |request| identity::admit_regions(request, &partitions);
         let data_plane = data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
         let mut routes = Routes::default()
             .with(kms_server::SERVICE_NAME, kms_server::serve(Arc::new(data_plane)))
+            .with(forwarding.name(), InterceptedService::new(forwarding, admit_regions.clone()))
             .with(health_server::SERVICE_NAME, health)
             .with(server_reflection_server::SERVICE_NAME, reflection)
             .with(alpha_reflection_server::SERVICE_NAME, alpha_reflection);

@@ -1,6 +1,6 @@
 //! One Region's node: builds every part in order and runs until shutdown.
 
-mod api;
+pub(crate) mod api;
 pub(crate) mod audit;
 pub(crate) mod backup_file;
 pub(crate) mod backups;
@@ -11,6 +11,7 @@ mod clock_watch;
 mod closure;
 mod configured_files;
 mod destroyed_keys;
+pub(crate) mod forwarding;
 pub(crate) mod handles;
 pub(crate) mod identities;
 mod issuers;
@@ -158,7 +159,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         serve_api(&mut api, config, api_listener, &handles, &parts.api);
     }
     tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
-    let server = grpc::Server::new(config, Arc::clone(&handles));
+    let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
     grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
     tracing::info!(region = %config.region, elapsed_ms = millis(started.elapsed()), "node started");
 
@@ -265,7 +266,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let closure = Arc::clone(&local.closure);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, tls.client(), Arc::clone(&addresses));
-    let control = start_control(config, &store, dialer, Arc::new(local), Arc::new(observer), &clock).await?;
+    let control = start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock).await?;
     pending.add(reconciler::all_multi_region_keys(&published));
     // Before anything is served: a request that cannot be recorded is refused.
     let (own_log, audit) = open_audit(config, &store, &control, &signer, &clock)?;
@@ -282,7 +283,8 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let service = Arc::new(Service::new(settings, published, keyring, ports));
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
-    let api = Arc::new(api::Front::new(config, api, traces.clone()));
+    let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
+    let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
     let handles = Handles {
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,

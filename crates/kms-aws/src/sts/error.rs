@@ -106,7 +106,7 @@ const fn of_signature(fault: &SignatureFault) -> (&'static str, StatusCode) {
         S::UnrecognizedClient => ("InvalidClientTokenId", StatusCode::FORBIDDEN),
         S::ExpiredToken => ("ExpiredToken", StatusCode::FORBIDDEN),
         S::Unconfirmed => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),
-        S::UnsignedHeader(_) | S::Mismatch | S::Expired(_) | S::NotYetCurrent(_) | S::Scope(_) => {
+        S::UnsignedHeader(_) | S::Mismatch | S::Expired(_) | S::NotYetCurrent(_) | S::Scope(_) | S::OtherRegion(_) => {
             ("SignatureDoesNotMatch", StatusCode::FORBIDDEN)
         }
     }

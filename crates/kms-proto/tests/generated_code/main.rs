@@ -25,6 +25,7 @@ const FILES: &[&str] = &[
     "cluster/v1/backup",
     "cluster/v1/upgrade",
     "peer/v1/peer",
+    "peer/v1/forwarding",
     "state/v1/state",
     "state/v1/backup",
 ];

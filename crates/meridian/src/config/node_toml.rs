@@ -32,7 +32,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(crate) use api::ApiTls;
+pub(crate) use api::{ApiTls, Forward};
 pub(crate) use backup::BackupRecipients;
 pub(crate) use identity::IDENTITY_LEASE_MIN;
 pub(crate) use limits::Limits;
@@ -62,6 +62,10 @@ pub(crate) struct NodeConfig {
     pub(crate) api_proxies: Vec<IpNet>,
     /// Certificate of the AWS KMS API; without one, it listens on loopback only.
     pub(crate) api_tls: Option<ApiTls>,
+    /// Which requests for other Regions the API forwards to them.
+    pub(crate) api_forward: Forward,
+    /// The URL under which clients reach the API, if it is configured.
+    pub(crate) api_url: Option<String>,
     /// Address of the gRPC services (mutual TLS).
     pub(crate) grpc_listen: SocketAddr,
     /// Address of `/metrics`, `/healthz` and `/readyz`.
@@ -217,6 +221,8 @@ impl Checker {
         let identity_lease = self.identity_lease(raw.identity.lease);
         let proxies = raw.api.as_mut().and_then(|api| api.proxy_protocol_from.take());
         let api_proxies = self.networks("api.proxy_protocol_from", proxies);
+        let api_forward = self.forward(raw.api.as_mut().and_then(|api| api.forward.take()));
+        let api_url = self.api_url(raw.api.as_mut().and_then(|api| api.url.take()));
         let api = self.api(raw.api);
         let grpc_listen = self.address("grpc.listen", raw.grpc.and_then(|grpc| grpc.listen));
         let ops_listen = self.address("ops.listen", raw.ops.and_then(|ops| ops.listen));
@@ -248,6 +254,8 @@ impl Checker {
             api_listen,
             api_proxies,
             api_tls,
+            api_forward,
+            api_url,
             grpc_listen: grpc_listen?,
             ops_listen: ops_listen?,
             peers: peers?,

@@ -1,9 +1,11 @@
 //! The AWS KMS API's listener: HTTP/1.1 and HTTP/2, with TLS or on loopback.
 
 mod body;
+mod other_region;
 
+use super::forwarding::Forwarder;
 use super::metrics::CallMetrics;
-use super::traces::Traces;
+use super::traces::{RequestSpan, Traces};
 use crate::config::{Limits, NodeConfig};
 use crate::listen::{self, Admission, Door, Guarded, Patience, Proxies, Stopping, Usage};
 use crate::tls::{ServerTls, TlsDoor};
@@ -35,13 +37,20 @@ pub(crate) struct Front {
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) stopping: Arc<Stopping>,
+    pub(crate) forwarder: Forwarder,
 }
 
 impl Front {
     /// Creates the front of an API. A process can create one.
-    pub(crate) fn new(config: &NodeConfig, api: Api, traces: Option<Arc<Traces>>) -> Self {
+    pub(crate) fn new(config: &NodeConfig, api: Api, forwarder: Forwarder, traces: Option<Arc<Traces>>) -> Self {
         let admission = Arc::new(Admission::new(config.limits.requests_max));
-        Self { api, metrics: CallMetrics::of_api(), traces, admission, stopping: Arc::default() }
+        Self { api, metrics: CallMetrics::of_api(), traces, admission, stopping: Arc::default(), forwarder }
+    }
+
+    /// Begins the span of a request, if traces are on.
+    fn span(&self, head: &Parts) -> Option<RequestSpan> {
+        let traces = self.traces.as_ref()?;
+        Some(traces.request(head.headers.get("traceparent").and_then(|parent| parent.to_str().ok())))
     }
 }
 
@@ -131,7 +140,7 @@ fn negotiated(connection: &rustls::ServerConnection) -> TlsConnection {
     TlsConnection { version, cipher_suite }
 }
 
-/// Answers a request, or refuses it if too many are in work.
+/// Answers or forwards a request, or refuses it if too many are in work.
 async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let started = Instant::now();
     let Client { api, usage, names, .. } = &*client;
@@ -139,16 +148,21 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     usage.resumed().await;
     let (head, body) = request.into_parts();
     let (kind, is_http_1) = (RequestKind::of(&head), head.version < Version::HTTP_2);
-    // Changes wait for disks and other Regions, in queues of their own.
-    let place = kind.is_immediate.then(|| api.admission.admit());
-    let (mut response, outcome) = if matches!(place, Some(None)) {
-        usage.pause(api.admission.resumption(tokio::time::Instant::now()));
-        kms_http::discard(body);
-        api.api.throttled(kind.protocol)
+    let mut response = if let Some(link) = api.api.other_region(&head).and_then(|region| api.forwarder.link(&region)) {
+        Box::pin(other_region::forward(&client, &link, kind, head, body)).await
     } else {
-        work(&client, kind, head, body).await
+        // Changes wait for disks and other Regions, in queues of their own.
+        let place = kind.is_immediate.then(|| api.admission.admit());
+        let (response, outcome) = if matches!(place, Some(None)) {
+            usage.pause(api.admission.resumption(tokio::time::Instant::now()));
+            kms_http::discard(body);
+            api.api.throttled(kind.protocol)
+        } else {
+            work(&client, kind, head, body).await
+        };
+        api.metrics.record(outcome.operation.map(ApiOperation::name), outcome.code, started.elapsed());
+        response
     };
-    api.metrics.record(outcome.operation.map(ApiOperation::name), outcome.code, started.elapsed());
     if api.stopping.is_announced() && is_http_1 {
         // The client then sends no request that would cross the end of the connection. HTTP/2 has GOAWAY for this.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -162,11 +176,8 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
 async fn work(client: &Client, kind: RequestKind, head: Parts, body: Incoming) -> (Response<Bytes>, Outcome) {
     let Client { api, limits, usage, room, origin, .. } = client;
     let request_id = api.api.request_id();
-    let span = api.traces.as_ref().map(|traces| {
-        let parent = head.headers.get("traceparent").and_then(|parent| parent.to_str().ok());
-        traces.request(parent)
-    });
-    let answer = match body::read(&api.api, &head, body, room, usage, limits.api_request_timeout).await {
+    let span = api.span(&head);
+    let answer = match body::read(&|| api.api.screen(&head), body, room, usage, limits.api_request_timeout).await {
         Ok(mut body) => {
             let handled = api.api.handle(request_id, kind, origin.clone(), Request::from_parts(head, body.take()));
             let handled = match &span {

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
 
 /// Prepares channels to the other Regions. They connect when they are used, to the address that counts then.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct TlsDialer {
     calls: PeerCalls,
     addresses: Arc<PeerAddresses>,

@@ -70,7 +70,7 @@ enum Route {
 }
 
 /// What a Region's calls to the others have in common.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PeerCalls {
     /// The cluster in the certificates of both sides.
     pub(crate) cluster_id: ClusterId,

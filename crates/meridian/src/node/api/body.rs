@@ -2,9 +2,8 @@
 
 use crate::listen::Usage;
 use futures::FutureExt as _;
-use http::request::Parts;
 use hyper::body::{Body as _, Incoming};
-use kms_aws::{Api, BodyUse, WireError};
+use kms_aws::{BodyUse, WireError};
 use kms_http::{Allowance, BodyError, Held, discard};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -14,18 +13,20 @@ const PROMPT_BYTES_MAX: u64 = 8 << 10;
 /// Longest wait for such a body before the head is checked.
 const PROMPT_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// Decides by the head of a request how much of its body is needed.
+type Screen<'a> = dyn Fn() -> BodyUse + Sync + 'a;
+
 /// Reads a body within `room` and `timeout`. Skips the body of an unknown caller, whose request is refused in any
 /// case.
 pub(super) async fn read(
-    api: &Api,
-    head: &Parts,
+    screen: &Screen<'_>,
     mut body: Incoming,
     room: &Allowance,
     usage: &Usage,
     timeout: Duration,
 ) -> Result<Held, WireError> {
     let mut held = Held::default();
-    let read = read_into(&mut held, api, head, &mut body, room, usage, timeout).await;
+    let read = read_into(&mut held, screen, &mut body, room, usage, timeout).await;
     // The client may still be sending.
     discard(body);
     match read {
@@ -38,8 +39,7 @@ pub(super) async fn read(
 /// Answers whether the body is needed; it is in `held` then.
 async fn read_into(
     held: &mut Held,
-    api: &Api,
-    head: &Parts,
+    screen: &Screen<'_>,
     body: &mut Incoming,
     room: &Allowance,
     usage: &Usage,
@@ -57,7 +57,7 @@ async fn read_into(
             return read.map(|()| true).map_err(refusal);
         }
     }
-    let shared = match api.screen(head) {
+    let shared = match screen() {
         BodyUse::Unneeded => return Ok(false),
         BodyUse::Small => false,
         BodyUse::Needed => true,

@@ -1,0 +1,63 @@
+//! The service that answers requests of the AWS API which another Region has forwarded.
+
+use crate::config::NodeConfig;
+use crate::node::api::Front;
+use crate::node::forwarding::wire;
+use crate::node::handles::Handles;
+use kms_control::PeerRegion;
+use kms_proto::peer::v1 as pb;
+use kms_proto::peer::v1::forwarding_server::{self, Forwarding};
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::{Request, Response, Status};
+
+#[derive(Debug)]
+pub(super) struct ForwardingService {
+    node: Arc<Handles>,
+    api: Arc<Front>,
+    url: String,
+    timeout: Duration,
+}
+
+impl ForwardingService {
+    pub(super) fn new(config: &NodeConfig, node: Arc<Handles>, api: Arc<Front>) -> Self {
+        Self { node, api, url: config.endpoint(), timeout: config.limits.api_request_timeout }
+    }
+
+    pub(super) fn server(self) -> kms_proto::rpc::Service {
+        forwarding_server::serve(Arc::new(self)).message_bytes_max(wire::MESSAGE_BYTES_MAX)
+    }
+
+    /// Admits present members with an API only, because the caller vouches for the client's address. The certificate of
+    /// a removed Region is still valid.
+    fn admit<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let member = request.extensions().get().and_then(|PeerRegion(region)| self.node.control.peer_in(region));
+        if member.is_some_and(|member| member.role == kms_core::control::RegionRole::Full) {
+            Ok(())
+        } else {
+            Err(Status::permission_denied("only other Regions of this cluster may forward requests"))
+        }
+    }
+}
+
+impl Forwarding for ForwardingService {
+    async fn forward(&self, request: Request<pb::ForwardRequest>) -> Result<Response<pb::ForwardResponse>, Status> {
+        self.admit(&request)?;
+        let request = request.into_inner();
+        if request.to_node_id != self.node.node_id || self.node.is_witness() {
+            return Err(Status::failed_precondition("this node is not the one that serves the Region's API"));
+        }
+        // The Region's own listener opens then too.
+        let caught_up = tokio::time::timeout(self.timeout, self.node.caught_up.done()).await;
+        caught_up.map_err(|_elapsed| Status::unavailable("this Region catches up with the control log"))?;
+        let (request, origin) =
+            wire::request_from_pb(request).ok_or_else(|| Status::invalid_argument("the request is not valid HTTP"))?;
+        let (response, outcome) = self.api.answer_here(request, origin, self.timeout).await;
+        Ok(Response::new(wire::response_to_pb(response, outcome.principal.is_some())))
+    }
+
+    async fn endpoint(&self, request: Request<pb::EndpointRequest>) -> Result<Response<pb::EndpointResponse>, Status> {
+        self.admit(&request)?;
+        Ok(Response::new(pb::EndpointResponse { url: self.url.clone() }))
+    }
+}
