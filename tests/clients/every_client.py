@@ -43,6 +43,12 @@ SCRIPTS = {
     "runbooks": ["MERIDIAN"],
     # Checks the dashboard and alert rules in deploy/ with promtool.
     "operations_files": ["MERIDIAN"],
+    # Evaluates the alert rules on the metrics of a cluster with faults.
+    "alerts": ["MERIDIAN"],
+    # Runs the examples of docs/proxies.md with HAProxy and nginx.
+    "proxies": ["MERIDIAN"],
+    # Runs the tour of the README against one endpoint of an installed cluster.
+    "tour": ["MERIDIAN"],
 }
 
 

@@ -1,7 +1,9 @@
-//! SIGTERM on an idle node: it ends at once, whatever its Raft role, and logs no error.
+//! SIGTERM: an idle node ends at once and logs no error, and a leader under load loses no request.
 
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, http1};
+use serde_json::json;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The grace period for requests in progress is 5 s. An idle node has none, so it must not use that time.
@@ -33,4 +35,52 @@ fn stops_at_once(cluster: &mut Installed, region: &str) -> String {
     let log = cluster.log(region);
     let (_, end) = log[logged..].split_once("node stops").unwrap();
     end.to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_under_load_drains_finishes_its_requests_and_hands_over() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    REGIONS.iter().for_each(|region| cluster.configure(region, "\n[limits]\nshutdown_drain_ms = 3000\n"));
+    cluster.start_all().await;
+    let leader = eventually("a Region leads", || leader_among(&cluster, &REGIONS)).await;
+    let others: Vec<&str> = REGIONS.into_iter().filter(|region| *region != leader).collect();
+    let create = json!({ "MultiRegion": true });
+
+    let is_over = AtomicBool::new(false);
+    let load = async {
+        while !is_over.load(Ordering::Relaxed) {
+            drop(cluster.done(others[0], "CreateKey", &create).await);
+        }
+    };
+    // This request is complete only after the listener has closed. It needs the reconciler and the control log then.
+    // Its first half has the whole head.
+    let request =
+        cluster.request(leader, "CreateKey", &json!({ "MultiRegion": true, "Description": "x".repeat(4_000) }));
+    let (api, authority) = (cluster.api(leader), cluster.authority());
+    let stop = async {
+        cluster.terminate(leader);
+        let is_draining =
+            || async { (http1::get(&cluster.operations(leader), "/readyz").await.status == 503).then_some(()) };
+        eventually("the node is not ready", is_draining).await;
+        drop(cluster.done(leader, "CreateKey", &create).await);
+        let closed = eventually("the listener closes", || async { tokio::net::TcpStream::connect(&api).await.err() });
+        let answer = request.send_tls_in_halves(&api, &authority, async { drop(closed.await) }).await;
+        assert_eq!(answer.status, 200, "{answer:?}");
+        let handed_over = || async { cluster.log(leader).contains("leadership was handed over").then_some(()) };
+        eventually("the leader hands over", handed_over).await;
+        is_over.store(true, Ordering::Relaxed);
+    };
+    tokio::join!(load, stop);
+    assert!(cluster.ended(leader).success());
+    eventually("another Region leads", || leader_among(&cluster, &others)).await;
+}
+
+async fn leader_among<'a>(cluster: &Installed, regions: &[&'a str]) -> Option<&'a str> {
+    for region in regions {
+        let metrics = http1::get(&cluster.operations(region), "/metrics").await.body;
+        if String::from_utf8(metrics).unwrap().contains("\nmeridian_raft_is_leader 1\n") {
+            return Some(region);
+        }
+    }
+    None
 }

@@ -1,6 +1,7 @@
 //! A Region behind a load balancer that speaks the PROXY protocol.
 
 use meridian_tests::US;
+use meridian_tests::http1;
 use meridian_tests::installed::Installed;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -61,4 +62,19 @@ async fn the_client_of_a_load_balancer_is_the_one_that_it_names() {
     let reading = tokio::time::timeout(Duration::from_secs(5), socket.read_to_end(&mut answer));
     drop(reading.await.expect("the server closes the connection at once"));
     assert!(answer.is_empty(), "{answer:?}");
+}
+
+#[tokio::test]
+async fn health_checks_work_with_every_method_and_with_a_proxy_header() {
+    let cluster = Installed::start(&[US], &[]).await;
+    let local = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0".as_slice();
+    for header in [b"".as_slice(), HEADER, local, b"PROXY TCP4 192.0.2.7 127.0.0.2 50000 8730\r\n"] {
+        for (method, status) in [("GET", 200), ("HEAD", 200), ("OPTIONS", 200), ("POST", 404)] {
+            for path in ["/readyz", "/healthz"] {
+                let request = [header, format!("{method} {path} HTTP/1.0\r\n\r\n").as_bytes()].concat();
+                let answer = http1::exchange(&cluster.operations(US), &request).await;
+                assert_eq!((answer.status, answer.body.is_empty()), (status, method == "HEAD"), "{method} {header:?}");
+            }
+        }
+    }
 }

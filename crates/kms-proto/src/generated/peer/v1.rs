@@ -702,3 +702,111 @@ pub mod peer_server {
         })
     }
 }
+/// An HTTP request as the client sent it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardRequest {
+    #[prost(uint64, tag = "1")]
+    pub to_node_id: u64,
+    #[prost(string, tag = "2")]
+    pub method: ::prost::alloc::string::String,
+    /// With the authority if the client used HTTP/2.
+    #[prost(string, tag = "3")]
+    pub uri: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "4")]
+    pub headers: ::prost::alloc::vec::Vec<HttpHeader>,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub body: ::prost::bytes::Bytes,
+    /// The client's IP address, as the calling Region would record it.
+    #[prost(string, tag = "6")]
+    pub client_address: ::prost::alloc::string::String,
+    /// Absent if the client connected without TLS.
+    #[prost(message, optional, tag = "7")]
+    pub client_tls: ::core::option::Option<ClientTls>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HttpHeader {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+}
+/// The TLS connection between the client and the calling Region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientTls {
+    /// Such as `TLSv1.3`.
+    #[prost(string, tag = "1")]
+    pub version: ::prost::alloc::string::String,
+    /// The name in IANA's registry.
+    #[prost(string, tag = "2")]
+    pub cipher_suite: ::prost::alloc::string::String,
+}
+/// The HTTP response for the client.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ForwardResponse {
+    #[prost(uint32, tag = "1")]
+    pub status: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub headers: ::prost::alloc::vec::Vec<HttpHeader>,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub body: ::prost::bytes::Bytes,
+    /// Whether the client had valid credentials.
+    #[prost(bool, tag = "4")]
+    pub authenticated: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndpointRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndpointResponse {
+    #[prost(string, tag = "1")]
+    pub url: ::prost::alloc::string::String,
+}
+pub mod forwarding_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct ForwardingClient(rpc::Client);
+    impl ForwardingClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn forward(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForwardRequest>,
+        ) -> rpc::Reply<'_, super::ForwardResponse> {
+            self.0.unary("/meridian.peer.v1.Forwarding/Forward", request)
+        }
+        pub fn endpoint(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EndpointRequest>,
+        ) -> rpc::Reply<'_, super::EndpointResponse> {
+            self.0.unary("/meridian.peer.v1.Forwarding/Endpoint", request)
+        }
+    }
+}
+pub mod forwarding_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.peer.v1.Forwarding";
+    pub trait Forwarding: Send + Sync + 'static {
+        fn forward(
+            &self,
+            request: tonic::Request<super::ForwardRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ForwardResponse>>> + Send;
+        fn endpoint(
+            &self,
+            request: tonic::Request<super::EndpointRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::EndpointResponse>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Forwarding>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.peer.v1.Forwarding/Forward" => call.unary(it, |it, request| Box::pin(it.forward(request))),
+                "/meridian.peer.v1.Forwarding/Endpoint" => call.unary(it, |it, request| Box::pin(it.endpoint(request))),
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
