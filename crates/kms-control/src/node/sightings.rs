@@ -8,6 +8,7 @@ use super::standing::Floor;
 use crate::ControlError;
 use crate::log_store::{LogStore, Position, further};
 use crate::members::Progress;
+use crate::types::{LogId, Vote};
 use kms_core::survivors::witnesses_needed;
 use kms_proto::peer::v1 as pb;
 use openraft::ServerState;
@@ -108,7 +109,7 @@ impl Inner {
         let metrics = metrics.borrow_watched();
         let last = (*metrics.replication.as_ref()?.get(&node_id)?)?;
         let leads = metrics.state == ServerState::Leader && metrics.vote.committed;
-        leads.then_some(Position { incarnation, vote: metrics.vote, last: Some(last) })
+        acknowledged(incarnation, metrics.vote, last).filter(|_| leads)
     }
 
     /// Returns what enough members with trusted stores have; see [`Floor`].
@@ -122,5 +123,26 @@ impl Inner {
             undoubted.extend(sighting.undoubted);
         }
         Floor::of(&undoubted, witnesses_needed(voters))
+    }
+}
+
+/// Returns the position of a member that has the entries of the leader with `vote` up to `last`. Only an entry of that
+/// leader proves that the member has stored the vote as committed: earlier entries count as replicated without a call if
+/// the member reported them in the election.
+fn acknowledged(incarnation: u64, vote: Vote, last: LogId) -> Option<Position> {
+    (last.leader_id == vote.leader_id).then_some(Position { incarnation, vote, last: Some(last) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::log_id;
+
+    #[test]
+    fn a_member_that_has_only_voted_for_the_leader_is_not_behind_what_the_leader_has_seen() {
+        let voted = Position { incarnation: 0, vote: Vote::new(5, 2), last: Some(log_id(4, 1, 40)) };
+        let seen = |last| acknowledged(0, Vote::new_committed(5, 2), last);
+        assert!(seen(log_id(4, 1, 40)) <= Some(voted));
+        assert!(seen(log_id(5, 2, 41)) > Some(voted));
     }
 }
