@@ -1,7 +1,7 @@
 """Runs the README's tour against one endpoint of a cluster from `meridian init`: `python -m tour MERIDIAN`.
 
-The endpoint belongs to a Region that the tour does not kill, and forwards everything. IDs and times differ from those on
-the page, so only exit codes and plaintexts are compared.
+The endpoint belongs to a Region that the tour does not kill, and forwards everything. IDs and times differ from those
+on the page, so only exit codes and plaintexts are compared.
 """
 
 import os

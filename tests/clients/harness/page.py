@@ -1,6 +1,6 @@
 """Runs the commands of a documentation page and compares their output with the page.
 
-A block of `sh` is run as a whole. In a block of `console`, `$` begins a command, and `\\` at the end of a line
+A block of `sh` is run as a whole. In a block of `console`, `$` begins a command, and `\\` or `|` at the end of a line
 continues the command. The lines after it are its output, where `…` represents any text.
 """
 
@@ -64,7 +64,7 @@ def steps(page, section=None):
             found[-1].command += line + "\n"
         elif kind == "console" and line.startswith("$ "):
             found.append(Step(number, line.removeprefix("$ ")))
-        elif kind == "console" and found[-1].command.endswith("\\") and not found[-1].output:
+        elif kind == "console" and found[-1].command.endswith(("\\", "|")) and not found[-1].output:
             found[-1].command += "\n" + line
         elif kind == "console":
             found[-1].output.append(line)

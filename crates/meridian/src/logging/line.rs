@@ -29,6 +29,10 @@ impl Line {
         let metadata = event.metadata();
         let mut line = Self { target: metadata.target(), ..Self::new(*metadata.level(), String::new()) };
         event.record(&mut line);
+        // openraft warns of each late answer to a former leader, which every handover can cause.
+        if line.target.starts_with("openraft") && line.message.starts_with("A message will be ignored") {
+            line.level = Level::INFO;
+        }
         line
     }
 
