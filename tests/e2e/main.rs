@@ -45,6 +45,7 @@ mod promotion;
 mod proxies;
 mod region_kek;
 mod reload;
+mod replacement;
 mod residency;
 mod residency_rules;
 mod restart;

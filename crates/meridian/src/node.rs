@@ -288,6 +288,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let handles = Handles {
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
+        config: Arc::new(config.clone()).into(),
         started,
         backups: Backups::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?,
         call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),

@@ -5,10 +5,8 @@ pub(super) mod systemd;
 use crate::config::{self, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
 use crate::files;
 use crate::pki::{self, Authority};
-use crate::text_file;
 use clap::Args;
 use kms_types::{ClusterId, Partition, RegionName};
-use serde::Deserialize;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
@@ -16,22 +14,28 @@ use std::path::Path;
 pub(super) const ROOT_KEY: &str = "root.key";
 /// File of the principals, the same in every Region.
 pub(super) const PRINCIPALS: &str = "principals.toml";
-const NODE_TOML: &str = "node.toml";
+/// File of a node's configuration.
+pub(super) const NODE_TOML: &str = "node.toml";
+/// Data directory of a node with systemd.
+pub(super) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
+/// The settings of a node without options.
+pub(super) const DEFAULTS: NodeSettings =
+    NodeSettings { api_port: 8710, grpc_port: 8720, ops_port: 8730, latency: 50, systemd: false };
 
 /// Ports and timing, which are usually the same in every Region.
 #[derive(Clone, Debug, Args)]
 pub(super) struct NodeSettings {
     /// Port of the AWS KMS API (HTTPS).
-    #[arg(long, value_name = "PORT", default_value_t = 8710)]
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.api_port)]
     pub(super) api_port: u16,
     /// Port of the gRPC services.
-    #[arg(long, value_name = "PORT", default_value_t = 8720)]
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.grpc_port)]
     pub(super) grpc_port: u16,
     /// Port of metrics and health, on loopback.
-    #[arg(long, value_name = "PORT", default_value_t = 8730)]
+    #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.ops_port)]
     pub(super) ops_port: u16,
     /// One-way latency between Regions in milliseconds; election timeouts are multiples of it.
-    #[arg(long, value_name = "MS", default_value_t = 50, value_parser = clap::value_parser!(u64).range(0..=1_000))]
+    #[arg(long, value_name = "MS", default_value_t = DEFAULTS.latency, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     pub(super) latency: u64,
     /// Write for machines with systemd: a unit beside each node.toml, data in /var/lib/meridian, the root key as a
     /// credential.
@@ -68,30 +72,40 @@ pub(super) struct NodeDirectories<'a> {
 }
 
 impl NodeDirectories<'_> {
-    /// Writes the directory of a node, which others reach as `host`. A complete directory of this node stays as it is. Of a
-    /// former node of the Region, only root key and principals stay.
+    /// Writes the directory of a founder, which others reach as `host`.
     ///
     /// # Errors
     /// Fails when a file cannot be written.
     pub(super) fn write(&self, directory: &Path, node: &Peer, host: &str, founds: bool) -> anyhow::Result<()> {
-        if written(directory).is_some_and(|written| written.is(node)) {
-            return Ok(());
+        self.write_credentials(directory, node, host)?;
+        config::create_root_key(&directory.join(ROOT_KEY))?;
+        if self.settings.systemd {
+            write_unit(directory)?;
         }
-        let &Self { settings, partition, authority, principals, peers, .. } = self;
+        Ok(files::replace(&directory.join(NODE_TOML), self.node_toml(node, founds).as_bytes(), 0o600)?)
+    }
+
+    /// Writes new certificates, and the principals unless the directory has some.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be written.
+    pub(super) fn write_credentials(&self, directory: &Path, node: &Peer, host: &str) -> anyhow::Result<()> {
+        let &Self { authority, principals, .. } = self;
         files::create_private_directory(directory)?;
         files::replace(&directory.join(pki::CA_CERTIFICATE), authority.certificate_pem().as_bytes(), 0o644)?;
         authority.issue_region(&node.region, &[host.to_owned()])?.replace(directory, "node")?;
-        if !directory.join(ROOT_KEY).exists() {
-            config::create_root_key(&directory.join(ROOT_KEY))?;
-        }
         if !directory.join(PRINCIPALS).exists() {
             files::create_private(&directory.join(PRINCIPALS), principals.as_bytes())?;
         }
-        if settings.systemd {
-            files::replace(&directory.join(systemd::UNIT_NAME), systemd::UNIT.as_bytes(), 0o644)?;
-        }
+        Ok(())
+    }
+
+    /// Returns the `node.toml` of a node with default settings.
+    pub(super) fn node_toml(&self, node: &Peer, founds: bool) -> String {
+        let &Self { settings, partition, peers, .. } = self;
         // On Linux, `[::]` accepts IPv4 clients too. It is not the default, because a machine may lack IPv6.
-        let any: IpAddr = if host.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        let is_ipv6 = node.address.starts_with('[');
+        let any: IpAddr = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let anywhere = |port| SocketAddr::new(any, port);
         let template = NodeTemplate {
             region: &node.region,
@@ -120,39 +134,16 @@ impl NodeDirectories<'_> {
             log_format: "json",
             peers,
         };
-        // Last: a directory with this file is complete.
-        Ok(files::replace(&directory.join(NODE_TOML), template.render().as_bytes(), 0o600)?)
+        template.render()
     }
 }
 
-/// The part of a `node.toml` that shows for which node it was written.
-#[derive(Debug, Deserialize)]
-struct Written {
-    node_id: u64,
-    #[serde(default, rename = "peer")]
-    peers: Vec<WrittenPeer>,
-}
-
-#[derive(Debug, Deserialize)]
-struct WrittenPeer {
-    node_id: u64,
-    address: String,
-}
-
-impl Written {
-    fn is(&self, node: &Peer) -> bool {
-        let at = |peer: &WrittenPeer| peer.node_id == node.node_id && peer.address == node.address;
-        self.node_id == node.node_id && self.peers.iter().any(at)
-    }
-}
-
-fn written(directory: &Path) -> Option<Written> {
-    text_file::from_toml(&text_file::read(&directory.join(NODE_TOML)).ok()?).ok()
-}
-
-/// Returns the number of the node for which a directory was written; `None` if it is not complete.
-pub(super) fn node_id_in(directory: &Path) -> Option<u64> {
-    written(directory).map(|written| written.node_id)
+/// Writes the unit for systemd.
+///
+/// # Errors
+/// Fails when it cannot be written.
+pub(super) fn write_unit(directory: &Path) -> std::io::Result<()> {
+    files::replace(&directory.join(systemd::UNIT_NAME), systemd::UNIT.as_bytes(), 0o644)
 }
 
 /// Parses `REGION=HOST`.
@@ -191,7 +182,6 @@ pub(super) fn host_name(host: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_core::control::RegionRole;
 
     #[test]
     fn an_ipv6_address_may_have_brackets_but_no_port() {
@@ -201,38 +191,6 @@ mod tests {
         );
         for host in ["[fd00::1]:8720", "[example.net]", "example.net:8720", "[]"] {
             host_name(host).unwrap_err();
-        }
-    }
-
-    #[test]
-    fn a_repetition_uses_the_files_and_a_later_node_keeps_the_root_key() {
-        let directory = tempfile::tempdir().unwrap();
-        let cluster_id = ClusterId::parse("prod").unwrap();
-        let authority = Authority::create(&cluster_id, directory.path()).unwrap();
-        let settings = NodeSettings { api_port: 1, grpc_port: 2, ops_port: 3, latency: 50, systemd: false };
-        let at = directory.path().join("eu-west-1");
-        let write = |node_id: u64, host: &str| {
-            let region = RegionName::parse("eu-west-1").unwrap();
-            let node = Peer { region, node_id, address: settings.address(host), role: RegionRole::Full };
-            let directories = NodeDirectories {
-                settings: &settings,
-                cluster_id: &cluster_id,
-                partition: Partition::default(),
-                authority: &authority,
-                principals: "",
-                peers: std::slice::from_ref(&node),
-            };
-            directories.write(&at, &node, host, false).unwrap();
-            ["node.pem", ROOT_KEY, NODE_TOML].map(|file| std::fs::read(at.join(file)).unwrap())
-        };
-        assert_eq!(node_id_in(&at), None);
-        let first = write(4, "10.1.0.1");
-        assert_eq!(write(4, "10.1.0.1"), first);
-        assert_eq!(node_id_in(&at), Some(4));
-        for (node_id, host) in [(4, "10.1.0.2"), (5, "10.1.0.2")] {
-            let [certificate, root_key, node_toml] = write(node_id, host);
-            assert!(certificate != first[0] && node_toml != first[2]);
-            assert_eq!(root_key, first[1]);
         }
     }
 }

@@ -1,8 +1,11 @@
 //! `meridian region`: the Regions of the cluster, and what belongs to one alone, such as the epochs of its KEK.
 
 mod add;
+mod directory;
+mod inherited;
 mod list;
 mod members;
+mod node_file;
 mod placement;
 mod progress;
 mod remove;

@@ -3,6 +3,7 @@
 mod group;
 mod outlook;
 mod redundancy;
+mod settings;
 
 use super::client::{Client, StatusAnswer};
 use super::cluster::ClusterArgs;
@@ -41,6 +42,7 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
         Format::Table => {
             print_table(&answers);
             outlook.sentences().iter().for_each(output::line);
+            settings::sentences(&answers).iter().for_each(output::line);
         }
         Format::Json => print_json(&answers, &outlook)?,
     }
@@ -164,6 +166,7 @@ fn print_json(answers: &[StatusAnswer], outlook: &Outlook) -> anyhow::Result<()>
         "keys_with_unknown_copies": counted.map(|counted| counted.unknown_count),
         "cut_off_regions": group.cut_off,
         "regions_in_other_groups": group.strangers,
+        "differing_settings": settings::differences(answers),
         "joining_regions": outlook.joining,
         "outlook": outlook.sentences(),
     }))

@@ -19,7 +19,7 @@ mod telemetry;
 mod tls;
 
 use super::environment::cache_directory;
-use super::{ConfigError, OidcIssuer, Problem};
+use super::{ConfigError, OidcIssuer, Problem, Settings};
 use crate::text_file;
 use audit::AuditConfig;
 use ipnet::IpNet;
@@ -108,6 +108,8 @@ pub(crate) struct NodeConfig {
     pub(crate) telemetry: Option<TelemetryConfig>,
     /// Form and detail of the log on standard error.
     pub(crate) log: LogConfig,
+    /// What a new node takes over of this file.
+    pub(crate) settings: Settings,
 }
 
 /// The file as written. Everything is optional here so that the check can report all that is missing at once.
@@ -176,7 +178,8 @@ impl NodeConfig {
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, Vec<Problem>> {
         let raw: RawConfig = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
         let mut check = Checker { base: base.to_owned(), problems: Vec::new() };
-        let config = check.config(raw);
+        let table = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
+        let config = check.config(raw, Settings::of(&table, base));
         match config {
             Some(config) if check.problems.is_empty() => Ok(config),
             Some(_) | None => Err(check.problems),
@@ -207,7 +210,7 @@ struct Checker {
 }
 
 impl Checker {
-    fn config(&mut self, mut raw: RawConfig) -> Option<NodeConfig> {
+    fn config(&mut self, mut raw: RawConfig, settings: Settings) -> Option<NodeConfig> {
         let region = self.region("region", raw.region);
         let partition = self.partition(raw.partition);
         let cluster_id = self.cluster_id(raw.cluster_id);
@@ -280,6 +283,7 @@ impl Checker {
             backup_recipients,
             telemetry,
             log: log?,
+            settings,
         })
     }
 

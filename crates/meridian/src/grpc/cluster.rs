@@ -129,6 +129,7 @@ impl Cluster for ClusterService {
             identity_lease_holds: lease.is_some_and(|lease| lease.holds()),
             accounts: handles.identity.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
+            settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
             reload_faults: handles.reload_faults.lock().clone(),
             last_backup_at_ms: handles.backups.last().map(Timestamp::millis),
             format_level: Some(state.format_level().0),

@@ -152,6 +152,18 @@ impl Members for MembersService {
         Ok(Response::new(pb::ListHeldKeysResponse { keys, truncated }))
     }
 
+    async fn list_settings(
+        &self,
+        _: Request<pb::ListSettingsRequest>,
+    ) -> Result<Response<pb::ListSettingsResponse>, Status> {
+        let config = Arc::clone(&self.handles.config.lock());
+        let exported = crate::blocking::spawn(move || config.settings.export()).await;
+        let exported = exported.map_err(|error| Status::internal(error.to_string()))?;
+        let settings = exported.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.into_iter();
+        let settings = settings.map(|it| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files });
+        Ok(Response::new(pb::ListSettingsResponse { settings: settings.collect() }))
+    }
+
     async fn add_member(
         &self,
         request: Request<pb::AddMemberRequest>,

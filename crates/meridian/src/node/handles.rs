@@ -16,6 +16,7 @@ use super::registration::Registration;
 use super::review::Review;
 use super::traces::Traces;
 use super::unacknowledged::Unacknowledged;
+use crate::config::NodeConfig;
 use crate::listen::{Admission, Stopping};
 use crate::signatures::RegionSigner;
 use crate::tls::NodeTls;
@@ -34,6 +35,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Handles {
     pub(crate) cluster_id: ClusterId,
     pub(crate) node_id: u64,
+    /// The configuration in force.
+    pub(crate) config: Mutex<Arc<NodeConfig>>,
     pub(crate) started: Instant,
     pub(crate) service: Arc<Service>,
     pub(crate) control: ControlNode,

@@ -60,14 +60,16 @@ fn read_again(
     let mut faults: Vec<anyhow::Error> = Vec::new();
     let config = match load(started_with) {
         // Everything else in the file needs a start.
-        Ok(NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, .. }) => {
-            NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, ..former }
+        Ok(NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, .. }) => {
+            let settings = former.settings.reloaded(settings);
+            NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, ..former }
         }
         Err(error) => {
             faults.push(error.into());
             former
         }
     };
+    *node.config.lock() = Arc::new(config.clone());
     // Connections that exist stay; the next one goes to the new address.
     for region in node.addresses.configure(&config.peers) {
         tracing::info!(%region, "the address of this Region in node.toml has changed");

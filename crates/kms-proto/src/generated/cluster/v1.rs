@@ -122,6 +122,9 @@ pub struct StatusResponse {
     /// in force.
     #[prost(string, repeated, tag = "100")]
     pub reload_faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The settings in force that should be the same in every Region, by their keys in node.toml.
+    #[prost(btree_map = "string, string", tag = "240")]
+    pub settings: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     /// When the Region last started with an empty store; absent if that was more than 30 days ago.
     #[prost(uint64, optional, tag = "101")]
     pub store_lost_at_ms: ::core::option::Option<u64>,
@@ -2309,6 +2312,25 @@ pub struct HeldKey {
     #[prost(string, repeated, tag = "4")]
     pub successors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSettingsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSettingsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub settings: ::prost::alloc::vec::Vec<NodeSetting>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeSetting {
+    /// As in docs/configuration.md, for example "backup.recipients".
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// A TOML value, with empty strings in place of file names.
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+    /// The contents of these files, in order.
+    #[prost(string, repeated, tag = "3")]
+    pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddMemberRequest {
     #[prost(string, tag = "1")]
@@ -2380,6 +2402,12 @@ pub mod members_client {
         ) -> rpc::Reply<'_, super::ListHeldKeysResponse> {
             self.0.unary("/meridian.cluster.v1.Members/ListHeldKeys", request)
         }
+        pub fn list_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSettingsRequest>,
+        ) -> rpc::Reply<'_, super::ListSettingsResponse> {
+            self.0.unary("/meridian.cluster.v1.Members/ListSettings", request)
+        }
         pub fn add_member(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
@@ -2412,6 +2440,10 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::ListHeldKeysRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListHeldKeysResponse>>> + Send;
+        fn list_settings(
+            &self,
+            request: tonic::Request<super::ListSettingsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListSettingsResponse>>> + Send;
         fn add_member(
             &self,
             request: tonic::Request<super::AddMemberRequest>,
@@ -2434,6 +2466,9 @@ pub mod members_server {
                 }
                 "/meridian.cluster.v1.Members/ListHeldKeys" => {
                     call.unary(it, |it, request| Box::pin(it.list_held_keys(request)))
+                }
+                "/meridian.cluster.v1.Members/ListSettings" => {
+                    call.unary(it, |it, request| Box::pin(it.list_settings(request)))
                 }
                 "/meridian.cluster.v1.Members/AddMember" => {
                     call.unary(it, |it, request| Box::pin(it.add_member(request)))

@@ -1,16 +1,19 @@
 //! `meridian region add`: a new Region, or a witness.
 
-use super::members::{Members, serving, voters};
-use super::placement::{Place, PlacementArgs, Prepared, Site, place};
+use super::members::{Members, nodes_of, refusal, serving, voters};
+use super::placement::{Place, PlacementArgs, Site, place};
 use super::progress::until_voter;
+use super::replace;
 use crate::cli::client::{Client, within};
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::fault_tolerance::{Change, MayLose};
+use crate::config::Peer;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_core::control::RegionRole;
-use kms_proto::cluster::v1::{AddMemberRequest, ListMembersResponse, MemberStatus};
+use kms_core::orders::{self, Asked, Obstacle, Order};
+use kms_proto::cluster::v1::{AddMemberRequest, ListMembersResponse, MemberStatus, ReplaceMemberRequest};
 use kms_types::{Partition, RegionName};
 use serde_json::json;
 
@@ -18,7 +21,8 @@ use serde_json::json;
 ///
 /// On real machines this writes the Region's directory beside the cluster file, prints what to copy and start, and waits
 /// until the node has caught up and votes. It needs the key of the cluster's authority in `ca`. A development cluster
-/// starts the node itself. Repeating the command continues where it was interrupted.
+/// starts the node itself. The node gets the settings of the running Regions. Repeating the command continues where it
+/// was interrupted; until the node has run, it may name another host.
 #[derive(Debug, Args)]
 pub(super) struct AddArgs {
     /// Region, and on real machines the host under which the others reach it, as in sa-east-1=10.3.0.1.
@@ -33,39 +37,30 @@ pub(super) struct AddArgs {
 
 pub(super) async fn run(cluster: &ClusterArgs, args: AddArgs, format: Format) -> anyhow::Result<()> {
     let (site, region) = (Site::of(cluster), &args.place.0);
-    let role = if args.witness { RegionRole::Witness } else { RegionRole::Full };
-    site.check_host(&args.place, false)?;
+    site.check_host(&args.place)?;
     let client = Client::new(cluster.find()?)?;
     let mut members = Members::new(&client, Some(region));
-    let answer = members.ask_for_plan().await?;
+    let answer = members.ask_for_change().await?;
     let may_lose = voters(&answer).through(Change::Join);
-    let node_id = match serving(&answer, region) {
-        Some(member) => {
-            check_present(member, args.witness)?;
+    let present = serving(&answer, region);
+    let has_run = present.is_some_and(|member| member.voter || member.reachable || member.registered);
+    let asked = Asked { witness: args.witness, ..args.placement.asked(site, &args.place) };
+    let order = orders::addition(&nodes_of(&answer, region), has_run, asked);
+    let node_id = match (order.map_err(|obstacle| refusal(obstacle, &answer, region))?, present) {
+        (Order::Repetition { node_id }, Some(member)) => {
+            if !member.voter || matches!(site, Site::Machines(_)) {
+                args.placement.repeat((site, &args.place), &client, (&answer, member), false).await?;
+            }
             if member.voter {
                 return report(member, MayLose::unchanged(voters(&answer)), format);
             }
-            // A crash may have prevented the start.
-            site.start(region, member.node_id, role).await?;
             output::note(may_lose.sentence());
-            member.node_id
+            node_id
         }
-        None => {
-            site.check_host(&args.place, true)?;
+        (_, unstarted) => {
             check_partition(region, &answer)?;
             output::note(may_lose.sentence());
-            let prepared = prepare(site, &client, &answer, &args, role).await?;
-            let request = AddMemberRequest {
-                region: region.to_string(),
-                node_id: prepared.node_id,
-                address: prepared.address.clone(),
-                witness: args.witness,
-            };
-            let through = members.through().await?;
-            let mut service = client.members(&through)?;
-            within(&through, client.change_timeout(), service.add_member(request)).await?;
-            args.placement.explain(&prepared);
-            prepared.node_id
+            add(site, &client, (&members.through().await?, &answer), &args, unstarted).await?
         }
     };
     if args.placement.no_wait {
@@ -78,34 +73,46 @@ pub(super) async fn run(cluster: &ClusterArgs, args: AddArgs, format: Format) ->
     report(&member, may_lose, format)
 }
 
-async fn prepare(
+/// Adds a node and returns its number. It takes the place of `unstarted`, which an earlier run added at another address.
+async fn add(
     site: Site<'_>,
     client: &Client,
-    answer: &ListMembersResponse,
+    (through, answer): (&RegionName, &ListMembersResponse),
     args: &AddArgs,
-    role: RegionRole,
-) -> anyhow::Result<Prepared> {
-    match site {
-        Site::Machines(file) => args.placement.write(file, client, answer, &args.place, role, None),
-        Site::Development(_) => {
-            let node_id = site.next_node_id(&args.place.0, answer).await?;
-            let started = site.start(&args.place.0, node_id, role).await?;
-            started.ok_or_else(|| Failure::failed("the development cluster has not started the node").into())
+    unstarted: Option<&MemberStatus>,
+) -> anyhow::Result<u64> {
+    let (region, role) = (&args.place.0, if args.witness { RegionRole::Witness } else { RegionRole::Full });
+    let node_id = site.next_node_id(region, answer).await?;
+    let (address, directory) = match site {
+        Site::Machines(file) => {
+            let address = args.placement.address(&args.place, unstarted.map(|member| member.address.as_str()))?;
+            let node = Peer { region: region.clone(), node_id, address: address.clone(), role };
+            let directory = args.placement.directory(file, client, answer, node).await?;
+            directory.create()?;
+            (address, Some(directory))
         }
-    }
-}
-
-/// Checks a Region that has a node already.
-fn check_present(member: &MemberStatus, witness: bool) -> Result<(), Failure> {
-    let MemberStatus { region, standing, .. } = member;
-    match standing.as_str() {
-        "present" if (member.role == "witness") == witness => Ok(()),
-        "present" => Err(Failure::failed(format!("{region} is a member already, in another role"))),
-        "lost" => {
-            Err(Failure::failed(format!("{region} was lost; `meridian region replace {region}` gives it a new node")))
+        Site::Development(_) => (site.start(region, node_id, role).await?.unwrap_or_default(), None),
+    };
+    let request = AddMemberRequest { region: region.to_string(), node_id, address, witness: args.witness };
+    let mut service = client.members(through)?;
+    if let Some(former) = unstarted {
+        let loss = replace::planned_loss(client, through, region, false).await?;
+        if loss.as_ref().is_some_and(|loss| loss.lost_count() > 0) {
+            return Err(refusal(Obstacle::OtherAddress, answer, region).into());
         }
-        _ => Err(Failure::failed(format!("{region} is being removed; add it again afterwards"))),
+        let loss_hash = loss.map(|loss| loss.hash).unwrap_or_default();
+        let request =
+            ReplaceMemberRequest { node_id: former.node_id, by: Some(request), loss_hash, new_root_key: false };
+        within(through, client.change_timeout(), service.replace_member(request)).await?;
+        output::note(format_args!(
+            "Node {node_id} replaces node {} at {}, which never joined.",
+            former.node_id, former.address
+        ));
+    } else {
+        within(through, client.change_timeout(), service.add_member(request)).await?;
     }
+    directory.map_or(Ok(()), |directory| directory.write())?;
+    Ok(node_id)
 }
 
 /// Checks whether AWS has the new Region in the partition of the cluster. Clusters of earlier versions may have Regions of

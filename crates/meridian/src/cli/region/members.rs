@@ -3,8 +3,12 @@
 use crate::cli::client::{Client, within};
 use crate::cli::fault_tolerance::Voters;
 use crate::exit::Failure;
-use kms_proto::cluster::v1::{ListMembersRequest, ListMembersResponse, MemberStatus};
-use kms_types::RegionName;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use kms_core::control::{MemberEntry, MemberStanding, NewMember, RegionRole};
+use kms_core::orders::Obstacle;
+use kms_proto::cluster::v1::{ListMembersRequest, ListMembersResponse, MemberStatus, SyncRequest};
+use kms_types::{RegionName, Timestamp};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -58,6 +62,42 @@ impl<'a> Members<'a> {
         Ok(answer?)
     }
 
+    /// Returns the members as a Region knows them that a majority has just confirmed. Another Region may be behind, so
+    /// that a change would be repeated or a member be missing.
+    ///
+    /// # Errors
+    /// Fails with the cause for each Region when no other Region reaches a majority.
+    pub(super) async fn ask_for_change(&mut self) -> anyhow::Result<ListMembersResponse> {
+        let (client, except) = (self.client, self.except);
+        // Ends before the call's own deadline, so that a Region can report that it has no majority.
+        let timeout_ms = u32::try_from(client.answer_timeout().as_millis() * 4 / 5).unwrap_or(u32::MAX);
+        let mut asked = FuturesUnordered::new();
+        for region in client.regions().filter(|region| Some(*region) != except) {
+            let mut operator = client.operator(region)?;
+            asked.push(async move {
+                within(region, client.answer_timeout(), operator.sync(SyncRequest { timeout_ms })).await.map(|_| region)
+            });
+        }
+        let mut failures = Vec::new();
+        while let Some(answer) = asked.next().await {
+            match answer {
+                Ok(region) => {
+                    self.through = Some(region.clone());
+                    return self.ask_for_plan().await;
+                }
+                Err(failure) => failures.push(failure),
+            }
+        }
+        let causes: Vec<String> = failures.iter().map(ToString::to_string).collect();
+        let text = format!("nothing was changed, because no Region confirms the members:\n  {}", causes.join("\n  "));
+        Err(match failures.iter().map(Failure::is_unavailable).min() {
+            Some(true) => Failure::unavailable(text),
+            Some(false) => Failure::failed(text),
+            None => Failure::failed("the cluster has no other Region"),
+        }
+        .into())
+    }
+
     /// Returns the members for the plan of a change. A Region knows the others from its last probes, so a voter that
     /// has just started counts as down until the next one.
     ///
@@ -84,6 +124,38 @@ pub(super) fn present(answer: &ListMembersResponse) -> impl Iterator<Item = &Mem
 /// Returns the member that serves a Region.
 pub(super) fn serving<'a>(answer: &'a ListMembersResponse, region: &RegionName) -> Option<&'a MemberStatus> {
     present(answer).find(|member| member.region == region.as_str())
+}
+
+/// Returns every node that serves or served a Region, as the control log has it.
+pub(super) fn nodes_of(answer: &ListMembersResponse, region: &RegionName) -> Vec<MemberEntry> {
+    use MemberStanding::{Leaving, Lost, Present, Removed};
+    let entry = |member: &MemberStatus| {
+        let (node_id, address, witness) = (member.node_id, member.address.clone(), member.role == "witness");
+        let standing = [Present, Leaving, Lost, Removed].into_iter().find(|it| it.as_str() == member.standing)?;
+        let node = NewMember { node_id, region: region.clone(), address, witness };
+        Some(MemberEntry { node, standing, since: Timestamp::from_millis(member.since_ms) })
+    };
+    answer.members.iter().filter(|member| member.region == region.as_str()).filter_map(entry).collect()
+}
+
+/// Explains why a Region is not added or replaced.
+pub(super) fn refusal(obstacle: Obstacle, answer: &ListMembersResponse, region: &RegionName) -> Failure {
+    let (node_id, address) = serving(answer, region).map_or((0, ""), |member| (member.node_id, &member.address));
+    Failure::failed(match obstacle {
+        Obstacle::NoMember => format!("{region} is not a member of the cluster"),
+        Obstacle::Leaving => format!("{region} is being removed; add it again afterwards"),
+        Obstacle::Lost => format!("{region} was lost; `meridian region replace {region}` gives it a new node"),
+        Obstacle::OtherRole => format!("{region} is a member already, in another role; remove it first"),
+        Obstacle::OtherAddress => format!(
+            "{region} is a member already, and its node has run at {address}; `meridian region replace {region}=HOST` \
+             moves it"
+        ),
+        Obstacle::OtherNode => format!("nothing was changed: node {node_id} at {address} serves {region} now"),
+    })
+}
+
+pub(super) fn role_of(member: &MemberStatus) -> RegionRole {
+    if member.role == "witness" { RegionRole::Witness } else { RegionRole::Full }
 }
 
 /// Returns whether a member votes and can be counted on.

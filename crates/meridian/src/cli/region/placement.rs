@@ -1,25 +1,23 @@
 //! The node that is to serve a Region: a directory to copy to its machine, or a process of a development cluster.
 
-use super::members::present;
+use super::directory::{Directory, base_of, peer};
+use super::members::role_of;
+use super::node_file::{NodeFile, NodeOptions};
 use crate::cli::client::Client;
-use crate::cli::cluster::{ClusterArgs, from_file, none_running, set_endpoint};
-use crate::cli::node_directory::{
-    NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY, host_name, node_id_in, region_name,
-};
+use crate::cli::cluster::{ClusterArgs, none_running, set_endpoint};
+use crate::cli::node_directory::{DEFAULTS, NodeSettings, ROOT_KEY, host_name, region_name};
 use crate::config::Peer;
 use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest, RegionStatus};
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
-use crate::pki::Authority;
-use anyhow::Context as _;
 use clap::Args;
 use kms_core::control::RegionRole;
+use kms_core::orders::{Asked, host_and_port};
 use kms_proto::cluster::v1::{ListMembersResponse, MemberStatus};
-use kms_types::{Partition, RegionName};
+use kms_types::RegionName;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// Longest time without progress: people copy files to real machines meanwhile.
 const PATIENCE_ON_MACHINES: Duration = Duration::from_secs(60 * 60);
@@ -32,7 +30,7 @@ pub(super) struct PlacementArgs {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    settings: NodeSettings,
+    options: NodeOptions,
     /// End before the node has joined. Repeat the command to wait for it.
     #[arg(long)]
     pub(super) no_wait: bool,
@@ -47,18 +45,6 @@ pub(super) fn place(value: &str) -> Result<Place, String> {
         Some((region, host)) => Ok((region_name(region)?, Some(host_name(host)?))),
         None => Ok((region_name(value)?, None)),
     }
-}
-
-/// A node that is prepared.
-#[derive(Debug)]
-pub(super) struct Prepared {
-    pub(super) node_id: u64,
-    /// `host:port` at which the others reach it.
-    pub(super) address: String,
-    /// Its directory, to copy to its machine.
-    directory: Option<PathBuf>,
-    /// Whether the Region had no root key before.
-    pub(super) root_key_is_new: bool,
 }
 
 /// Where the nodes of the cluster run.
@@ -83,23 +69,19 @@ impl<'a> Site<'a> {
         }
     }
 
-    /// Checks whether a host is named where one is needed.
+    /// Checks that no host is named for a development cluster.
     ///
     /// # Errors
     /// A usage error.
-    pub(super) fn check_host(self, (region, host): &Place, needs_host: bool) -> Result<(), Failure> {
-        match (self, host) {
-            (Self::Development(_), Some(_)) => {
-                Err(Failure::usage(format!("a development cluster needs no host: name only {region}")))
-            }
-            (Self::Machines(_), None) if needs_host => {
-                Err(Failure::usage(format!("name the host under which the others reach it, as in {region}=10.1.0.1")))
-            }
-            (Self::Development(_), None) | (Self::Machines(_), _) => Ok(()),
+    pub(super) fn check_host(self, (region, host): &Place) -> Result<(), Failure> {
+        if matches!(self, Self::Development(_)) && host.is_some() {
+            return Err(Failure::usage(format!("a development cluster needs no host: name only {region}")));
         }
+        Ok(())
     }
 
-    /// Starts the node of a development cluster that serves a Region, unless it runs. On real machines people do that.
+    /// Starts the node of a development cluster that serves a Region, unless it runs, and returns its address. On real
+    /// machines people do that.
     ///
     /// # Errors
     /// Fails when the node cannot be started.
@@ -108,13 +90,11 @@ impl<'a> Site<'a> {
         region: &RegionName,
         node_id: u64,
         role: RegionRole,
-    ) -> anyhow::Result<Option<Prepared>> {
+    ) -> anyhow::Result<Option<String>> {
         let Self::Development(port) = self else { return Ok(None) };
         let witness = role == RegionRole::Witness;
         match call(port, ChaosRequest::AddRegion { region: region.to_string(), node_id, witness }).await? {
-            ChaosReply::Added { node_id, address } => {
-                Ok(Some(Prepared { node_id, address, directory: None, root_key_is_new: false }))
-            }
+            ChaosReply::Added { address, .. } => Ok(Some(address)),
             other => Err(unexpected(other)),
         }
     }
@@ -176,91 +156,107 @@ fn unexpected(reply: ChaosReply) -> anyhow::Error {
 }
 
 impl PlacementArgs {
-    /// Writes the directory of a node for its machine, and its address into the cluster file. Files that an earlier run of
-    /// this command wrote are used. `former` is the node that has served the Region.
+    /// Returns what the command asks for. A development cluster chooses ports and files itself.
+    pub(super) fn asked<'a>(&self, site: Site<'_>, (_, host): &'a Place) -> Asked<'a> {
+        let is_development = matches!(site, Site::Development(_));
+        if is_development && self.has_options() {
+            output::note("Options for ports, timing and files have no effect in a development cluster.");
+        }
+        Asked { host: host.as_deref(), port: self.options.grpc_port.filter(|_| !is_development), ..Asked::default() }
+    }
+
+    /// Returns the address of a new node on a real machine. What the command does not name stays as in `former`.
     ///
     /// # Errors
-    /// Fails when a file is missing or cannot be written.
-    pub(super) fn write(
+    /// A usage error if neither names a host.
+    pub(super) fn address(&self, (region, host): &Place, former: Option<&str>) -> Result<String, Failure> {
+        let (former_host, former_port) = former.and_then(host_and_port).unzip();
+        let missing =
+            || Failure::usage(format!("name the host under which the others reach it, as in {region}=10.1.0.1"));
+        let grpc_port = self.options.grpc_port.or(former_port).unwrap_or(DEFAULTS.grpc_port);
+        Ok(NodeSettings { grpc_port, ..DEFAULTS }.address(host.as_deref().or(former_host).ok_or_else(missing)?))
+    }
+
+    /// Puts together the directory of a node. `file` is the cluster file.
+    ///
+    /// # Errors
+    /// Fails when a file or the cluster's settings cannot be read.
+    pub(super) async fn directory(
         &self,
         file: &Path,
         client: &Client,
         members: &ListMembersResponse,
-        place: &Place,
-        role: RegionRole,
-        former: Option<&MemberStatus>,
-    ) -> anyhow::Result<Prepared> {
+        node: Peer,
+    ) -> anyhow::Result<Directory> {
+        Directory::prepare((file, self.path(file, &node.region)), client, members, node, self.options).await
+    }
+
+    /// Completes what an earlier run of the command has left undone for `member`, and applies other options.
+    /// `needs_directory` says that the node's machine may be lost, so that its directory must be complete.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be read or written.
+    pub(super) async fn repeat(
+        &self,
+        (site, place): (Site<'_>, &Place),
+        client: &Client,
+        (members, member): (&ListMembersResponse, &MemberStatus),
+        needs_directory: bool,
+    ) -> anyhow::Result<()> {
         let (region, host) = place;
-        let base = file.parent().unwrap_or(Path::new("."));
-        let cluster = from_file(file)?;
-        let authority = Authority::open(&cluster.cluster_id, &base.join("ca"))?;
-        let directory = self.out.as_deref().unwrap_or(base).join(region.as_str());
-        let (address, host) = match (host, former) {
-            (Some(host), _) => (self.settings.address(host), host.clone()),
-            (None, Some(former)) => (former.address.clone(), host_of(&former.address)?),
-            (None, None) => return Err(Failure::usage(format!("the host of {region} is missing")).into()),
+        let Site::Machines(file) = site else {
+            // A crash may have prevented the start.
+            return site.start(region, member.node_id, role_of(member)).await.map(drop);
         };
-        let written = node_id_in(&directory).filter(|node_id| *node_id >= members.next_node_id);
-        let node = Peer { region: region.clone(), node_id: written.unwrap_or(members.next_node_id), address, role };
-        let others = present(members).filter(|member| member.region != region.as_str());
-        let mut peers = others.map(|member| peer(member, client)).collect::<anyhow::Result<Vec<Peer>>>()?;
-        peers.push(node.clone());
-        let root_key_is_new = !directory.join(ROOT_KEY).exists();
-        let principals = principals(base, &directory, &cluster.endpoints)?;
-        let directories = NodeDirectories {
-            settings: &self.settings,
-            cluster_id: &cluster.cluster_id,
-            partition: Partition::parse(&members.partition).unwrap_or_default(),
-            authority: &authority,
-            principals: &principals,
-            peers: &peers,
+        let path = self.path(file, region);
+        let found = NodeFile::read(&path)?;
+        let is_asked_for = host.is_some() || self.has_options() || found.is_some();
+        let is_complete = |found: &NodeFile| {
+            let lacks_root_key = needs_directory && found.names_root_key_file() && !path.join(ROOT_KEY).exists();
+            found.is_for(member.node_id) && !lacks_root_key
         };
-        directories.write(&directory, &node, &host, false)?;
-        set_endpoint(file, region, Some(&node.address))?;
-        Ok(Prepared { node_id: node.node_id, address: node.address, directory: Some(directory), root_key_is_new })
-    }
-
-    /// Prints what to do with the directory of a node.
-    pub(super) fn explain(&self, prepared: &Prepared) {
-        if let Some(directory) = &prepared.directory {
-            let host = prepared.address.rsplit_once(':').map_or(prepared.address.as_str(), |(host, _)| host);
-            output::note(format_args!("Copy {} to {host}.{}", directory.display(), self.settings.installation()));
+        if let Some(before) = found.filter(is_complete) {
+            let mut after = before.clone();
+            // The members have the node's gRPC port already, and a proxy may forward it to another one.
+            after.apply(self.options.without_grpc_port());
+            if after != before {
+                after.write(None)?;
+                output::note(format_args!("{} has changed. Copy it again, and restart the node.", path.display()));
+            }
+        } else if needs_directory || is_asked_for && !member.reachable && !member.voter {
+            let directory = self.directory(file, client, members, peer(member, client)?).await?;
+            directory.write()?;
+            if directory.has_new_root_key() && member.registered {
+                explain_new_root_key(region);
+            }
+            return Ok(());
+        } else if self.has_options() {
+            output::note(format_args!(
+                "The options have no effect: node {} has started, and {} is not its directory. Change node.toml on its \
+                 machine.",
+                member.node_id,
+                path.display()
+            ));
         }
-    }
-}
-
-/// Returns a member as the new node is to reach it.
-fn peer(member: &MemberStatus, client: &Client) -> anyhow::Result<Peer> {
-    let region = RegionName::parse(&member.region)?;
-    let recorded = Some(member.address.as_str()).filter(|address| !address.is_empty());
-    let address = recorded.or_else(|| client.address_of(&region));
-    let address = address.with_context(|| format!("the address of {region} is not known"))?.to_owned();
-    let role = if member.role == "witness" { RegionRole::Witness } else { RegionRole::Full };
-    Ok(Peer { region, node_id: member.node_id, address, role })
-}
-
-fn host_of(address: &str) -> anyhow::Result<String> {
-    let host = address.rsplit_once(':').context("the address of the Region is not known; name its host")?.0;
-    Ok(host.trim_start_matches('[').trim_end_matches(']').to_owned())
-}
-
-/// Reads the principals file, which is the same in every Region, from the directory of any of them.
-fn principals(base: &Path, own: &Path, known: &[(RegionName, String)]) -> anyhow::Result<Zeroizing<String>> {
-    let others = known.iter().map(|(region, _)| base.join(region.as_str()));
-    for directory in [own.to_owned()].into_iter().chain(others) {
-        let path = directory.join(PRINCIPALS);
-        match std::fs::read_to_string(&path) {
-            Ok(text) => return Ok(Zeroizing::new(text)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
+        if client.address_of(region).is_none() {
+            set_endpoint(file, region, Some(&member.address))?;
         }
+        Ok(())
     }
-    let place = own.join(PRINCIPALS);
-    Err(Failure::configuration(format!(
-        "no Region's directory in {} has a {PRINCIPALS}; copy the one of a running Region to {} (mode 0600) and repeat the \
-         command",
-        base.display(),
-        place.display()
-    ))
-    .into())
+
+    fn has_options(&self) -> bool {
+        self.out.is_some() || self.options.without_grpc_port() != NodeOptions::default()
+    }
+
+    fn path(&self, file: &Path, region: &RegionName) -> PathBuf {
+        self.out.as_deref().unwrap_or(base_of(file)).join(region.as_str())
+    }
+}
+
+/// Prints what a Region with a new root key needs.
+pub(super) fn explain_new_root_key(region: &RegionName) {
+    output::note(format_args!(
+        "The root key is new, so the Region gets its keys after you confirm its new sealing key: meridian region trust \
+         {region}"
+    ));
 }

@@ -69,9 +69,15 @@ pub(super) async fn until_voter(
         let text = match members.ask().await {
             Ok(answer) => {
                 let member = answer.members.iter().find(|member| member.node_id == node_id);
-                let Some(member) = member.filter(|member| member.standing != "removed") else {
-                    return Err(Failure::failed(format!("node {node_id} of {region} is no longer a member")).into());
+                let Some(member) = member else {
+                    // This Region may be cut off, so the next poll chooses again.
+                    members = Members::new(client, Some(region));
+                    progress.wait(client, format!("node {node_id} is not known in every Region yet")).await?;
+                    continue;
                 };
+                if member.standing == "removed" {
+                    return Err(Failure::failed(format!("node {node_id} of {region} is no longer a member")).into());
+                }
                 let receiving = if member.voter { None } else { snapshot(client, region).await };
                 match missing(member, answer.last_log_index, receiving) {
                     None => return Ok(member.clone()),
@@ -89,9 +95,10 @@ fn missing(member: &MemberStatus, last_index: u64, receiving: Option<(u64, u64)>
     const KIB: u64 = 1024;
     let MemberStatus { region, applied_index, .. } = member;
     match (member.voter, member.reachable, receiving) {
-        (true, _, _) if member.registered => None,
-        (true, _, _) => Some(format!("{region} votes, and enters the list of Regions")),
-        (false, false, _) => Some(format!("{region} does not answer yet; its node must run and be reachable")),
+        (true, true, _) if member.joining => Some(format!("{region} answers, and waits until a leader has filled it")),
+        (true, true, _) if member.registered => None,
+        (true, true, _) => Some(format!("{region} votes, and enters the list of Regions")),
+        (_, false, _) => Some(format!("{region} does not answer yet; its node must run and be reachable")),
         (false, true, Some((received, total))) => Some(format!(
             "{region} is catching up: it has received {} of {} KiB of the shared state",
             received / KIB,
@@ -130,6 +137,7 @@ mod tests {
         assert!(text(member(true, false, false), None).contains("applied 5 of 9 entries"));
         assert!(text(member(true, false, false), Some((2048, 4000))).contains("received 2 of 4 KiB"));
         assert!(text(member(true, true, false), None).contains("enters the list"));
+        assert!(text(member(false, true, true), None).contains("does not answer yet"));
         assert_eq!(missing(&member(true, true, true), 9, None), None);
     }
 }

@@ -1,0 +1,170 @@
+//! The directory of a new node, to copy to its machine.
+//!
+//! It is put together before the cluster changes, so that a missing file stops the command in time. It is written
+//! afterwards, so that a refused change leaves the files of the former node as they are.
+
+use super::inherited;
+use super::members::{present, role_of};
+use super::node_file::{NodeFile, NodeOptions};
+use crate::cli::client::Client;
+use crate::cli::cluster::{from_file, set_endpoint};
+use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY};
+use crate::config::{self, Peer};
+use crate::exit::Failure;
+use crate::pki::Authority;
+use crate::{files, output};
+use anyhow::Context as _;
+use kms_core::orders::host_and_port;
+use kms_proto::cluster::v1::{ListMembersResponse, MemberStatus};
+use kms_types::{ClusterId, Partition, RegionName};
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// A directory that is not written yet.
+pub(super) struct Directory {
+    path: PathBuf,
+    cluster_file: PathBuf,
+    cluster_id: ClusterId,
+    partition: Partition,
+    authority: Authority,
+    principals: Zeroizing<String>,
+    node: Peer,
+    host: String,
+    peers: Vec<Peer>,
+    node_file: NodeFile,
+    /// The Region's root key, if the operator's machine has it.
+    root_key: Option<PathBuf>,
+}
+
+/// Returns the directory of the cluster file.
+pub(super) fn base_of(cluster_file: &Path) -> &Path {
+    cluster_file.parent().unwrap_or(Path::new("."))
+}
+
+impl Directory {
+    /// Puts together the directory `path` for a node.
+    ///
+    /// # Errors
+    /// Fails when a file or the cluster's settings cannot be read.
+    pub(super) async fn prepare(
+        (cluster_file, path): (&Path, PathBuf),
+        client: &Client,
+        members: &ListMembersResponse,
+        node: Peer,
+        options: NodeOptions,
+    ) -> anyhow::Result<Self> {
+        let (base, cluster) = (base_of(cluster_file), from_file(cluster_file)?);
+        let (host, port) =
+            host_and_port(&node.address).context("the address of the Region is not known; name its host")?;
+        let others = present(members).filter(|member| member.region != node.region.as_str());
+        let mut peers = others.map(|member| peer(member, client)).collect::<anyhow::Result<Vec<Peer>>>()?;
+        peers.push(node.clone());
+        let places = [path.clone(), base.join(node.region.as_str())];
+        let mut directory = Self {
+            cluster_file: cluster_file.to_owned(),
+            partition: Partition::parse(&members.partition).unwrap_or_default(),
+            authority: Authority::open(&cluster.cluster_id, &base.join("ca"))?,
+            principals: principals(base, &places, &cluster.endpoints)?,
+            cluster_id: cluster.cluster_id,
+            host: host.to_owned(),
+            peers,
+            node_file: NodeFile::parse("", &path)?,
+            root_key: places.iter().map(|place| place.join(ROOT_KEY)).find(|file| file.exists()),
+            path,
+            node,
+        };
+        let defaults = NodeSettings { grpc_port: port, ..DEFAULTS };
+        let mut file =
+            NodeFile::parse(&directory.common(&defaults).node_toml(&directory.node, false), &directory.path)?;
+        let former = places.iter().find_map(|place| NodeFile::read(place).transpose()).transpose()?;
+        if let Some(former) = &former {
+            file.continue_from(former, &directory.host);
+        }
+        file.inherit(inherited::ask(client, members, &directory.node.region, base).await?, former.is_some());
+        // A Region that is added again does not have the port of its former node.
+        let is_new = !present(members).any(|member| member.region == directory.node.region.as_str());
+        let mut options = options;
+        options.grpc_port = options.grpc_port.or(is_new.then_some(port));
+        file.apply(options);
+        directory.node_file = file;
+        Ok(directory)
+    }
+
+    /// Returns whether the node gets a root key that the Region did not have.
+    pub(super) fn has_new_root_key(&self) -> bool {
+        self.root_key.is_none() && self.node_file.names_root_key_file()
+    }
+
+    /// Creates the empty directory, which shows that it can be written.
+    ///
+    /// # Errors
+    /// Fails when it cannot be created.
+    pub(super) fn create(&self) -> anyhow::Result<()> {
+        files::create_private_directory(&self.path).with_context(|| format!("cannot create {}", self.path.display()))
+    }
+
+    /// Writes the directory and the node's address in the cluster file, and prints what to do with them.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be written.
+    pub(super) fn write(&self) -> anyhow::Result<()> {
+        self.common(&DEFAULTS).write_credentials(&self.path, &self.node, &self.host)?;
+        let root_key = self.path.join(ROOT_KEY);
+        match &self.root_key {
+            _ if root_key.exists() || !self.node_file.names_root_key_file() => {}
+            Some(kept) => files::create_private(&root_key, &Zeroizing::new(std::fs::read(kept)?))?,
+            None => config::create_root_key(&root_key)?,
+        }
+        set_endpoint(&self.cluster_file, &self.node.region, Some(&self.node.address))?;
+        self.node_file.write(Some(&self.peers))?;
+        let systemd = self.node_file.is_for_systemd();
+        let installation = NodeSettings { systemd, ..DEFAULTS }.installation();
+        output::note(format_args!("Copy {} to {}.{installation}", self.path.display(), self.host));
+        let copies = self.node_file.copied_files().join(" ");
+        if !copies.is_empty() {
+            output::note(format_args!("Install these copies beside node.toml, and keep them up to date: {copies}"));
+        }
+        if let Some(folder) = self.node_file.backup_directory() {
+            output::note(format_args!("The machine needs the backup folder {folder}."));
+        }
+        Ok(())
+    }
+
+    fn common<'a>(&'a self, settings: &'a NodeSettings) -> NodeDirectories<'a> {
+        let Self { cluster_id, partition, authority, principals, peers, .. } = self;
+        NodeDirectories { settings, cluster_id, partition: *partition, authority, principals, peers }
+    }
+}
+
+/// Returns a member as the new node is to reach it.
+///
+/// # Errors
+/// Fails when its address is unknown.
+pub(super) fn peer(member: &MemberStatus, client: &Client) -> anyhow::Result<Peer> {
+    let region = RegionName::parse(&member.region)?;
+    let recorded = Some(member.address.as_str()).filter(|address| !address.is_empty());
+    let address = recorded.or_else(|| client.address_of(&region));
+    let address = address.with_context(|| format!("the address of {region} is not known"))?.to_owned();
+    Ok(Peer { region, node_id: member.node_id, address, role: role_of(member) })
+}
+
+/// Reads the principals file, which is the same in every Region, from the directory of any of them.
+fn principals(base: &Path, own: &[PathBuf; 2], known: &[(RegionName, String)]) -> anyhow::Result<Zeroizing<String>> {
+    let others = known.iter().map(|(region, _)| base.join(region.as_str()));
+    for directory in own.iter().cloned().chain(others) {
+        let path = directory.join(PRINCIPALS);
+        match std::fs::read_to_string(&path) {
+            Ok(text) => return Ok(Zeroizing::new(text)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
+        }
+    }
+    let place = own[0].join(PRINCIPALS);
+    Err(Failure::configuration(format!(
+        "no Region's directory in {} has a {PRINCIPALS}; copy the one of a running Region to {} (mode 0600) and repeat the \
+         command",
+        base.display(),
+        place.display()
+    ))
+    .into())
+}

@@ -1,0 +1,326 @@
+//! The `node.toml` of a new node: what the Region's former file had, the cluster's settings, and the command's options.
+
+use super::inherited::Inherited;
+use crate::cli::node_directory::{NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
+use crate::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
+use crate::exit::Failure;
+use crate::{files, text_file};
+use anyhow::Context as _;
+use clap::Args;
+use kms_core::orders::host_and_port;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use toml::{Table, Value};
+
+/// Keys that identify a node and its certificate. A former file never gives them.
+const IDENTITY: [&str; 7] = ["region", "partition", "cluster_id", "node_id", "bootstrap", "tls", "peer"];
+/// Addresses to listen on. On another host only their ports stay.
+const LISTENERS: [&str; 3] = ["api.listen", "grpc.listen", "ops.listen"];
+
+/// Options for a node on a real machine. Each takes precedence over the Region's former `node.toml`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]
+pub(super) struct NodeOptions {
+    /// Port of the AWS KMS API (HTTPS) [default: as before, or 8710].
+    #[arg(long, value_name = "PORT")]
+    api_port: Option<u16>,
+    /// Port of the gRPC services [default: as before, or 8720].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(super) grpc_port: Option<u16>,
+    /// Port of metrics and health, on loopback [default: as before, or 8730].
+    #[arg(long, value_name = "PORT")]
+    ops_port: Option<u16>,
+    /// One-way latency between Regions in milliseconds; election timeouts are multiples of it [default: the cluster's
+    /// timeouts].
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(0..=1_000))]
+    latency: Option<u64>,
+    /// Write for a machine with systemd: a unit beside node.toml, data in /var/lib/meridian, the root key as a credential.
+    #[arg(long)]
+    systemd: bool,
+}
+
+impl NodeOptions {
+    /// Returns the options that do not change the node's address.
+    pub(super) const fn without_grpc_port(self) -> Self {
+        Self { grpc_port: None, ..self }
+    }
+}
+
+/// A `node.toml` that is being put together.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct NodeFile {
+    /// Where its relative paths start.
+    directory: PathBuf,
+    table: Table,
+    /// Names and contents of the public files that are to be written beside it.
+    files: Vec<(String, String)>,
+}
+
+impl NodeFile {
+    /// Reads the file in a directory; `None` if there is none.
+    ///
+    /// # Errors
+    /// Fails when the file is not TOML, because its settings would be lost.
+    pub(super) fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
+        let path = directory.join(NODE_TOML);
+        if !path.exists() {
+            return Ok(None);
+        }
+        let wrong =
+            |fault: String| Failure::configuration(format!("{}: {fault}; correct or remove it", path.display()));
+        let text = text_file::read(&path).map_err(|fault| wrong(fault.to_string()))?;
+        Ok(Some(Self::parse(&text, directory).map_err(|fault| wrong(fault.to_string()))?))
+    }
+
+    /// Parses the text of a file for this directory.
+    ///
+    /// # Errors
+    /// Fails when it is not TOML.
+    pub(super) fn parse(text: &str, directory: &Path) -> anyhow::Result<Self> {
+        let table = text_file::from_toml(text).map_err(|fault| anyhow::anyhow!("{fault}"))?;
+        Ok(Self { directory: directory.to_owned(), table, files: Vec::new() })
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        Settings::of(&self.table, &self.directory)
+    }
+
+    /// Returns whether the file was written for the node with this number.
+    pub(super) fn is_for(&self, node_id: u64) -> bool {
+        self.get("node_id").and_then(Value::as_integer) == i64::try_from(node_id).ok()
+    }
+
+    /// Returns whether the root key is the file that these commands write.
+    pub(super) fn names_root_key_file(&self) -> bool {
+        ["root_key.file", "root_key.credential"].iter().any(|key| self.text(key) == Some(ROOT_KEY))
+    }
+
+    /// Returns whether the node runs as a systemd service.
+    pub(super) fn is_for_systemd(&self) -> bool {
+        self.text("root_key.credential").is_some() || self.text("data_dir") == Some(SYSTEMD_DATA_DIR)
+    }
+
+    /// Returns the backup folder.
+    pub(super) fn backup_directory(&self) -> Option<&str> {
+        self.text("backup.directory")
+    }
+
+    /// Returns the names of the files that are written beside it.
+    pub(super) fn copied_files(&self) -> Vec<&str> {
+        self.files.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    /// Continues the file of the Region's former node, whose successor runs on `host`. This file has the defaults.
+    pub(super) fn continue_from(&mut self, former: &Self, host: &str) {
+        let mut defaults = self.clone();
+        self.table.clone_from(&former.table);
+        for key in IDENTITY {
+            self.set(key, defaults.table.remove(key));
+        }
+        self.set("audit.danger_go_on_after_damage", None);
+        if former.own_host().is_none_or(|former| !former.eq_ignore_ascii_case(host)) {
+            for key in LISTENERS.into_iter().chain(["api.cert", "api.key"]) {
+                self.set(key, defaults.get(key).cloned());
+                self.set_port(key, former.address(key).map(|address| address.port()));
+            }
+        }
+        if former.directory != self.directory {
+            // A file that cannot be read here stays under its name, which may be that of a file on the machine.
+            for setting in former.settings().export().into_iter().flatten().filter(|it| !it.files.is_empty()) {
+                self.put(setting);
+            }
+        }
+    }
+
+    /// Adds the cluster's settings. Those that may differ between Regions stay as the former file has them, unless the
+    /// former node itself reported them. `has_former` says that there was such a file.
+    pub(super) fn inherit(&mut self, inherited: Inherited, has_former: bool) {
+        // A recipient or an issuer that was withdrawn on the machine must not return from an old copy of its file.
+        let is_withdrawn = |key: &&String| inherited.are_own && !inherited.settings.iter().any(|it| it.key == **key);
+        for key in self.settings().shared_keys().filter(is_withdrawn) {
+            self.set(key, None);
+        }
+        for setting in inherited.settings {
+            let stays = has_former && !inherited.are_own && !setting.is_shared() && self.get(&setting.key).is_some();
+            if !stays {
+                self.put(setting);
+            }
+        }
+    }
+
+    /// Applies the options of the command.
+    pub(super) fn apply(&mut self, options: NodeOptions) {
+        for (key, port) in LISTENERS.into_iter().zip([options.api_port, options.grpc_port, options.ops_port]) {
+            self.set_port(key, port);
+        }
+        let times = ["raft.heartbeat_ms", "raft.election_timeout_min_ms", "raft.election_timeout_max_ms"];
+        for (key, millis) in times.into_iter().zip(options.latency.into_iter().flat_map(raft_timing_ms)) {
+            self.set(key, i64::try_from(millis).ok().map(Value::from));
+        }
+        if options.systemd && !self.is_for_systemd() {
+            self.set("data_dir", Some(SYSTEMD_DATA_DIR.into()));
+            if self.names_root_key_file() {
+                self.set("root_key.file", None);
+                self.set("root_key.credential", Some(ROOT_KEY.into()));
+            }
+        }
+    }
+
+    /// Writes the file with those that it names, and with these members if they are given.
+    ///
+    /// # Errors
+    /// Fails when a file cannot be written.
+    pub(super) fn write(&self, peers: Option<&[Peer]>) -> anyhow::Result<()> {
+        let write = |name: &str, text: &str, mode| {
+            let path = self.directory.join(name);
+            files::replace(&path, text.as_bytes(), mode).with_context(|| format!("cannot write {}", path.display()))
+        };
+        for (name, contents) in &self.files {
+            write(name, contents, 0o644)?;
+        }
+        if self.is_for_systemd() {
+            write_unit(&self.directory)?;
+        }
+        let header = "# One Region's node. Relative paths start at this file's directory.\n";
+        let text = header.to_owned() + &toml::to_string(&self.table)?;
+        // Last: a directory with this file is complete.
+        write(NODE_TOML, &peers.map_or_else(|| text.clone(), |peers| with_peers(&text, peers)), 0o600)
+    }
+
+    /// Sets a value. The files that it names are copied, unless this file names the machine's own for the same value.
+    fn put(&mut self, setting: Setting) {
+        let Setting { key, mut value, files } = setting;
+        if let Some(mut present) = self.get(&key).cloned().filter(|_| !files.is_empty()) {
+            let names: Vec<String> = file_names(&key, &mut present).into_iter().map(std::mem::take).collect();
+            if present == value && names.iter().all(|name| Path::new(name).is_absolute()) {
+                return;
+            }
+        }
+        let prefix = key.replace(['.', '_'], "-");
+        let extension = if key == "sts.oidc_issuers" { "json" } else { "pem" };
+        self.files.retain(|(name, _)| !name.starts_with(&format!("{prefix}-")));
+        for (number, (name, contents)) in (1_usize..).zip(file_names(&key, &mut value).into_iter().zip(files)) {
+            *name = format!("{prefix}-{number}.{extension}");
+            self.files.push((name.clone(), contents));
+        }
+        self.set(&key, Some(value));
+    }
+
+    fn own_host(&self) -> Option<&str> {
+        let own = self.get("peer")?.as_array()?.iter().find(|peer| peer.get("node_id") == self.get("node_id"))?;
+        Some(host_and_port(own.get("address")?.as_str()?)?.0)
+    }
+
+    fn address(&self, key: &str) -> Option<SocketAddr> {
+        self.text(key)?.parse().ok()
+    }
+
+    fn set_port(&mut self, key: &str, port: Option<u16>) {
+        if let Some((address, port)) = self.address(key).zip(port) {
+            self.set(key, Some(SocketAddr::new(address.ip(), port).to_string().into()));
+        }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.get(key)?.as_str()
+    }
+
+    fn get(&self, key: &str) -> Option<&Value> {
+        match key.split_once('.') {
+            Some((section, key)) => self.table.get(section)?.get(key),
+            None => self.table.get(key),
+        }
+    }
+
+    /// Sets or removes a key such as `api.listen`.
+    fn set(&mut self, key: &str, value: Option<Value>) {
+        if value.as_ref() == self.get(key) {
+            return;
+        }
+        let (table, key) = match key.split_once('.') {
+            Some((section, key)) => {
+                (self.table.entry(section).or_insert_with(|| Table::new().into()).as_table_mut(), key)
+            }
+            None => (Some(&mut self.table), key),
+        };
+        match (table, value) {
+            (Some(table), Some(value)) => drop(table.insert(key.to_owned(), value)),
+            (Some(table), None) => drop(table.remove(key)),
+            (None, _) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEFAULTS: &str = "node_id = 4\nbootstrap = false\ndata_dir = 'data'\n[root_key]\nfile = 'root.key'\n\
+                            [api]\nlisten = '0.0.0.0:8710'\ncert = 'node.pem'\n[log]\nformat = 'json'\n";
+    const FORMER: &str = "node_id = 1\nbootstrap = true\ndata_dir = '/big'\n[root_key]\npassphrase_file = '/etc/phrase'\n\
+                          [api]\nlisten = '10.0.0.1:443'\ncert = '/etc/own.pem'\n[limits]\nrequests_max = 50\n\
+                          [quotas]\ngrants_per_key = 1\n[[peer]]\nnode_id = 1\naddress = 'one:1'\n";
+
+    fn file(text: &str) -> NodeFile {
+        NodeFile::parse(text, Path::new("eu-west-1")).unwrap()
+    }
+
+    fn continued(host: &str) -> NodeFile {
+        let mut new = file(DEFAULTS);
+        new.continue_from(&file(FORMER), host);
+        new
+    }
+
+    fn inherited(are_own: bool) -> Inherited {
+        let text = "[limits]\nrequests_max = 60\n[quotas]\ngrants_per_key = 2\n[log]\nformat = 'text'\n";
+        Inherited { settings: file(text).settings().export().unwrap(), are_own }
+    }
+
+    #[test]
+    fn a_new_node_keeps_what_belongs_to_its_machine_and_never_founds() {
+        let (same, moved) = (continued("one"), continued("two"));
+        for new in [&same, &moved] {
+            assert!(new.is_for(4) && !new.names_root_key_file());
+            assert_eq!((new.get("bootstrap"), new.text("data_dir")), (Some(&false.into()), Some("/big")));
+        }
+        assert_eq!((same.text("api.listen"), same.text("api.cert")), (Some("10.0.0.1:443"), Some("/etc/own.pem")));
+        assert_eq!((moved.text("api.listen"), moved.text("api.cert")), (Some("0.0.0.0:443"), Some("node.pem")));
+    }
+
+    #[test]
+    fn shared_settings_come_from_the_cluster_and_others_from_the_region() {
+        let numbers =
+            |new: &NodeFile| ["limits.requests_max", "quotas.grants_per_key"].map(|key| new.get(key)?.as_integer());
+        let (mut silent, mut answering, mut added) = (continued("one"), continued("one"), file(DEFAULTS));
+        silent.inherit(inherited(false), true);
+        answering.inherit(inherited(true), true);
+        added.inherit(inherited(false), false);
+        assert_eq!([&silent, &answering, &added].map(numbers), [[50, 2], [60, 2], [60, 2]].map(|it| it.map(Some)));
+        assert_eq!([&silent, &added].map(|new| new.text("log.format")), [Some("text"); 2]);
+        let mut withdrawn = file("[backup]\nrecipients = ['any']\n");
+        withdrawn.inherit(inherited(true), true);
+        assert_eq!(withdrawn.get("backup.recipients"), None);
+    }
+
+    #[test]
+    fn public_files_are_copied_unless_the_machine_has_its_own() {
+        let roots =
+            || Setting { key: "attestation.roots".to_owned(), value: vec![""].into(), files: vec!["PEM".to_owned()] };
+        let (mut added, mut replaced) = (file(DEFAULTS), file("[attestation]\nroots = ['/etc/root.pem']\n"));
+        added.put(roots());
+        replaced.put(roots());
+        assert_eq!(added.get("attestation.roots"), Some(&vec!["attestation-roots-1.pem"].into()));
+        assert_eq!((added.copied_files(), replaced.copied_files()), (vec!["attestation-roots-1.pem"], vec![]));
+    }
+
+    #[test]
+    fn options_change_a_file_once() {
+        let options = NodeOptions { api_port: Some(9), latency: Some(100), systemd: true, ..NodeOptions::default() };
+        let mut new = file(DEFAULTS);
+        new.apply(options);
+        assert_eq!((new.text("api.listen"), new.get("raft.heartbeat_ms")), (Some("0.0.0.0:9"), Some(&250.into())));
+        assert!(new.is_for_systemd() && new.names_root_key_file() && new.get("root_key.file").is_none());
+        let once = new.clone();
+        new.apply(options);
+        assert_eq!(new, once);
+    }
+}
