@@ -83,7 +83,11 @@ fn next_step(own: u64, state: &ControlState, raft: &Membership, others: &impl Ot
     };
     let can_leave = |node_id: &&u64| {
         let rest = voters.iter().copied().filter(|voter| voter != *node_id).collect();
-        others.knows_its_removal(**node_id) && can_commit(&rest)
+        // Only a node whose Region leaves needs the entry, to destroy its keys. A dead node that stayed beside its
+        // replacement would make one more failure stop the cluster.
+        let serving = state.member(**node_id).and_then(|former| state.member_of(&former.node.region));
+        let is_replaced = serving.is_some_and(|entry| entry.node.node_id != **node_id);
+        (is_replaced || others.knows_its_removal(**node_id)) && can_commit(&rest)
     };
     if let Some(node_id) = former.iter().find(can_leave) {
         return Some(Step::TakeOut(*node_id));
@@ -381,6 +385,15 @@ mod tests {
         assert_eq!(next_step(1, &lost, &raft(&[&[1, 2]], &[]), &Ready(&[])), Some(Step::Wait));
         assert_eq!(next_step(1, &lost, &raft(&[&[1]], &[2]), &Ready(&[2])), Some(Step::TakeOut(2)));
         assert_eq!(next_step(1, &lost, &raft(&[&[1]], &[]), &Ready(&[])), None);
+    }
+
+    #[test]
+    fn a_replaced_node_is_taken_out_without_knowing_it() {
+        let mut state = state(&[(1, Present), (2, Present), (9, Removed)]);
+        let node = NewMember { node_id: 4, region: region(9), address: "host:1".to_owned(), witness: false };
+        let entry = MemberEntry { node, standing: Present, since: Timestamp::from_millis(1) };
+        state.absorb(&ControlChange::PutMember(Arc::new(entry)));
+        assert_eq!(next_step(1, &state, &raft(&[&[1, 2, 9]], &[4]), &Ready(&[4])), Some(Step::TakeOut(9)));
     }
 
     #[test]

@@ -106,15 +106,16 @@ fn may_be_lost(plan: &Plan) -> Vec<String> {
         .collect();
     if sentences.is_empty() {
         sentences.push(
-            "Shared changes that lost Regions acknowledged after the last answer to a survivor. None is known."
+            "Shared changes that other Regions acknowledged after the last answer to a survivor. None is known."
                 .to_owned(),
         );
     }
-    sentences.push(
-        "Single-Region keys, aliases, grants and imported material of the lost Regions, without backups.".to_owned(),
-    );
+    let regional = "Single-Region keys, aliases, grants and imported material";
+    if !plan.lost.is_empty() {
+        sentences.push(format!("{regional} of the lost Regions, without backups."));
+    }
     for region in plan.refilled_regions() {
-        sentences.push(format!("The same of {region}, as far as its present disk lacks them."));
+        sentences.push(format!("{regional} that the present disk of {region} lacks, without backups."));
     }
     let keys: Vec<&AffectedKey> = plan.keys.iter().filter(|key| key.living_regions.is_empty()).collect();
     if keys.is_empty() {
