@@ -212,5 +212,6 @@ impl Member {
     pub const TRANSITIVE_TAG_KEYS: Self = Self("transitiveTagKeys");
     pub const USER_NAME: Self = Self("userName");
     pub const WITHOUT_REGIONS: Self = Self("withoutRegions");
+    pub const DATES: Self = Self("dates");
     pub const WITNESS: Self = Self("witness");
 }

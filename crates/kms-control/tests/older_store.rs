@@ -171,6 +171,24 @@ async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
     eventually("the new disk is filled", || cluster.node(0).is_undoubted().then_some(())).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store() {
+    let mut cluster = Cluster::new().await;
+    cluster.start_node(1).await;
+    let mut founder = cluster.client_as(0, 1);
+    founder.probe(pb::ProbeRequest { founding: true, ..pb::ProbeRequest::default() }).await.unwrap();
+    assert!(cluster.node(1).is_undoubted());
+    let seen = |term| {
+        let vote = Some(pb::Vote { term, node_id: 2, committed: true });
+        let position = pb::Position { incarnation: 0, vote, last: Some(pb::LogId { term: 0, node_id: 2, index: 0 }) };
+        pb::ProbeRequest { seen: Some(position), ..pb::ProbeRequest::default() }
+    };
+    founder.probe(seen(0)).await.unwrap();
+    assert_eq!((cluster.node(1).doubt(), cluster.node(1).is_copy().unwrap()), (None, false));
+    founder.probe(seen(1)).await.unwrap();
+    assert_eq!((cluster.node(1).doubt(), cluster.node(1).is_copy().unwrap()), (Some(Doubt::OlderStore), true));
+}
+
 /// Changes a row of the state in the store, as a fault of disk or memory would.
 fn damage(store: &MemoryStore) {
     let key = [&[0x10][..], region(0).as_str().as_bytes()].concat();

@@ -32,6 +32,7 @@ pub mod backup_folder;
 pub mod behind;
 pub mod control;
 pub mod copies;
+pub mod lease;
 pub mod orders;
 pub mod reconcile;
 pub mod regional;

@@ -4,6 +4,8 @@
 
 #[path = "control/audit_breaks.rs"]
 mod audit_breaks;
+#[path = "control/behind.rs"]
+mod behind;
 #[path = "control/checkpoints.rs"]
 mod checkpoints;
 #[path = "control/copies.rs"]

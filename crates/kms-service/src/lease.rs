@@ -1,35 +1,25 @@
-//! The lease on the directory of principals: how long a Region uses its copy without confirming it with a majority.
-//!
-//! A principal that is disabled while a Region is disconnected remains valid there until the lease ends. Elapsed time
-//! is the longer of the monotonic clock's and the wall clock's: the first stops while a machine sleeps, the second can
-//! be set back, and neither may lengthen a lease.
+//! The lease on the directory of principals for requests, which read it without a lock; see `kms_core::lease`.
 
 use crate::Clock;
-use arc_swap::ArcSwapOption;
-use kms_types::Timestamp;
+use arc_swap::ArcSwap;
+use kms_core::lease::LeaseState;
+use kms_core::steady_clock::Reading;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// A time on both clocks.
-#[derive(Clone, Copy, Debug)]
-pub struct Moment {
-    monotonic: Instant,
-    wall: Timestamp,
-}
+use std::time::Duration;
 
 /// The time at which this Region last knew every committed change, and how long that is valid.
 #[derive(Debug)]
 pub struct Lease {
     length: Duration,
     clock: Arc<dyn Clock>,
-    confirmed: ArcSwapOption<Moment>,
+    state: ArcSwap<LeaseState>,
 }
 
 impl Lease {
     /// Creates a lease that has not been confirmed.
     #[must_use]
     pub fn new(length: Duration, clock: Arc<dyn Clock>) -> Self {
-        Self { length, clock, confirmed: ArcSwapOption::empty() }
+        Self { length, clock, state: ArcSwap::default() }
     }
 
     /// Returns how long a confirmation is valid.
@@ -40,77 +30,52 @@ impl Lease {
 
     /// Returns the present time. Call it before asking the control log, because later commits are not confirmed.
     #[must_use]
-    pub fn moment(&self) -> Moment {
-        Moment { monotonic: Instant::now(), wall: self.clock.now() }
+    pub fn moment(&self) -> Reading {
+        Reading { wall: self.clock.now(), running: self.clock.running() }
     }
 
     /// Confirms that this Region had applied every change committed at that time.
-    pub fn confirm(&self, at: Moment) {
-        self.confirmed.store(Some(Arc::new(at)));
+    pub fn confirm(&self, at: Reading) {
+        self.state.store(Arc::new(LeaseState::confirmed(at)));
     }
 
-    /// Ends the lease, because this Region's copy may be outdated.
+    /// Ends the lease and its extension, because this Region's copy may be outdated.
     pub fn revoke(&self) {
-        self.confirmed.store(None);
+        self.state.store(Arc::default());
     }
 
-    /// Returns the age of the last confirmation; `None` before the first one since the start.
+    /// Accepts the directory for this long from now, or until the next confirmation.
+    pub fn extend(&self, length: Duration) {
+        let now = self.moment();
+        self.state.rcu(|state| state.extended(length, now));
+    }
+
+    /// Returns the state from which a later start continues.
+    #[must_use]
+    pub fn to_store(&self) -> LeaseState {
+        self.state.load().to_store(self.moment())
+    }
+
+    /// Continues a stored state. `same_start` is whether the machine has been running since.
+    pub fn resume(&self, stored: LeaseState, same_start: bool) {
+        self.state.store(Arc::new(stored.resumed(same_start, self.moment())));
+    }
+
+    /// Returns the age of the last confirmation; `None` if there is none that this Region trusts.
     #[must_use]
     pub fn age(&self) -> Option<Duration> {
-        let confirmed = **self.confirmed.load().as_ref()?;
-        let now = self.moment();
-        let elapsed = now.monotonic.saturating_duration_since(confirmed.monotonic);
-        Some(elapsed.max(now.wall.since(confirmed.wall)))
+        self.state.load().confirmed.map(|since| since.age(self.moment()))
+    }
+
+    /// Returns what is left of an operator's extension.
+    #[must_use]
+    pub fn extension_left(&self) -> Option<Duration> {
+        self.state.load().extension_left(self.moment())
     }
 
     /// Returns whether principals of the directory are accepted.
     #[must_use]
     pub fn holds(&self) -> bool {
-        self.age().is_some_and(|age| age <= self.length)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::atomic::{AtomicU64, Ordering};
-
-    #[derive(Debug, Default)]
-    struct Wall(AtomicU64);
-
-    impl Clock for Wall {
-        fn now(&self) -> Timestamp {
-            Timestamp::from_millis(self.0.load(Ordering::Relaxed))
-        }
-    }
-
-    #[test]
-    fn principals_are_refused_before_the_first_confirmation_and_after_the_lease() {
-        let wall = Arc::new(Wall::default());
-        let lease = Lease::new(Duration::from_secs(3_600), Arc::clone(&wall) as Arc<dyn Clock>);
-        assert!(!lease.holds());
-        lease.confirm(lease.moment());
-        assert!(lease.holds());
-        wall.0.store(3_600_000, Ordering::Relaxed);
-        assert!(lease.holds());
-        wall.0.store(3_700_001, Ordering::Relaxed);
-        assert!(!lease.holds());
-        lease.confirm(lease.moment());
-        assert!(lease.holds());
-        lease.revoke();
-        assert!(!lease.holds());
-    }
-
-    #[test]
-    fn setting_a_clock_back_does_not_lengthen_a_lease() {
-        let wall = Arc::new(Wall(AtomicU64::new(10_000)));
-        let lease = Lease::new(Duration::ZERO, Arc::clone(&wall) as Arc<dyn Clock>);
-        let before = lease.moment();
-        wall.0.store(0, Ordering::Relaxed);
-        lease.confirm(before);
-        while before.monotonic == Instant::now() {
-            std::hint::spin_loop();
-        }
-        assert!(!lease.holds());
+        self.state.load().holds(self.length, self.moment())
     }
 }

@@ -61,7 +61,7 @@ pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};
 pub use kms_core::StateFault;
 pub use kms_crypto::SecretAccessKey;
 pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, TokenKey, WebIdentity};
-pub use lease::{Lease, Moment};
+pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};
 pub use operator::{FoundKey, MaterialReports};
 pub use ports::{

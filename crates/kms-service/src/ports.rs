@@ -194,6 +194,12 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
         self.now()
     }
 
+    /// Returns the time since the machine's start. The default counts from its first call, which is enough for tests.
+    fn running(&self) -> Duration {
+        static ORIGIN: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+        ORIGIN.get_or_init(std::time::Instant::now).elapsed()
+    }
+
     /// Returns the earlier time of the two clocks. Irreversible actions wait until it has reached their date.
     fn earliest(&self) -> Timestamp {
         self.now().min(self.steady())

@@ -18,6 +18,7 @@ mod issuers;
 mod kek_rotation;
 mod key_figures;
 mod last_uses;
+mod lease;
 mod local_replicas;
 mod metrics;
 mod missing_material;
@@ -145,8 +146,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()),
     );
     if parts.role == RegionRole::Full {
-        let identities = Arc::clone(&handles.identity.identities);
-        tasks.spawn("identity lease", identities::confirm(handles.control.clone(), identities, stop.clone()));
+        tasks.spawn("identity lease", Arc::clone(&handles.lease).confirm(handles.control.clone(), stop.clone()));
         tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
     }
     let patience = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
@@ -286,6 +286,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
     let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
     let handles = Handles {
+        lease: lease::StoredLease::open(identity.identities.lease(), &store, &control)?,
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
         config: Arc::new(config.clone()).into(),

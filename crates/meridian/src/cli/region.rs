@@ -3,6 +3,8 @@
 mod add;
 mod directory;
 mod inherited;
+mod extend_lease;
+mod held_dates;
 mod list;
 mod members;
 mod node_file;
@@ -44,6 +46,8 @@ Examples:
   meridian region rotate-kek eu-west-1 --destroy-old destroy it as soon as everything is re-wrapped
   meridian region trust eu-west-1                    confirm new keys after the loss of the disk
   meridian region accept-restored                    start a cluster whose directories are all from backups
+  meridian region held-dates eu-west-1               deletions and expiries from a copy of the data directory
+  meridian region extend-lease eu-west-1 --for 8h    accept users and roles during a long outage
 
 The Region KEK wraps all key material in a Region's store. Once the epoch that wrapped a deleted key is
 destroyed, the key cannot be recovered, not even with the disk and the root key. Each Region also rotates by
@@ -104,6 +108,8 @@ enum RegionCommand {
         #[arg(long)]
         yes: bool,
     },
+    ExtendLease(extend_lease::ExtendLeaseArgs),
+    HeldDates(held_dates::HeldDatesArgs),
     /// Begin a new epoch of the Region KEK and wait until everything is re-wrapped.
     RotateKek {
         /// Region.
@@ -145,6 +151,8 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
             let regions = if named.is_empty() { client.regions().cloned().collect() } else { named };
             runtime.block_on(restored::accept(&client, &regions, yes, args.output))
         }
+        RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&client, &extend, args.output)),
+        RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&client, &held, args.output)),
         RegionCommand::RotateKek { region, destroy_old, yes } => {
             let region = client.known(&region)?;
             if destroy_old {

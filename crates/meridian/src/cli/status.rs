@@ -83,6 +83,9 @@ fn audit(status: &StatusResponse) -> String {
 
 /// Formats the age of the last confirmation of the directory of principals, and the length of the lease.
 fn lease(status: &StatusResponse) -> String {
+    if let Some(left) = status.identity_extension_left_ms {
+        return format!("extended, {} left", uptime(left));
+    }
     match (status.identity_lease_ms, status.identity_confirmed_age_ms) {
         (None, _) => "-".to_owned(),
         (Some(length), Some(age)) if status.identity_lease_holds => format!("{} of {}", uptime(age), uptime(length)),
@@ -203,6 +206,8 @@ fn region_json(status: &StatusResponse) -> serde_json::Value {
         "identity_lease_ms": status.identity_lease_ms,
         "identity_confirmed_age_ms": status.identity_confirmed_age_ms,
         "identity_lease_holds": status.identity_lease_holds,
+        "identity_extension_left_ms": status.identity_extension_left_ms,
+        "held_dates": status.held_date_count,
         "doubt": (!status.doubt.is_empty()).then_some(&status.doubt),
         "doubt_reason": (!status.doubt.is_empty()).then_some(&status.doubt_reason),
         "reload_faults": status.reload_faults,

@@ -1,5 +1,7 @@
 //! `meridian.cluster.v1`: the operator's view of this Region and, through it, of the cluster.
 
+mod extend_lease;
+mod held_dates;
 mod key_counts;
 
 use super::recording::Call;
@@ -127,6 +129,8 @@ impl Cluster for ClusterService {
             identity_lease_ms: lease.map(|lease| millis(lease.length())),
             identity_confirmed_age_ms: lease.and_then(|lease| lease.age()).map(millis),
             identity_lease_holds: lease.is_some_and(|lease| lease.holds()),
+            identity_extension_left_ms: lease.and_then(|lease| lease.extension_left()).map(millis),
+            held_date_count: count(handles.service.published().read(|regional, _| regional.held_dates(None).count())),
             accounts: handles.identity.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
             settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
@@ -213,6 +217,27 @@ impl Cluster for ClusterService {
             Err(error) => Err(Status::internal(error.to_string())),
         };
         Call::change("AcceptRestoredStore", Elements::new()).make(&self.handles, request, accept).await
+    }
+
+    async fn extend_lease(
+        &self,
+        request: Request<pb::ExtendLeaseRequest>,
+    ) -> Result<Response<pb::ExtendLeaseResponse>, Status> {
+        extend_lease::extend(&self.handles, request).await
+    }
+
+    async fn list_held_dates(
+        &self,
+        request: Request<pb::ListHeldDatesRequest>,
+    ) -> Result<Response<pb::ListHeldDatesResponse>, Status> {
+        held_dates::list(&self.handles, request.get_ref()).map(Response::new)
+    }
+
+    async fn resolve_held_dates(
+        &self,
+        request: Request<pb::ResolveHeldDatesRequest>,
+    ) -> Result<Response<pb::ResolveHeldDatesResponse>, Status> {
+        held_dates::resolve(&self.handles, request).await
     }
 }
 

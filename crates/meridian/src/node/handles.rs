@@ -7,6 +7,7 @@ use super::catch_up::CaughtUp;
 use super::identities::KnownPrincipals;
 use super::issuers::Issuers;
 use super::kek_rotation::KekRotation;
+use super::lease::StoredLease;
 use super::metrics::CallMetrics;
 use super::missing_material::MissingMaterial;
 use super::peer_addresses::PeerAddresses;
@@ -60,6 +61,8 @@ pub(crate) struct Handles {
     pub(crate) identity: Arc<KnownPrincipals>,
     /// The keys of identity providers.
     pub(crate) issuers: Arc<Issuers>,
+    /// The lease on that directory.
+    pub(crate) lease: Arc<StoredLease>,
     /// Whether this Region has caught up with the control log since the start.
     pub(crate) caught_up: CaughtUp,
     /// Compares the store with the control log.
@@ -94,8 +97,7 @@ impl Handles {
         self.registration.role == RegionRole::Witness
     }
 
-    /// Returns the report of a ready Region. It serves the principals of its file when the lease on the directory is
-    /// over, and its other keys when some lack material.
+    /// Returns the report of a ready Region. It serves its other keys when some lack material.
     pub(crate) fn ready_text(&self) -> String {
         if let Some(doubt) = self.control.doubt() {
             let users = if self.is_witness() { "" } else { ", and users of the directory are refused" };
@@ -109,11 +111,7 @@ impl Handles {
             let reason = "the other Regions do not accept its signatures until an operator confirms its new keys";
             return format!("ready, but {reason}: see `meridian region trust --help`\n");
         }
-        if self.is_witness() || self.identity.identities.lease().holds() {
-            return "ready\n".to_owned();
-        }
-        "ready, but users of the directory are refused: it was not confirmed with a majority of Regions within the lease\n"
-            .to_owned()
+        "ready\n".to_owned()
     }
 
     /// Returns why the Region should not get requests yet; `None` when it is ready.

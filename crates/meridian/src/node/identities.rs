@@ -1,13 +1,12 @@
-//! The directory of principals in this node. It is loaded when the control log changes it and confirmed with the other
-//! Regions. Its secrets are sealed to Regions that lack them, and its session token keys are renewed.
+//! The directory of principals in this node. It is loaded when the control log changes it.
+//! Its secrets are sealed to Regions that lack them, and its session token keys are renewed.
 
 use super::beat;
 use crate::config::Principal;
 use arc_swap::ArcSwap;
 use kms_aws::DuplicateAccessKey;
-use kms_control::ControlNode;
 use kms_core::control::ControlChange;
-use kms_service::{ControlLog as _, Identities, Identity, Keyring, PublishedState, Service, Sessions};
+use kms_service::{Identities, Identity, Keyring, PublishedState, Service, Sessions};
 use kms_types::Partition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -15,13 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Longest wait for one confirmation.
-const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
-/// The lease is confirmed this often within its length, so that a lost answer does not end it.
-const CONFIRMATIONS_PER_LEASE: u32 = 8;
-/// Shortest and longest pause between confirmations.
-const CONFIRM_PAUSE_MIN: Duration = Duration::from_millis(100);
-const CONFIRM_PAUSE_MAX: Duration = Duration::from_secs(10);
 /// Pause between two checks for Regions that lack secrets, and for a session token key that is due.
 const SECRETS_PAUSE: Duration = Duration::from_secs(2);
 
@@ -135,38 +127,6 @@ impl KnownPrincipals {
         self.identities.rebuild(&state, &self.keyring);
         self.warn_of_shared_keys();
         self.principals.forget_outdated();
-    }
-}
-
-/// Confirms the lease until shutdown: asks the leader, who asks a majority, what has been committed, and waits until
-/// that is applied here. While this Region's store is in doubt, nothing is confirmed and what was is revoked.
-pub(crate) async fn confirm(control: ControlNode, identities: Arc<Identities>, shutdown: CancellationToken) {
-    let lease = identities.lease();
-    let pause = (lease.length() / CONFIRMATIONS_PER_LEASE).clamp(CONFIRM_PAUSE_MIN, CONFIRM_PAUSE_MAX);
-    loop {
-        let asked = lease.moment();
-        let answered = tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = control.doubted(), if lease.age().is_some() => {
-                lease.revoke();
-                continue;
-            }
-            answered = control.read_barrier(CONFIRM_TIMEOUT) => answered,
-        };
-        let confirmed = answered.is_ok() && control.is_undoubted();
-        match answered {
-            Ok(_) if confirmed => lease.confirm(asked),
-            Ok(_) => {
-                tracing::debug!("the directory of principals is not confirmed while this Region's store is in doubt")
-            }
-            Err(error) => tracing::debug!(%error, "the directory of principals was not confirmed"),
-        }
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = control.doubted(), if lease.age().is_some() => lease.revoke(),
-            // A failed confirmation is repeated soon: a Region that starts or returns waits for it.
-            () = tokio::time::sleep(if confirmed { pause } else { CONFIRM_PAUSE_MIN }) => {}
-        }
     }
 }
 

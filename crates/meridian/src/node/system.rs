@@ -26,7 +26,7 @@ pub(crate) struct SystemClock {
 }
 
 /// Identifies one start of the machine; zero when the kernel reports none.
-type StartId = [u8; 16];
+pub(super) type StartId = [u8; 16];
 
 impl SystemClock {
     /// Continues the steady clock of a store. `members` is the number of members of the cluster.
@@ -89,6 +89,10 @@ impl Clock for SystemClock {
     fn steady(&self) -> Timestamp {
         self.steady.lock().read(reading()).unwrap_or_default()
     }
+
+    fn running(&self) -> Duration {
+        running()
+    }
 }
 
 /// Returns whether the first mark is recent and leads to the same time as the second.
@@ -118,14 +122,17 @@ fn wall() -> Timestamp {
     Timestamp::from_millis(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Reads both clocks of the machine. `CLOCK_BOOTTIME` also counts while the machine is suspended, `CLOCK_MONOTONIC`
-/// doesn't.
 fn reading() -> Reading {
-    let running = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Reading { wall: wall(), running: Duration::try_from(running).unwrap_or_default() }
+    Reading { wall: wall(), running: running() }
 }
 
-fn start_id() -> StartId {
+/// Returns the time since the machine's start. `CLOCK_BOOTTIME` also counts while the machine is suspended,
+/// `CLOCK_MONOTONIC` doesn't.
+fn running() -> Duration {
+    Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).unwrap_or_default()
+}
+
+pub(super) fn start_id() -> StartId {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     uuid::Uuid::parse_str(text.trim()).map(uuid::Uuid::into_bytes).unwrap_or_default()
 }

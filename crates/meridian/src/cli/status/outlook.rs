@@ -30,6 +30,8 @@ pub(super) struct Outlook {
     reload_faults: Vec<String>,
     /// Sentences about Regions that came with an empty store.
     stores_lost: Vec<String>,
+    /// Sentences about dates from a copy of a data directory.
+    held_dates: Vec<String>,
     /// Sentences about the last backups.
     backups: Vec<String>,
     /// How far each Region has come that receives a snapshot of the control log, in words.
@@ -57,6 +59,7 @@ impl Outlook {
             clocks: clock_differences::sentences(answered.iter().copied()),
             unconfirmed: of_regions(&|status| status.identity_lease_ms.is_some() && !status.identity_lease_holds),
             reload_faults: answered.iter().flat_map(|status| reload_faults(status)).collect(),
+            held_dates: answered.iter().filter_map(|status| held_dates(status)).collect(),
             stores_lost: answered.iter().filter_map(|status| store_lost(status)).collect(),
             backups: answered.iter().filter_map(|status| last_backup(status)).collect(),
             receiving: answered.iter().filter_map(|status| receiving(status)).collect(),
@@ -98,13 +101,13 @@ impl Outlook {
         if !self.unconfirmed.is_empty() {
             sentences.push(format!(
                 "The directory of principals was not confirmed within the lease in {}: its users are refused there; \
-                 principals of the principals file are served.",
+                 principals of the principals file are served. See `meridian region extend-lease --help`.",
                 self.unconfirmed.join(", ")
             ));
         }
         sentences.extend(self.clocks.iter().cloned());
         sentences.extend(self.reload_faults.iter().cloned());
-        sentences.extend(self.stores_lost.iter().cloned());
+        sentences.extend(self.stores_lost.iter().chain(&self.held_dates).cloned());
         if let Some((level, latest)) = self.unfinished_upgrade {
             sentences.push(format!(
                 "The upgrade is not finished: format level {level} is in force, and {latest} is the latest. See `meridian \
@@ -177,6 +180,16 @@ fn doubt(status: &StatusResponse) -> String {
         ),
         _ => format!("{region} takes no part in elections: {reason}."),
     }
+}
+
+fn held_dates(status: &StatusResponse) -> Option<String> {
+    let (region, count) = (&status.region, status.held_date_count);
+    (count > 0).then(|| {
+        format!(
+            "{region} was started from a copy of its data directory and holds {count} deletion or expiry dates, which \
+             destroy nothing: see `meridian region held-dates {region}`."
+        )
+    })
 }
 
 #[cfg(test)]

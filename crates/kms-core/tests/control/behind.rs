@@ -1,0 +1,280 @@
+//! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
+
+use super::*;
+use kms_core::behind::Baseline;
+use kms_core::control::{FormatLevel, OfferImportedMaterial, ReportDestroyed};
+use kms_core::reconcile::{Place, Task};
+use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Resolution, RestoreKey};
+use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
+
+/// A time after every date of these tests.
+const LATE: Timestamp = Timestamp::from_millis(1_000);
+
+fn single() -> KeyId {
+    KeyId::single_region([1; 16])
+}
+
+/// The Region `a()`, which is the primary of `key()`, and the control log.
+struct Site {
+    log: Log,
+    state: RegionalState,
+}
+
+/// A copy of the Region's store.
+type Copy = (RegionalState, ControlState);
+
+impl Site {
+    /// Creates `key()` and `single()`, both with material 1.
+    fn new(origin: Origin) -> Self {
+        let mut site = Self { log: Log { state: ControlState::default(), now: 0 }, state: RegionalState::default() };
+        site.log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
+        for region in [a(), b()] {
+            let body =
+                RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
+            site.log.does(&region, ControlBody::RegisterRegion(body));
+        }
+        let ControlBody::CreateKeySet(body) = create(KeySpec::SymmetricDefault) else { unreachable!() };
+        let (account, spec, usage, is_generated) = (body.account, body.spec, body.usage, origin == Origin::AwsKms);
+        let first = body.first.clone().filter(|_| is_generated);
+        site.log.does(&a(), ControlBody::CreateKeySet(CreateKeySet { origin, first, ..body }));
+        site.does(RegionalBody::CreateKey(Box::new(CreateKey {
+            key_id: single(),
+            account,
+            spec,
+            usage,
+            origin,
+            description: String::new(),
+            policy: String::new(),
+            policy_names: NameEpoch::FIRST,
+            tags: BTreeMap::new(),
+            material: is_generated.then(wrapped),
+        })));
+        if !is_generated {
+            let offer = OfferImportedMaterial {
+                key_id: key(),
+                expected_epoch: 1,
+                material_id: material(1),
+                description: String::new(),
+            };
+            site.log.does(&a(), ControlBody::OfferImportedMaterial(offer));
+            site.settle();
+            site.does(import(key(), None));
+            site.does(import_as(single(), ImportType::NewKeyMaterial, None));
+        }
+        site
+    }
+
+    fn task(&self, knowledge: Knowledge) -> Option<Task> {
+        let (region, control, regional) = (&a(), &self.log.state, &self.state);
+        let (day, default_policy) = (DayLength::default(), &|_: &_| "default".to_owned());
+        Place { region, control, regional, knowledge, has_sealing_key: true, latest: LATE, day, default_policy }
+            .next_task(&key())
+    }
+
+    fn settle(&mut self) {
+        while let Some(task) = self.task(Knowledge::Current) {
+            match task {
+                Task::Submit(body) | Task::SubmitOnceCertain(body) => edit(&mut self.state, body),
+                Task::Propose(body) => drop(self.log.does(&a(), body)),
+                Task::Install(install) => edit(&mut self.state, install.command(vec![wrapped()]).unwrap()),
+                other => unreachable!("{other:?}"),
+            }
+        }
+        self.state.check_invariants().unwrap();
+    }
+
+    #[track_caller]
+    fn does(&mut self, body: RegionalBody) {
+        edit(&mut self.state, body);
+        self.settle();
+    }
+
+    fn copy(&self) -> Copy {
+        (self.state.clone(), self.log.state.clone())
+    }
+
+    /// Starts from a copy, answers requests without a majority, and then catches up.
+    fn start(&mut self, (regional, control): &Copy, is_copy: bool, requests: Vec<RegionalBody>) {
+        let baseline = Baseline::take(&a(), regional, control, false);
+        self.state = regional.clone();
+        requests.into_iter().for_each(|body| edit(&mut self.state, body));
+        assert_eq!(self.due(Knowledge::MayBeBehind), []);
+        assert!(matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait)));
+        for body in baseline.corrections(&self.state, &self.log.state, is_copy) {
+            edit(&mut self.state, body);
+        }
+        assert_eq!(baseline.corrections(&self.state, &self.log.state, is_copy), []);
+        self.settle();
+    }
+
+    fn due(&self, knowledge: Knowledge) -> Vec<Due> {
+        due(&a(), &self.state, &self.log.state, knowledge, LATE, 10)
+    }
+
+    fn is_done_late(&mut self, body: RegionalBody) -> bool {
+        self.state.apply(&RegionalCommand { at: LATE, body }).outcome == RegionalOutcome::Done
+    }
+
+    fn resolve(&mut self, resolution: Resolution) {
+        self.does(RegionalBody::ResolveDates(self.state.held_dates(None).copied().collect(), resolution));
+        assert_eq!(self.state.held_dates(None).count(), 0);
+    }
+
+    fn record(&self, key_id: KeyId) -> &KeyRecord {
+        self.state.key(&key_id).unwrap()
+    }
+
+    fn states(&self) -> [KeyState; 2] {
+        [single(), key()].map(|key_id| self.record(key_id).state_at(LATE))
+    }
+
+    fn destroy_single(&mut self) {
+        self.does(delete(single(), Some(50)));
+        assert!(self.is_done_late(RegionalBody::DestroyKey(single())));
+        self.log.does(&a(), ControlBody::ReportDestroyed(ReportDestroyed([single()].into())));
+    }
+}
+
+fn wrapped() -> NewMaterial {
+    NewMaterial { material_id: material(1), wrapped: vec![1] }
+}
+
+fn import(key_id: KeyId, expiry: Option<u64>) -> RegionalBody {
+    import_as(key_id, ImportType::ExistingKeyMaterial, expiry)
+}
+
+fn import_as(key_id: KeyId, import_type: ImportType, expiry: Option<u64>) -> RegionalBody {
+    let body =
+        ImportMaterial { key_id, material: wrapped(), import_type, expires_at: expiry.map(at), description: None };
+    RegionalBody::ImportMaterial(Box::new(body))
+}
+
+fn delete(key_id: KeyId, date: Option<u64>) -> RegionalBody {
+    RegionalBody::ScheduleDeletion(ScheduleDeletion { key_id, window_days: 7, deletion_date: date.map(at) })
+}
+
+fn policy(text: &str) -> RegionalBody {
+    RegionalBody::PutKeyPolicy(key(), text.to_owned(), NameEpoch::FIRST)
+}
+
+#[test]
+fn the_deletion_dates_of_a_copy_destroy_nothing_until_owner_or_operator_decides() {
+    let mut site = Site::new(Origin::AwsKms);
+    [single(), key()].into_iter().for_each(|key_id| site.does(delete(key_id, Some(50))));
+    let (copy, both) = (site.copy(), [Due::DestroyKey(single()), Due::DeleteKeySet(key())]);
+    site.start(&copy, false, Vec::new());
+    assert_eq!(site.due(Knowledge::Current), both, "a restart changes nothing");
+
+    site.start(&copy, true, Vec::new());
+    site.start(&site.copy(), false, Vec::new());
+    assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingDeletion; 2]));
+    assert!(
+        !site.is_done_late(RegionalBody::DestroyKey(single()))
+            && !site.is_done_late(RegionalBody::BeginDeletion(key()))
+    );
+    assert!(site.is_done_late(RegionalBody::CancelDeletion(single())));
+    site.does(delete(single(), Some(50)));
+    assert_eq!(site.due(Knowledge::Current), both[..1], "the owner has decided again");
+    site.resolve(Resolution::Apply);
+    assert_eq!(site.due(Knowledge::Current), both);
+
+    site.start(&copy, true, Vec::new());
+    site.resolve(Resolution::Discard);
+    assert_eq!(site.states(), [KeyState::Disabled; 2]);
+}
+
+#[test]
+fn a_primary_in_a_copy_starts_no_waiting_period_when_its_replicas_are_gone() {
+    let mut site = Site::new(Origin::AwsKms);
+    site.log.replicate();
+    site.does(delete(key(), None));
+    let copy = site.copy();
+    site.does(RegionalBody::CancelDeletion(key()));
+    site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
+    site.start(&copy, true, Vec::new());
+    assert_eq!(site.record(key()).state(), KeyState::PendingReplicaDeletion);
+    site.resolve(Resolution::Apply);
+    assert_eq!(site.record(key()).state(), KeyState::PendingDeletion);
+}
+
+#[test]
+fn material_that_has_expired_by_the_date_of_a_copy_is_kept_but_unusable() {
+    let mut site = Site::new(Origin::External);
+    [single(), key()].into_iter().for_each(|key_id| site.does(import(key_id, Some(50))));
+    site.start(&site.copy(), true, Vec::new());
+    assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingImport; 2]));
+    assert!(!site.is_done_late(RegionalBody::ExpireMaterial { key_id: single(), material_id: material(1) }));
+    site.does(import(single(), Some(60)));
+    assert_eq!(site.due(Knowledge::Current), [Due::ExpireMaterial { key_id: single(), material_id: material(1) }]);
+    site.resolve(Resolution::Discard);
+    assert_eq!(site.states(), [KeyState::PendingImport, KeyState::Enabled]);
+}
+
+#[test]
+fn a_copy_withholds_imported_material_that_was_deleted_since() {
+    let mut site = Site::new(Origin::External);
+    let copy = site.copy();
+    site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
+    site.start(&copy, true, Vec::new());
+    assert_eq!(site.record(key()).state_at(LATE), KeyState::PendingImport);
+    assert!(site.record(key()).has_material(&material(1)) && site.due(Knowledge::Current).is_empty());
+}
+
+#[test]
+fn a_copy_drops_destroyed_keys_but_none_that_an_operator_has_brought_back() {
+    let mut site = Site::new(Origin::AwsKms);
+    let (copy, record) = (site.copy(), site.record(single()).clone());
+    site.destroy_single();
+    site.log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
+    site.start(&copy, false, Vec::new());
+    assert_eq!(site.state.key_count(), 0, "the record is evidence enough");
+
+    let (materials, aliases, grants) = (vec![wrapped()], Vec::new(), Vec::new());
+    let body = RestoreKey { record, materials, aliases, grants, last_use: None, complete: true };
+    site.does(RegionalBody::RestoreKey(Box::new(body)));
+    let brought_back = site.copy();
+    site.start(&brought_back, true, Vec::new());
+    assert_eq!(site.state.key_count(), 1);
+    site.destroy_single();
+    site.start(&brought_back, true, Vec::new());
+    assert_eq!(site.state.key_count(), 0);
+}
+
+#[test]
+fn a_copy_takes_later_properties_from_the_control_log_and_keeps_its_own_later_ones() {
+    for origin in [Origin::AwsKms, Origin::External] {
+        let mut site = Site::new(origin);
+        // Changed without a majority.
+        edit(&mut site.state, policy("unkept"));
+        let copy = site.copy();
+        site.start(&copy, true, Vec::new());
+        assert_eq!(&*site.record(key()).policy, "unkept");
+
+        site.does(policy("strict"));
+        site.does(RegionalBody::SetDescription(key(), "earlier".to_owned()));
+        site.does(RegionalBody::DisableKey(key()));
+        site.start(&copy, true, vec![RegionalBody::SetDescription(key(), "later".to_owned())]);
+        let record = site.record(key());
+        assert_eq!(
+            (&*record.policy, record.description.as_str(), record.state()),
+            ("strict", "later", KeyState::Disabled)
+        );
+    }
+}
+
+#[test]
+fn a_key_has_its_last_policy_and_state_after_any_number_of_lost_disks() {
+    for origin in [Origin::AwsKms, Origin::External] {
+        let mut site = Site::new(origin);
+        site.does(policy("strict"));
+        site.does(RegionalBody::DisableKey(key()));
+        for _loss in 0..3 {
+            site.start(&Copy::default(), true, Vec::new());
+        }
+        if origin == Origin::External {
+            assert_eq!(site.record(key()).state(), KeyState::PendingImport);
+            site.does(import(key(), None));
+        }
+        assert_eq!((&*site.record(key()).policy, site.record(key()).state()), ("strict", KeyState::Disabled));
+    }
+}
