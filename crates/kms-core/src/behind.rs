@@ -24,6 +24,34 @@ pub enum Knowledge {
     Current,
 }
 
+/// A property of a multi-Region key of which the control log keeps a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "each is the property of the same name")]
+pub enum Property {
+    Policy,
+    Description,
+    Tags,
+    State,
+}
+
+impl Property {
+    /// Returns the property that a caller's command sets. A Region that may be behind stores this with the change, for
+    /// [`Baseline::keep`].
+    #[must_use]
+    pub fn set_by(body: &RegionalBody) -> Option<(KeyId, Self)> {
+        use RegionalBody as Body;
+        let (key_id, property) = match body {
+            Body::PutKeyPolicy(key_id, ..) => (key_id, Self::Policy),
+            Body::SetDescription(key_id, _) => (key_id, Self::Description),
+            Body::Tag(key_id, _) | Body::Untag(key_id, _) => (key_id, Self::Tags),
+            Body::EnableKey(key_id) | Body::DisableKey(key_id) | Body::CancelDeletion(key_id) => (key_id, Self::State),
+            Body::ScheduleDeletion(body) => (&body.key_id, Self::State),
+            _ => return None,
+        };
+        key_id.is_multi_region().then_some((*key_id, property))
+    }
+}
+
 /// What a Region's store had at its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Baseline {
@@ -36,6 +64,8 @@ pub struct Baseline {
     /// The keys that had returned from a backup.
     restored: BTreeSet<KeyId>,
     store_lost_at: Option<Timestamp>,
+    /// Properties that callers have set while the Region may have been behind.
+    set_by_callers: BTreeSet<(KeyId, Property)>,
 }
 
 impl Baseline {
@@ -54,7 +84,14 @@ impl Baseline {
             destructions: known.cloned().collect(),
             restored: regional.restored_keys().copied().collect(),
             store_lost_at: store_lost_at(region, control),
+            set_by_callers: BTreeSet::new(),
         }
+    }
+
+    /// Excludes properties from the corrections, because callers have set them since the last review. The states alone
+    /// do not show that after a restart, or if the caller has set the value that the copy had.
+    pub fn keep(&mut self, set_by_callers: impl IntoIterator<Item = (KeyId, Property)>) {
+        self.set_by_callers.extend(set_by_callers);
     }
 
     /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
@@ -75,6 +112,7 @@ impl Baseline {
                 commands.push(RegionalBody::DestroyReplica { key_id, created_at: record.created_at });
             } else if is_copy {
                 let adoption = self.adoption(copied, set_then.as_deref(), control);
+                let adoption = adoption.map(|adoption| self.without_kept(adoption));
                 let adoption = adoption.filter(|adoption| adoption.applied_to(record).is_some());
                 commands.extend(adoption.map(|adoption| RegionalBody::AdoptProperties(Box::new(adoption))));
                 commands.extend(self.removed_imports(copied, set_then.as_deref(), record, control));
@@ -120,6 +158,22 @@ impl Baseline {
         let is_storable = now.enabled || !copied.lacks_import() || control.format_level() >= FormatLevel::COPIES;
         let enabled = (now.enabled != then.enabled && is_storable).then_some(now.enabled);
         Some(Adoption { copied: Arc::clone(copied), properties, enabled })
+    }
+
+    fn without_kept(&self, mut adoption: Adoption) -> Adoption {
+        let (copied, later) = (&adoption.copied, &mut adoption.properties);
+        let of_key = (copied.key_id, Property::Policy)..=(copied.key_id, Property::State);
+        for (_, property) in self.set_by_callers.range(of_key) {
+            match property {
+                Property::Policy => {
+                    (later.policy, later.policy_names) = (copied.policy.to_string(), copied.policy_names)
+                }
+                Property::Description => later.description.clone_from(&copied.description),
+                Property::Tags => later.tags.clone_from(&copied.tags),
+                Property::State => adoption.enabled = None,
+            }
+        }
+        adoption
     }
 
     /// Withholds imported material whose removal the Region has reported since the copy. A Region also reports that

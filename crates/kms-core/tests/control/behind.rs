@@ -1,10 +1,10 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
 use super::*;
-use kms_core::behind::Baseline;
+use kms_core::behind::{Baseline, Property};
 use kms_core::control::{FormatLevel, OfferImportedMaterial, ReportDestroyed};
 use kms_core::reconcile::{Place, Task};
-use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Resolution, RestoreKey};
+use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Resolution, Restoration, RestoreKey};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
 
 /// A time after every date of these tests.
@@ -95,7 +95,8 @@ impl Site {
 
     /// Starts from a copy, answers requests without a majority, and then catches up.
     fn start(&mut self, (regional, control): &Copy, is_copy: bool, requests: Vec<RegionalBody>) {
-        let baseline = Baseline::take(&a(), regional, control, false);
+        let mut baseline = Baseline::take(&a(), regional, control, false);
+        baseline.keep(requests.iter().filter_map(Property::set_by));
         self.state = regional.clone();
         requests.into_iter().for_each(|body| edit(&mut self.state, body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);
@@ -229,8 +230,8 @@ fn a_copy_drops_destroyed_keys_but_none_that_an_operator_has_brought_back() {
     site.start(&copy, false, Vec::new());
     assert_eq!(site.state.key_count(), 0, "the record is evidence enough");
 
-    let (materials, aliases, grants) = (vec![wrapped()], Vec::new(), Vec::new());
-    let body = RestoreKey { record, materials, aliases, grants, last_use: None, complete: true };
+    let restoration = Some(Restoration { complete: true, backups: Vec::new() });
+    let body = RestoreKey { materials: vec![wrapped()], restoration, ..RestoreKey::unchanged(None, None, &record) };
     site.does(RegionalBody::RestoreKey(Box::new(body)));
     let brought_back = site.copy();
     site.start(&brought_back, true, Vec::new());
@@ -260,6 +261,18 @@ fn a_copy_takes_later_properties_from_the_control_log_and_keeps_its_own_later_on
             ("strict", "later", KeyState::Disabled)
         );
     }
+}
+
+#[test]
+fn a_caller_who_sets_what_a_copy_has_already_is_not_overruled_by_the_control_log() {
+    let mut site = Site::new(Origin::AwsKms);
+    let withdrawal = vec![policy("strict"), RegionalBody::DisableKey(key())];
+    withdrawal.iter().for_each(|body| site.does(body.clone()));
+    let copy = site.copy();
+    site.does(policy("open"));
+    site.does(RegionalBody::EnableKey(key()));
+    site.start(&copy, true, withdrawal);
+    assert_eq!((&*site.record(key()).policy, site.record(key()).state()), ("strict", KeyState::Disabled));
 }
 
 #[test]

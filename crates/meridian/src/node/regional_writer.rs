@@ -199,6 +199,7 @@ impl Writer {
                     continue;
                 }
             };
+            rows.extend(super::review::changed::row(&self.published, &command.body, &applied.outcome));
             let deleted = deleted.filter(|it| applied.changes.contains(&RegionalChange::DeleteKey(it.key_id)));
             let deleted = deleted.map(|it| it.row()).map(|(key, value)| Row { key, value: Some(value) });
             for row in changed_rows.into_iter().chain(deleted) {

@@ -3,6 +3,8 @@
 //! Evidence of a copy comes from the marker file and from other members (`kms-control`), and from the control log: it
 //! has a checkpoint of this Region's audit log that this store has not signed.
 
+pub(super) mod changed;
+
 use super::handles::Handles;
 use super::{beat, reconciler};
 use crate::blocking;
@@ -75,7 +77,12 @@ impl Review {
     async fn complete(&self, handles: &Handles, signed: Option<&[AuditHead]>) -> anyhow::Result<()> {
         let control = &handles.control;
         control.asked().await;
-        let baseline = self.baseline.lock().clone();
+        let store = Arc::clone(&self.store);
+        let set_by_callers = blocking::spawn(move || changed::read(store.as_ref())).await??;
+        let baseline = self.baseline.lock().as_mut().map(|baseline| {
+            Arc::make_mut(baseline).keep(set_by_callers);
+            Arc::clone(baseline)
+        });
         let Some(baseline) = baseline.filter(|_| control.doubt() != Some(Doubt::StateDiffers)) else { return Ok(()) };
         let last = control.state().checkpoints(self.published.region()).last().map(|checkpoint| checkpoint.head());
         let is_marked = control.is_copy()?;
@@ -93,15 +100,15 @@ impl Review {
         if is_marked {
             control.forget_copy().await?;
         }
-        let (store, mut batch) = (Arc::clone(&self.store), WriteBatch::new());
-        batch.remove(UNREVIEWED);
-        blocking::spawn(move || store.write_durably(Keyspace::Node, batch)).await??;
         *self.baseline.lock() = None;
         self.published.set_knowledge(Knowledge::Current);
         handles.pending.add(reconciler::all_multi_region_keys(&self.published));
         handles.pending.note_changed([]);
         tracing::info!(corrections, "the store was compared with the control log");
-        Ok(())
+        let (store, mut batch) = (Arc::clone(&self.store), WriteBatch::new());
+        batch.remove(UNREVIEWED);
+        let removed = move || changed::remove(store.as_ref()).and_then(|()| store.write_durably(Keyspace::Node, batch));
+        Ok(blocking::spawn(removed).await??)
     }
 
     /// Completes the review as soon as a majority answers, and begins another one at later evidence. Never returns.
