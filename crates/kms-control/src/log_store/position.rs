@@ -26,6 +26,13 @@ pub(crate) struct Position {
 }
 
 impl Position {
+    /// Returns what a leader's report of a member's log proves. Only an entry of the leader itself shows that the member
+    /// has stored the committed vote. Leaders of earlier versions report that vote with older entries too.
+    pub(crate) fn proven(mut self) -> Self {
+        self.vote.committed &= self.last.is_some_and(|last| last.leader_id == self.vote.leader_id);
+        self
+    }
+
     pub(crate) fn to_pb(self) -> pb::Position {
         pb::Position {
             incarnation: self.incarnation,
@@ -127,6 +134,15 @@ mod tests {
         assert!(Position { last: None, ..at(0, 2, 1) } < at(0, 2, 1));
         assert_eq!(further(None, Some(at(0, 1, 1))), Some(at(0, 1, 1)));
         assert_eq!(further(Some(at(0, 2, 1)), Some(at(0, 1, 1))), Some(at(0, 2, 1)));
+    }
+
+    #[test]
+    fn a_member_that_has_only_voted_is_not_behind_what_the_winner_knows_of_it() {
+        let voter = Position { incarnation: 0, vote: Vote::new(2, 3), last: Some(log_id(1, 1, 9)) };
+        let known = Position { vote: Vote::new_committed(2, 3), ..voter };
+        assert_eq!(known.proven(), voter);
+        let acknowledged = Position { last: Some(log_id(2, 3, 10)), ..known };
+        assert_eq!(acknowledged.proven(), acknowledged);
     }
 
     #[test]

@@ -176,8 +176,8 @@ impl Inner {
         // Read after the other member's answer, so that a log that has grown since is never behind it. This node also
         // reports its position at the start, which may include entries that the leader has removed since.
         let own = further(self.log.position()?, self.position_at_start);
-        // Earlier versions report a vote of term 0 that they have not stored.
-        if own < Some(seen) && seen.vote.leader_id.term > 0 && self.joining.standing().doubt().is_none() {
+        // Earlier versions also report positions that no store has had: unproven ones, and votes of term 0.
+        if own < Some(seen.proven()) && seen.vote.leader_id.term > 0 && self.joining.standing().doubt().is_none() {
             self.log.set_copy(true)?;
             tracing::error!(
                 ?seen,

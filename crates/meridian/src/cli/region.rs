@@ -2,9 +2,9 @@
 
 mod add;
 mod directory;
-mod inherited;
 mod extend_lease;
 mod held_dates;
+mod inherited;
 mod list;
 mod members;
 mod node_file;

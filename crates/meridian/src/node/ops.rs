@@ -54,15 +54,15 @@ fn answer(handles: &Handles, request: &Request<Incoming>) -> Response<Full<Bytes
         "/metrics" if is_read => text(StatusCode::OK, metrics::scrape(handles)),
         "/healthz" if is_read => text(StatusCode::OK, "ok\n".into()),
         "/readyz" if is_read => {
-let ready = match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {
-            (Some(reason), _) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-            (None, Some(Doubt::Outvoted(reason))) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-            (None, Some(Doubt::Unclear(reason))) => (StatusCode::OK, format!("ready, but {reason}\n")),
-            (None, None) => (StatusCode::OK, handles.ready_text()),
-        };
-let (status, body) = super::lease::report(handles, request.uri().query(), ready);
-text(status, body)
-}
+            let ready = match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {
+                (Some(reason), _) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+                (None, Some(Doubt::Outvoted(reason))) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+                (None, Some(Doubt::Unclear(reason))) => (StatusCode::OK, format!("ready, but {reason}\n")),
+                (None, None) => (StatusCode::OK, handles.ready_text()),
+            };
+            let (status, body) = super::lease::report(handles, request.uri().query(), ready);
+            text(status, body)
+        }
         _ => text(StatusCode::NOT_FOUND, "try /metrics, /healthz or /readyz\n".into()),
     }
 }

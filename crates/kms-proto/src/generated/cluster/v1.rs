@@ -66,12 +66,18 @@ pub struct StatusResponse {
     /// How long this Region accepts principals of the directory without confirmation by a majority. Absent on a witness.
     #[prost(uint64, optional, tag = "32")]
     pub identity_lease_ms: ::core::option::Option<u64>,
-    /// Time since a majority last confirmed the directory; absent if none has since the start.
+    /// Time since a majority last confirmed the directory; absent if the Region trusts no confirmation.
     #[prost(uint64, optional, tag = "33")]
     pub identity_confirmed_age_ms: ::core::option::Option<u64>,
     /// Whether principals of the directory are currently accepted.
     #[prost(bool, tag = "34")]
     pub identity_lease_holds: bool,
+    /// What is left of an operator's extension of the lease; absent without one.
+    #[prost(uint64, optional, tag = "35")]
+    pub identity_extension_left_ms: ::core::option::Option<u64>,
+    /// Deletion and expiry dates from a copy of the data directory, which wait for a decision; see ListHeldDates.
+    #[prost(uint64, tag = "36")]
+    pub held_date_count: u64,
     /// Whether audit records can be written: "writing", "full", "exhausted" or "device-failed".
     #[prost(string, tag = "40")]
     pub audit_state: ::prost::alloc::string::String,
@@ -317,6 +323,55 @@ pub struct SyncResponse {
     pub applied_index: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendLeaseRequest {
+    /// Counted from now, at most 7 days. Replaces an earlier extension; zero ends it.
+    #[prost(uint64, tag = "1")]
+    pub duration_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExtendLeaseResponse {
+    /// When the extension ends, by the Region's wall clock. It ends earlier when a majority confirms the directory.
+    #[prost(uint64, tag = "1")]
+    pub ends_at_ms: u64,
+}
+/// The scheduled deletion of a key, or the expiry of imported material.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldDate {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// The material that expires; empty for the deletion of the key.
+    #[prost(string, tag = "2")]
+    pub material_id: ::prost::alloc::string::String,
+    /// Absent for the deletion of a primary key that waits for its replicas.
+    #[prost(uint64, optional, tag = "3")]
+    pub at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListHeldDatesRequest {
+    /// The last date of the previous page.
+    #[prost(message, optional, tag = "1")]
+    pub after: ::core::option::Option<HeldDate>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListHeldDatesResponse {
+    /// At most 100.
+    #[prost(message, repeated, tag = "1")]
+    pub dates: ::prost::alloc::vec::Vec<HeldDate>,
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveHeldDatesRequest {
+    /// At most 100.
+    #[prost(message, repeated, tag = "1")]
+    pub dates: ::prost::alloc::vec::Vec<HeldDate>,
+    /// True lets the dates take effect. False cancels the deletions and removes the expiry of the material.
+    #[prost(bool, tag = "2")]
+    pub apply: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveHeldDatesResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptRestoredRequest {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcceptRestoredResponse {
@@ -373,6 +428,24 @@ pub mod cluster_client {
         ) -> rpc::Reply<'_, super::AcceptRestoredResponse> {
             self.0.unary("/meridian.cluster.v1.Cluster/AcceptRestored", request)
         }
+        pub fn extend_lease(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExtendLeaseRequest>,
+        ) -> rpc::Reply<'_, super::ExtendLeaseResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/ExtendLease", request)
+        }
+        pub fn list_held_dates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListHeldDatesRequest>,
+        ) -> rpc::Reply<'_, super::ListHeldDatesResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/ListHeldDates", request)
+        }
+        pub fn resolve_held_dates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveHeldDatesRequest>,
+        ) -> rpc::Reply<'_, super::ResolveHeldDatesResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/ResolveHeldDates", request)
+        }
     }
 }
 pub mod cluster_server {
@@ -403,6 +476,18 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::AcceptRestoredRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::AcceptRestoredResponse>>> + Send;
+        fn extend_lease(
+            &self,
+            request: tonic::Request<super::ExtendLeaseRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ExtendLeaseResponse>>> + Send;
+        fn list_held_dates(
+            &self,
+            request: tonic::Request<super::ListHeldDatesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListHeldDatesResponse>>> + Send;
+        fn resolve_held_dates(
+            &self,
+            request: tonic::Request<super::ResolveHeldDatesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ResolveHeldDatesResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Cluster>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -421,6 +506,15 @@ pub mod cluster_server {
                 "/meridian.cluster.v1.Cluster/Sync" => call.unary(it, |it, request| Box::pin(it.sync(request))),
                 "/meridian.cluster.v1.Cluster/AcceptRestored" => {
                     call.unary(it, |it, request| Box::pin(it.accept_restored(request)))
+                }
+                "/meridian.cluster.v1.Cluster/ExtendLease" => {
+                    call.unary(it, |it, request| Box::pin(it.extend_lease(request)))
+                }
+                "/meridian.cluster.v1.Cluster/ListHeldDates" => {
+                    call.unary(it, |it, request| Box::pin(it.list_held_dates(request)))
+                }
+                "/meridian.cluster.v1.Cluster/ResolveHeldDates" => {
+                    call.unary(it, |it, request| Box::pin(it.resolve_held_dates(request)))
                 }
 
                 _ => rpc::unknown_method(),
