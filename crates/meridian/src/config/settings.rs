@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// Sections and keys that belong to one node. Every other key is passed on, so a new one needs no entry here.
-const OWN: [&str; 18] = [
+/// Sections and keys that belong to one node. Every other key is passed on to new nodes.
+const OWN: [&str; 19] = [
     "region",
     "partition",
     "cluster_id",
@@ -23,6 +23,7 @@ const OWN: [&str; 18] = [
     "api.listen",
     "api.cert",
     "api.key",
+    "api.url",
     "grpc",
     "ops",
     "tls",
@@ -130,7 +131,10 @@ pub(crate) fn file_names<'a>(key: &str, value: &'a mut Value) -> Vec<&'a mut Str
     let named: Vec<&mut Value> = match (key, value) {
         ("backup.recipient", file) => vec![file],
         ("attestation.roots", Value::Array(files)) => files.iter_mut().collect(),
-        ("sts.oidc_issuers", Value::Array(issuers)) => issuers.iter_mut().filter_map(|it| it.get_mut("keys")).collect(),
+        ("sts.oidc_issuers", Value::Array(issuers)) => {
+            let values = issuers.iter_mut().filter_map(Value::as_table_mut).flat_map(|issuer| issuer.iter_mut());
+            values.filter(|(key, _)| matches!(key.as_str(), "keys" | "ca")).map(|(_, file)| file).collect()
+        }
         _ => Vec::new(),
     };
     named.into_iter().filter_map(|value| if let Value::String(name) = value { Some(name) } else { None }).collect()
@@ -199,6 +203,13 @@ mod tests {
         let compared = |more| config(more, Path::new(".")).compared();
         assert_eq!(compared("[identity]\nlease = '60m'\n"), compared(""));
         assert_eq!(compared("[identity]\nlease = '90s'\n")["identity.lease"], "90s");
+    }
+
+    #[test]
+    fn an_endpoint_is_not_passed_on_but_the_authority_of_an_issuer_is() {
+        assert!(!Setting::is_passed_on("api.url") && Setting::is_passed_on("api.forward"));
+        let mut issuers: Value = "[{ url = 'https://idp.example', fetch = true, ca = 'ca.pem' }]".parse().unwrap();
+        assert_eq!(file_names("sts.oidc_issuers", &mut issuers).pop().cloned().as_deref(), Some("ca.pem"));
     }
 
     #[test]

@@ -196,9 +196,9 @@ impl NodeFile {
             }
         }
         let prefix = key.replace(['.', '_'], "-");
-        let extension = if key == "sts.oidc_issuers" { "json" } else { "pem" };
         self.files.retain(|(name, _)| !name.starts_with(&format!("{prefix}-")));
         for (number, (name, contents)) in (1_usize..).zip(file_names(&key, &mut value).into_iter().zip(files)) {
+            let extension = if contents.trim_start().starts_with('{') { "json" } else { "pem" };
             *name = format!("{prefix}-{number}.{extension}");
             self.files.push((name.clone(), contents));
         }
