@@ -48,10 +48,12 @@ pub(super) async fn run(cluster: &ClusterArgs, args: AddArgs, format: Format) ->
     let order = orders::addition(&nodes_of(&answer, region), has_run, asked);
     let node_id = match (order.map_err(|obstacle| refusal(obstacle, &answer, region))?, present) {
         (Order::Repetition { node_id }, Some(member)) => {
-            if !member.voter || matches!(site, Site::Machines(_)) {
+            // A node may get its vote before its Region can hold keys.
+            let is_complete = member.voter && member.registered;
+            if !is_complete || matches!(site, Site::Machines(_)) {
                 args.placement.repeat((site, &args.place), &client, (&answer, member), false).await?;
             }
-            if member.voter {
+            if is_complete {
                 return report(member, MayLose::unchanged(voters(&answer)), format);
             }
             output::note(may_lose.sentence());
