@@ -143,9 +143,9 @@ fn what_holds_no_authority_is_no_attestation_root() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("root.pem");
     let mistake = |file: &Path| load_attestation_roots(&[file.to_owned()]).unwrap_err().to_string();
-    assert!(mistake(&file).contains("attestation.roots: cannot be read"), "{}", mistake(&file));
+    assert!(mistake(&file).contains("attestation.roots: cannot read certificates from"), "{}", mistake(&file));
     std::fs::write(&file, "no PEM").unwrap();
-    assert!(mistake(&file).contains("attestation.roots: holds no PEM certificate"), "{}", mistake(&file));
+    assert!(mistake(&file).contains("root.pem: it has no PEM section with one"), "{}", mistake(&file));
     load_attestation_roots(&[]).unwrap();
 }
 
