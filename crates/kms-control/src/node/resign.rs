@@ -15,23 +15,25 @@ impl ControlNode {
         self.status().quorum_ack_ms.is_some_and(|silence| silence <= silence_max)
     }
 
-    /// Stops standing for election. If this node leads, hands leadership to another member, and waits for that member for
-    /// at most the longest election time.
+    /// Stops standing for election. If this node leads, hands leadership to another member and waits for a new leader.
     #[must_use]
     pub fn resign(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let inner = &self.inner;
             inner.raft.runtime_config().elect(false);
             let Some(next) = self.successor() else { return };
-            let mut metrics = inner.raft.server_metrics();
+            let metrics = inner.raft.server_metrics();
             let handed_over = async {
                 inner.raft.trigger().transfer_leader(next.node_id).await.ok()?;
                 while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == inner.config.node_id) {
-                    metrics.changed().await.ok()?;
+                    // The others may be stopping too.
+                    self.status().peers.iter().find(|peer| peer.voter && peer.reachable)?;
+                    tokio::time::sleep(POLL_PAUSE).await;
                 }
                 Some(())
             };
-            match tokio::time::timeout(Duration::from_millis(inner.config.election_max_ms), handed_over).await {
+            let patience = Duration::from_millis(inner.config.election_max_ms) * ELECTIONS_MAX;
+            match tokio::time::timeout(patience, handed_over).await {
                 Ok(Some(())) => tracing::info!(to = %next.region, "leadership was handed over"),
                 Ok(None) | Err(_) => tracing::info!(to = %next.region, "leadership was not taken over in time"),
             }
@@ -54,5 +56,10 @@ impl ControlNode {
     }
 }
 
+/// Longest wait for a new leader, in election times. On a busy machine the first attempt can fail, and this node's vote
+/// helps the next one.
+const ELECTIONS_MAX: u32 = 4;
+/// Pause between two checks for the new leader.
+const POLL_PAUSE: Duration = Duration::from_millis(5);
 /// Entries that a member which keeps up may lack under load. It receives them before it stands for election.
 const ENTRIES_IN_FLIGHT: u64 = 100;

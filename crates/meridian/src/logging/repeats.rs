@@ -49,7 +49,10 @@ impl Repeats {
         if condition.count <= written_in_full(&line) {
             return Some(line);
         }
-        condition.withheld = Some(line);
+        // One election repeats dozens of openraft's INFO lines. Their summaries would only hide the others.
+        if is_own(&line) || line.level != Level::INFO {
+            condition.withheld = Some(line);
+        }
         None
     }
 
@@ -78,11 +81,14 @@ impl Condition {
     }
 }
 
+fn is_own(line: &Line) -> bool {
+    line.target.starts_with("meridian") || line.target.starts_with("kms_")
+}
+
 /// Returns how many lines of a condition are written before summaries take their place. Meridian's own lines often
 /// differ in their key or file, and those of level INFO are mostly single events. Libraries log each retry.
 fn written_in_full(line: &Line) -> u64 {
-    let is_own = line.target.starts_with("meridian") || line.target.starts_with("kms_");
-    match (is_own, line.level) {
+    match (is_own(line), line.level) {
         (true, Level::INFO) => 100,
         (true, _) => 10,
         (false, _) => 1,
