@@ -190,3 +190,42 @@ async fn a_backup_restores_only_its_own_region_and_opens_only_for_its_recipient(
     assert_eq!(cut.code, 64, "{cut:?}");
     assert!(cut.stderr.contains("cut off"), "{cut:?}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_and_replicas_return_to_a_new_cluster() {
+    let mut before = Cluster::start();
+    let (us, eu, files) = (before.direct(US), before.direct(EU), Files::of(&before));
+    let key_id = keys::create_primary(&us).await;
+    keys::replicate(&us, &eu, &key_id).await;
+    eu.update_key_description().key_id(&key_id).description("of Ireland").send().await.unwrap();
+    drop(before.cli_async(&["identity", "user", "create", "worker"]).await.done());
+    drop(before.cli_async(&["identity", "access-key", "create", "worker"]).await.done());
+    let grant = us.create_grant().key_id(&key_id).grantee_principal(WORKER).operations(GrantOperation::Encrypt);
+    let grant_id = grant.send().await.unwrap().grant_id.unwrap();
+    files.back_up(&before).await;
+    keys::rotate(&us, &key_id).await;
+    let newest = keys::encrypt(&us, &key_id, b"newest").await;
+    let later = files.backup.replace("us.backup", "eu.backup");
+    drop(before.cli_async(&["backup", EU, "--to", &later, "--recipient", &files.recipient]).await.done());
+
+    assert!(before.stop().success());
+    for region in before.regions() {
+        std::fs::remove_dir_all(before.region_dir(region).join("data")).unwrap();
+    }
+    before.start_again();
+    let after = before;
+    let restored = files.restore(&after, &["--new-cluster"]).await;
+    let revocable = &restored["may_have_been_revoked"];
+    assert_eq!(ids(&revocable["keys"]), [key_id.as_str()]);
+    assert_eq!(ids(&revocable["grants"]), [format!("{key_id}/{grant_id}")]);
+    let [access_key, user] = ids(&revocable["shared"]).try_into().unwrap();
+    assert!(access_key.starts_with("access key AKIA") && user == "user 111122223333/worker", "{restored}");
+    let restore = ["restore", &later, "--identity", &files.identity, "--to", EU, "--yes", "--new-cluster"];
+    drop(after.cli_async(&restore).await.done());
+    for region in [US, EU] {
+        assert_eq!(keys::decrypt(&after.direct(region), &newest).await, b"newest");
+    }
+    assert_eq!(describe(&after.direct(EU), &key_id).await.description.as_deref(), Some("of Ireland"));
+    let unknown = "00000000-0000-4000-8000-000000000000";
+    assert_eq!(after.cli_async(&[&restore, ["--destroyed", unknown].as_slice()].concat()).await.code, 1);
+}

@@ -87,3 +87,38 @@ async fn without_its_root_key_a_region_recovers_nothing_until_its_new_key_is_con
         eventually_within(RECOVERY, "the Region decrypts", || async { decrypt().await.ok()?.plaintext }).await;
     assert_eq!(plaintext.as_ref(), b"text");
 }
+
+/// Starts the Region with an empty disk and this root key, and confirms its new keys. Returns the command's answer.
+async fn start_and_trust(cluster: &Cluster, root_key: &str) -> serde_json::Value {
+    lose_disk(cluster, AP).await;
+    std::fs::write(cluster.region_dir(AP).join("root.key"), root_key).unwrap();
+    let trust = async {
+        let fingerprint = eventually("a new sealing key awaits confirmation", || async {
+            let answer = cluster.cli_async(&["region", "sealing-key", AP, "--output", "json"]).await;
+            (answer.code == 0).then(|| answer.json()["unconfirmed_fingerprint"].as_str().map(str::to_owned)).flatten()
+        })
+        .await;
+        let trust = ["region", "trust", AP, "--yes", "--fingerprint", &fingerprint, "--output", "json"];
+        let answer = cluster.cli_async(&trust).await.done().json();
+        assert_eq!(cluster.cli_async(&trust).await.code, 0, "a repetition changes nothing");
+        answer
+    };
+    tokio::join!(cluster.cli_async(&["chaos", "restart", AP]), trust).1
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_root_key_that_is_found_after_the_confirmation_still_recovers_material() {
+    let cluster = Cluster::start();
+    let kms = cluster.direct(AP);
+    key_everywhere(&cluster).await;
+    let key_id = keys::create_primary(&kms).await;
+    let ciphertext = keys::encrypt(&kms, &key_id, b"text").await;
+    let root_key = std::fs::read_to_string(cluster.region_dir(AP).join("root.key")).unwrap();
+    let trusted = start_and_trust(&cluster, &"5a".repeat(32)).await;
+    assert_eq!(trusted["keys_without_copy"], serde_json::json!([key_id]));
+    let decrypt = || kms.decrypt().ciphertext_blob(meridian_tests::blob(&ciphertext)).send();
+    decrypt().await.unwrap_err();
+    start_and_trust(&cluster, &root_key).await;
+    let plaintext = eventually_within(RECOVERY, "the Region decrypts", || async { decrypt().await.ok()?.plaintext });
+    assert_eq!(plaintext.await.as_ref(), b"text");
+}

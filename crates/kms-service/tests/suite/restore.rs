@@ -335,13 +335,13 @@ async fn a_key_whose_current_material_is_lost_decrypts_with_the_versions_of_the_
 async fn imported_versions_of_another_regions_backup_are_added_to_the_key_set() {
     let before = two_regions(0);
     let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
-    before.replicate(HERE, &key_id, THERE).await.unwrap();
-    before.settle().await;
     let import = async |at, material: &[u8]| {
         before.door(at, &key_id).await.import(material).await.unwrap();
         before.settle().await;
     };
     import(HERE, &[1; 32]).await;
+    before.replicate(HERE, &key_id, THERE).await.unwrap();
+    before.settle().await;
     import(THERE, &[1; 32]).await;
     let older = (in_new_cluster(&before), back_up_at(&before, HERE).await);
     before.advance_days(1);

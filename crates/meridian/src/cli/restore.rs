@@ -76,7 +76,9 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let region = client.known(&to)?;
     let header = &survey.header;
     if header.region != region || header.cluster_id != *client.cluster_id() {
-        let text = format!("this is a backup of {} in the cluster {}", header.region, header.cluster_id);
+        let (of, cluster) = (&header.region, &header.cluster_id);
+        let text =
+            format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
         return Err(Failure::failed(text).into());
     }
     let terms = Terms {

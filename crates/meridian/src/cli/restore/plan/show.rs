@@ -28,7 +28,9 @@ impl Plan {
         let header = &survey.header;
         output::line(format_args!("Backup of {} of {}.", header.region, time(header.origin.taken_at.millis())));
         self.lines(done).iter().for_each(|line| output::line(format_args!("{line}.")));
-        let mut revocable = self.revocable(terms).into_iter().filter(|(.., names)| !names.is_empty()).peekable();
+        // A report in this format follows its plan.
+        let mut revocable =
+            self.revocable(terms).into_iter().filter(|(.., names)| !done && !names.is_empty()).peekable();
         if revocable.peek().is_some() {
             output::line("Access that was revoked after the backup is granted again. Check these:");
         }
