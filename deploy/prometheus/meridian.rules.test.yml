@@ -21,6 +21,37 @@ tests:
       - {eval_time: 15m, alertname: MeridianAuditRefusesRequests}
       - {eval_time: 15m, alertname: MeridianImportedMaterialExpires}
       - {eval_time: 15m, alertname: MeridianServerErrors}
+  - name: a backup folder that fails, and one that waits for a restore
+    interval: 30s
+    input_series:
+      - {series: 'meridian_backup_folder_failed{job="meridian", instance="us"}', values: "0x3 1x50"}
+      - {series: 'meridian_backup_folder_failed{job="meridian", instance="eu"}', values: "0x3 1 0x49"}
+      - {series: 'meridian_backup_folder_behind{job="meridian", instance="us"}', values: "0x3 1x50"}
+      - {series: 'meridian_backup_folder_behind{job="meridian", instance="eu"}', values: "0x3 1 0x49"}
+      - {series: 'meridian_backup_folder_unrestored_generations{job="meridian", instance="us"}', values: "0x3 1x50"}
+      - {series: 'meridian_backup_folder_unrestored_generations{job="meridian", instance="eu"}', values: "0x3 1 0x49"}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: MeridianBackupFolderFailed
+        exp_alerts:
+          - exp_labels: {severity: critical, job: meridian, instance: us}
+            exp_annotations:
+              summary: "us cannot write its backup folder and refuses new key material"
+              description: "Its other changes are on one disk only. `meridian status` names the cause. The node catches up automatically."
+      - eval_time: 20m
+        alertname: MeridianBackupFolderBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "us has not completed a full backup in its backup folder"
+              description: "The folder may lack changes. `meridian status` names the cause; the volume needs room for three full backups."
+      - eval_time: 20m
+        alertname: MeridianBackupFolderNotRestored
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "the backup folder of us has changes that its store lacks"
+              description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
   - name: a Region whose clock is ahead
     interval: 30s
     input_series:

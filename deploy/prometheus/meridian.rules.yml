@@ -156,6 +156,27 @@ groups:
           description: "It has not reached a majority of Regions for longer than its lease. Principals of the principals file still have access."
   - name: meridian-backups
     rules:
+      - alert: MeridianBackupFolderFailed
+        expr: meridian_backup_folder_failed{job="meridian"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its backup folder and refuses new key material"
+          description: "Its other changes are on one disk only. `meridian status` names the cause. The node catches up automatically."
+      - alert: MeridianBackupFolderBehind
+        expr: meridian_backup_folder_behind{job="meridian"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not completed a full backup in its backup folder"
+          description: "The folder may lack changes. `meridian status` names the cause; the volume needs room for three full backups."
+      - alert: MeridianBackupFolderNotRestored
+        expr: meridian_backup_folder_unrestored_generations{job="meridian"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the backup folder of {{ $labels.instance }} has changes that its store lacks"
+          description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
       - alert: MeridianBackupOld
         expr: meridian_backup_age_seconds{job="meridian"} > 2 * 86400
         labels: {severity: warning}

@@ -120,11 +120,11 @@ async fn a_rotation_and_a_lost_disk_are_practised() {
     let report = cluster.cli_async(&rotation).await.done().json();
     assert!(is_kept(&report) && report["times_ms"]["rotation"].as_u64().is_some(), "{report}");
 
+    let single = keys::create(&cluster.direct(AP)).await;
+    let ciphertext = keys::encrypt(&cluster.direct(AP), &single, b"single").await;
     let restore = ["drill", "restore", "--key", &key_id, "--region", AP, "--measure", "1s", "--output", "json"];
     let report = cluster.cli_async(&restore).await.done().json();
-    assert!(is_kept(&report) && report["notes"][0].as_str().unwrap().contains("single-Region keys"), "{report}");
-    // A key that exists in this Region alone would be lost, so the drill asks first.
-    drop(keys::create(&cluster.direct(AP)).await);
-    let unanswered = cluster.cli_async(&restore).await;
-    assert_eq!(unanswered.code, 2, "there is no terminal to confirm on: {unanswered:?}");
+    let note = report["notes"][0].as_str().unwrap();
+    assert!(is_kept(&report) && note.starts_with("2 single-Region keys") && note.contains("2 of them"), "{report}");
+    assert_eq!(keys::decrypt(&cluster.direct(AP), &ciphertext).await, b"single");
 }

@@ -6,6 +6,7 @@ mod audit;
 mod audit_log_lost;
 mod audit_online;
 mod backup;
+mod backup_folder;
 mod bad_input;
 mod bench;
 mod broken_links;

@@ -10,6 +10,7 @@
 )]
 
 pub mod aws;
+pub mod backup_folder;
 pub mod binary;
 pub mod cli;
 pub mod cluster;

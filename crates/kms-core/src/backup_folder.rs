@@ -6,9 +6,10 @@
 //! The first generation counts as it ended. A later one starts from rows that may be outdated, so only its changes
 //! count, property by property. The result has every acknowledged change, whichever store acknowledged it.
 
-use crate::control::ControlBody;
+use crate::backup::KeyBackup;
+use crate::control::{ControlBody, ControlState};
 use crate::regional::{Amendment, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange};
-use kms_types::KeyId;
+use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -25,6 +26,13 @@ impl RegionalBody {
                 | Self::ImportMaterial(_)
                 | Self::RotateToImported { .. }
         )
+    }
+
+    /// Returns whether the command takes properties from the control log or a backup, where they may be older than in
+    /// the folder. See [`Fold::absorb_correction`].
+    #[must_use]
+    pub const fn is_correction(&self) -> bool {
+        matches!(self, Self::AdoptProperties(_) | Self::WithholdMaterial { .. } | Self::RestoreKey(_))
     }
 }
 
@@ -96,6 +104,16 @@ impl Fold {
         self.store.absorb(change);
     }
 
+    /// Adds a key resource that no caller has changed. It replaces no property from an earlier generation.
+    pub fn absorb_correction(&mut self, record: &Arc<KeyRecord>) {
+        let is_destroyed =
+            |sum: &RegionalState| sum.key(&record.key_id).is_none() && self.store.key(&record.key_id).is_some();
+        if let Some(sum) = self.sum.as_mut().filter(|sum| !is_destroyed(sum)) {
+            replay_key(sum, None, record);
+        }
+        self.store.absorb(&RegionalChange::PutKey(Arc::clone(record)));
+    }
+
     /// Returns every key, alias and grant as it was last.
     #[must_use]
     pub fn last(&self) -> &RegionalState {
@@ -125,6 +143,24 @@ impl Fold {
         });
         amendments
     }
+}
+
+/// Returns what a restore must add of a key to a store; `None` if the store has all of it. Rows that the store has are
+/// left out, so that none returns which a caller deletes in the meantime.
+#[must_use]
+pub fn missing_in(store: &RegionalState, mut key: KeyBackup) -> Option<KeyBackup> {
+    key.aliases.retain(|alias| store.alias(&alias.account, &alias.name).is_none());
+    key.grants.retain(|grant| store.grant(&grant.key_id, &grant.grant_id).is_none());
+    let stored = store.key(&key.record.key_id).filter(|stored| stored.lifecycle != Lifecycle::Creating);
+    let mut present = key.record.materials.iter().filter(|version| version.is_present());
+    let is_complete = stored.is_some_and(|stored| present.all(|version| stored.has_material(&version.material_id)));
+    if !matches!(key.record.lifecycle, Lifecycle::Creating | Lifecycle::Enabled) {
+        // An amendment schedules the deletion again.
+        let record = Arc::make_mut(&mut key.record);
+        record.lifecycle = Lifecycle::Disabled;
+        record.settle();
+    }
+    (!(is_complete && key.aliases.is_empty() && key.grants.is_empty())).then_some(key)
 }
 
 /// Returns the amendment for a key that a restore has just returned, if the key was not enabled. A restore itself
@@ -193,4 +229,20 @@ fn replay_destruction(sum: &mut RegionalState, key_id: &KeyId) {
     if key_id.is_multi_region() || !was_cancelled {
         sum.absorb(&RegionalChange::DeleteKey(*key_id));
     }
+}
+
+/// Counts the keys with material that only this Region's disk has. `backed_up` is the time of its last backup.
+#[must_use]
+pub fn keys_without_backup(regional: &RegionalState, control: &ControlState, backed_up: Option<Timestamp>) -> usize {
+    let is_exposed = |record: &&Arc<KeyRecord>| {
+        let set = control.key_set(&record.key_id);
+        record.materials.iter().any(|version| {
+            // The control log has generated material of a multi-Region key, and each Region its own import.
+            let is_elsewhere = set
+                .and_then(|set| set.material(&version.material_id))
+                .is_some_and(|shared| version.import.is_none() || shared.imported_by.len() > 1);
+            version.is_present() && !is_elsewhere && backed_up.is_none_or(|at| version.created_at >= at)
+        })
+    };
+    regional.keys_after(None).filter(is_exposed).count()
 }

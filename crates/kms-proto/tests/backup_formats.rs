@@ -3,10 +3,11 @@
 
 use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::control::ControlChange;
-use kms_core::regional::RegionalChange;
+use kms_core::regional::{Amendment, RegionalChange, RowChange};
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, decode_end, decode_header, decode_key, encode_end, encode_header, encode_key,
 };
+use kms_proto::folder_codec::{FolderChange, decode_amendment, decode_change, encode_amendment, encode_change};
 use kms_proto::{control_codec, regional_codec};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use proptest::collection::vec;
@@ -96,6 +97,45 @@ fn rows_of_another_key_are_refused() {
     let RegionalChange::PutGrant(grant) = regional("grant") else { unreachable!("a sample of another kind") };
     let mixed = KeyBackup { grants: vec![grant], ..multi_region_key() };
     assert_eq!(decode_key(&encode_key(&mixed)).unwrap_err().problem, "a row that does not belong to the key");
+}
+
+#[test]
+fn records_of_a_backup_folder_keep_their_bytes() {
+    let RegionalChange::PutGrant(grant) = regional("grant") else { unreachable!("a sample of another kind") };
+    let RegionalChange::PutAlias(alias) = regional("alias") else { unreachable!("a sample of another kind") };
+    let shared = |value| FolderChange::Shared(control_codec::Row { key: vec![0x2d], value });
+    // Frozen: each kind of record has this field number in folders in the field.
+    let records = [
+        (3, FolderChange::Key(key())),
+        (4, FolderChange::KeySet(multi_region_key())),
+        (5, FolderChange::Regional(regional("alias"))),
+        (5, FolderChange::Regional(regional("grant"))),
+        (6, FolderChange::Regional(RegionalChange::DeleteKey(grant.key_id))),
+        (6, FolderChange::Regional(RegionalChange::DeleteAlias(alias.account, alias.name.clone()))),
+        (6, FolderChange::Regional(RegionalChange::DeleteGrant(grant.key_id, grant.grant_id))),
+        (7, shared(Some(vec![1]))),
+        (8, shared(None)),
+        (9, FolderChange::CorrectedKey(key())),
+    ];
+    let at = Timestamp::from_millis(7);
+    assert_eq!(encode_change(at, &FolderChange::Probe), [0x08, 1, 0x10, 7]);
+    for (field, change) in records {
+        let bytes = encode_change(at, &change);
+        assert_eq!(bytes[..5], [0x08, 1, 0x10, 7, field << 3 | 2]);
+        assert_eq!(decode_change(&bytes), Ok((at, change)));
+    }
+    decode_change(&encode_change(at, &FolderChange::Regional(regional("material")))).unwrap_err();
+}
+
+#[test]
+fn an_amendment_changes_one_existing_row() {
+    let key_change = |from, to| Amendment::Key(RowChange { from, to });
+    let (one, other) = (Some(key().record), Some(multi_region_key().record));
+    let sound = key_change(one.clone(), one.clone());
+    assert_eq!(decode_amendment(&encode_amendment(&sound)), Ok(sound));
+    for unsound in [key_change(one.clone(), other), key_change(one, None), key_change(None, None)] {
+        decode_amendment(&encode_amendment(&unsound)).unwrap_err();
+    }
 }
 
 proptest! {

@@ -6,6 +6,7 @@
 //! service depends on no transport, and neither on Raft nor on a storage engine.
 
 mod acknowledgements;
+mod amend;
 mod assume_role;
 mod audit;
 mod authorise;

@@ -3,6 +3,7 @@
 //! Secrets are named by file path, never by value. This is also the one place that reads the process environment.
 
 mod attestation_roots;
+mod backup_recipient;
 mod environment;
 mod node_toml;
 mod principals;
@@ -15,10 +16,11 @@ mod token_issuers;
 mod written;
 
 pub(crate) use attestation_roots::load_attestation_roots;
+pub(crate) use backup_recipient::read_recipient;
 pub(crate) use environment::runtime_directory;
 pub(crate) use node_toml::{
-    ApiTls, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig, LogFormat, NodeConfig, Peer,
-    RootKeyProvider, TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
+    ApiTls, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig, LogFormat,
+    NodeConfig, Peer, RootKeyProvider, TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub(crate) use principals::{Principal, load_principals};
 pub(crate) use private_file::{read_private_text, too_open};

@@ -3,6 +3,7 @@
 //! This process owns the node processes, the relays between them, the control socket and the front door. All of them
 //! end with this process, even if it is killed.
 
+pub(crate) mod backups;
 mod bandwidth;
 mod banner;
 pub(crate) mod chaos_socket;

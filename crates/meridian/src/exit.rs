@@ -67,6 +67,11 @@ impl Failure {
         if other.exit == Exit::Unavailable && self.exit != Exit::Unavailable { self } else { other }
     }
 
+    /// Returns the exit code.
+    pub(crate) const fn exit(&self) -> Exit {
+        self.exit
+    }
+
     /// Returns whether the cluster could not be reached, rather than refusing the command.
     pub(crate) const fn is_unavailable(&self) -> bool {
         matches!(self.exit, Exit::Unavailable)

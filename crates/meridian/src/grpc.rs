@@ -6,6 +6,7 @@
 mod access;
 mod audit;
 mod backup;
+mod backup_folder;
 mod cluster;
 mod connection_use;
 mod copies;
@@ -133,6 +134,7 @@ impl Server {
             pb::access_server::serve(Arc::new(access::AccessService::new(node(), Arc::clone(&self.callers)))),
             pb::audit_server::serve(Arc::new(audit::AuditService::new(node(), shutdown.clone()))),
             pb::backup_server::serve(Arc::new(backup)),
+            pb::backup_folder_server::serve(Arc::new(backup_folder::BackupFolderService::new(node()))),
             pb::cluster_server::serve(Arc::new(cluster::ClusterService::new(node()))),
             pb::copies_server::serve(Arc::new(copies::CopiesService::new(node(), shutdown.clone()))),
             pb::drills_server::serve(Arc::new(drills::DrillsService::new(node()))),

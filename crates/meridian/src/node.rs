@@ -3,6 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod audit;
 pub(crate) mod backup_file;
+pub(crate) mod backup_folder;
 pub(crate) mod backups;
 mod beat;
 mod catch_up;
@@ -55,6 +56,8 @@ use audit::events::{Events, RecordedTo};
 use audit::faults::Faults;
 use audit::history::RecordedEvents;
 use audit::store_trouble::StoreTrouble;
+use backup_folder::following::{self, RecordedLog};
+use backup_folder::{BackupFolder, keeper};
 use backups::Backups;
 use catch_up::CaughtUp;
 pub(crate) use check::check;
@@ -128,6 +131,11 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
     let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
     tasks.spawn("list of Regions", line.run(stop.clone()));
+    if let Some(folder) = &handles.backup_folder {
+        let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), Arc::clone(&parts.store), stop.clone())?;
+        tasks.spawn("full backups", keeper);
+        tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(&parts.regional), stop.clone()));
+    }
     let audit_directory = audit::directory(&config.data_dir);
     let (recorded_to, signed) = (RecordedTo::default(), parts.own_log.signed());
     let interval = config.audit.checkpoint_interval;
@@ -189,6 +197,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
 
 struct Parts {
     store: Arc<dyn Store>,
+    regional: Arc<dyn kms_service::RegionalLog>,
     entropy: Arc<dyn kms_crypto::Entropy>,
     clock: Arc<SystemClock>,
     role: RegionRole,
@@ -222,7 +231,8 @@ fn serve_api(
 /// Builds the parts in the order in which they need each other.
 async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken) -> anyhow::Result<Parts> {
     let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
-    let ConfiguredFiles { tls, principals, attestation_roots } = ConfiguredFiles::read_for_start(config)?;
+    let ConfiguredFiles { tls, principals, attestation_roots, backup_recipient } =
+        ConfiguredFiles::read_for_start(config)?;
     let tls = Arc::new(tls);
 
     let store_trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
@@ -236,12 +246,14 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
 
     let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
     let pending = Arc::new(PendingKeys::default());
+    let backup_folder = BackupFolder::configured(config, backup_recipient.filter(|_| role == RegionRole::Full));
     let RegionalParts { regional, keyring, keks } = start_regional(
         config,
         region_keys,
         SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) },
         &published,
         &pending,
+        backup_folder.clone(),
         failed,
     )?;
     let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
@@ -261,6 +273,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         missing: Arc::clone(&missing),
         addresses: Arc::clone(&addresses),
         review: Arc::clone(&review),
+        folder: backup_folder.clone(),
     };
     let local = local_replicas::LocalReplicas::new(config, &published, &missing);
     let closure = Arc::clone(&local.closure);
@@ -271,14 +284,11 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
     // Before anything is served: a request that cannot be recorded is refused.
     let (own_log, audit) = open_audit(config, &store, &control, &signer, &clock)?;
     let traces = start_traces(config)?;
-    let ports = Ports {
-        control: proposals(&control, traces.as_ref()),
-        regional: Arc::new(ClosableLog { log: regional, closure, control: control.clone(), node_id: config.node_id }),
-        peers: Arc::new(control.clone()),
-        clock: Arc::clone(&clock),
-        entropy: Arc::clone(&entropy),
-        workers: Arc::new(WorkerThreads::new(config.limits.api_request_timeout / 2)),
-    };
+    let regional: Arc<dyn kms_service::RegionalLog> = regional;
+    let proposed = RecordedLog::around(proposals(&control, traces.as_ref()), backup_folder.is_some(), &regional);
+    let closable =
+        ClosableLog { log: Arc::clone(&regional), closure, control: control.clone(), node_id: config.node_id };
+    let ports = ports(config, proposed, closable, &clock, &entropy);
     let settings = settings(config, store.as_ref(), clock.as_ref(), attestation_roots)?;
     let service = Arc::new(Service::new(settings, published, keyring, ports));
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
@@ -304,6 +314,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         stopping: Arc::clone(&api.stopping),
         keks,
         keks_destroyed: CancellationToken::new(),
+        backup_folder,
         identity,
         issuers,
         caught_up: CaughtUp::default(),
@@ -319,7 +330,24 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         reload_faults: reload_faults.into(),
         calls: metrics::CallMetrics::of_grpc(),
     };
-    Ok(Parts { store, entropy, clock: system_clock, role, handles, own_log, api, counted })
+    Ok(Parts { store, regional, entropy, clock: system_clock, role, handles, own_log, api, counted })
+}
+
+fn ports(
+    config: &NodeConfig,
+    control: Arc<dyn kms_service::ControlLog>,
+    regional: ClosableLog,
+    clock: &Arc<dyn kms_service::Clock>,
+    entropy: &Arc<dyn kms_crypto::Entropy>,
+) -> Ports {
+    Ports {
+        control,
+        peers: Arc::new(regional.control.clone()),
+        regional: Arc::new(regional),
+        clock: Arc::clone(clock),
+        entropy: Arc::clone(entropy),
+        workers: Arc::new(WorkerThreads::new(config.limits.api_request_timeout / 2)),
+    }
 }
 
 fn own_role(config: &NodeConfig) -> RegionRole {
@@ -400,6 +428,7 @@ fn start_regional(
     system: SystemParts,
     published: &Arc<PublishedState>,
     pending: &Arc<PendingKeys>,
+    backup_folder: Option<Arc<BackupFolder>>,
     failed: &CancellationToken,
 ) -> anyhow::Result<RegionalParts> {
     let SystemParts { store, clock, entropy } = system;
@@ -408,6 +437,7 @@ fn start_regional(
         Arc::clone(published),
         Arc::clone(&clock),
         Arc::clone(pending),
+        backup_folder,
         failed.clone(),
     )?;
     let keyring = Arc::new(Keyring::new(

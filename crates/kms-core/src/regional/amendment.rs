@@ -4,7 +4,7 @@
 //! backup folder. Callers may have changed these rows again since. A merge keeps the later change of each property.
 
 use super::{AliasRecord, GrantRecord, KeyRecord, LocalMaterial, RegionalState};
-use kms_types::{DayLength, Timestamp};
+use kms_types::{DayLength, KeyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -26,6 +26,18 @@ pub enum Amendment {
     Alias(RowChange<AliasRecord>),
     /// A grant.
     Grant(RowChange<GrantRecord>),
+}
+
+impl Amendment {
+    /// Returns the keys that the row belongs to, before and after the change.
+    #[must_use]
+    pub fn keys(&self) -> BTreeSet<KeyId> {
+        match self {
+            Self::Key(RowChange { from, to }) => from.iter().chain(to).map(|record| record.key_id).collect(),
+            Self::Alias(RowChange { from, to }) => from.iter().chain(to).map(|alias| alias.target).collect(),
+            Self::Grant(RowChange { from, to }) => from.iter().chain(to).map(|grant| grant.key_id).collect(),
+        }
+    }
 }
 
 /// See [`super::RegionalBody::Amend`].
@@ -106,14 +118,15 @@ impl KeyRecord {
         merged.cloned().collect()
     }
 
-    /// Restores the invariants that two lines of changes can break together.
+    /// Restores the invariants of a single-Region key that two lines of changes can break together.
     pub(crate) fn settle(&mut self) {
-        if !self.is_multi_region() {
-            // Pending material has encrypted nothing, so only the latest is kept.
-            let pending = self.materials.iter().rfind(|version| version.is_pending()).cloned();
-            self.materials.retain(|version| !version.is_pending());
-            self.materials.extend(pending);
+        if self.is_multi_region() {
+            return;
         }
+        // Pending material has encrypted nothing, so only the latest is kept.
+        let pending = self.materials.iter().rfind(|version| version.is_pending()).cloned();
+        self.materials.retain(|version| !version.is_pending());
+        self.materials.extend(pending);
         if self.lifecycle == super::Lifecycle::Disabled && self.lacks_import() {
             self.lifecycle = super::Lifecycle::Enabled;
         }

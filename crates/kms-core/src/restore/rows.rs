@@ -113,7 +113,7 @@ impl Restorer {
         // grants. So its backup says nothing about those of an earlier store.
         let is_same_line = is_single || earlier.iter().all(|it| it.store_since == origin.store_since);
         let is_news = (is_missed || continues)
-            && (continues || (!is_seen && (is_newest || !is_single)))
+            && (continues || self.terms.is_current || (!is_seen && (is_newest || !is_single)))
             && saved.lifecycle != Lifecycle::Creating
             && !self.was_removed(&saved.key_id, control);
         let decides = is_news && is_newest && !self.terms.is_current && offer.consent != Consent::NotAsked;

@@ -1,12 +1,15 @@
 //! The generations of a backup folder, and the amendments that bring a store to their sum.
 
+use super::imports;
 use super::restored::grant;
 use super::{Region, account, alias, at, create, create_alias, delete_at, key, material, multi, rotate, update_alias};
-use kms_core::backup_folder::{Fold, state_after_restore};
+use kms_core::backup::KeyBackup;
+use kms_core::backup_folder::{Fold, keys_without_backup, missing_in, state_after_restore};
+use kms_core::control::{ControlState, InitialProperties};
 use kms_core::regional::{
-    Amend, Amendment, InstallMaterial, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange,
+    Adoption, Amend, Amendment, InstallMaterial, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange,
 };
-use kms_types::{DayLength, KeyId, NameEpoch, RotationType};
+use kms_types::{DayLength, ImportType, KeyId, KeyState, NameEpoch, RotationType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +29,15 @@ impl Recorded {
 
     #[track_caller]
     fn does(&mut self, body: RegionalBody) {
+        let is_correction = body.is_correction();
         let (outcome, changes) = self.region.apply(body);
         assert_eq!(outcome, Ok(()));
-        changes.iter().for_each(|change| self.fold.absorb(change));
+        for change in &changes {
+            match change {
+                RegionalChange::PutKey(record) if is_correction => self.fold.absorb_correction(record),
+                _ => self.fold.absorb(change),
+            }
+        }
     }
 
     fn continue_on(&mut self, store: RegionalState) {
@@ -163,6 +172,16 @@ fn a_recovered_replica_gets_the_properties_that_the_control_log_lacked() {
     let replica = site.region.state.key(&multi()).unwrap();
     assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Disabled));
     assert_eq!(site.fold.amendments(), []);
+
+    // The same for an older copy, which adopts the properties in the control log.
+    let (copy, copied) = (site.region.state.clone(), Arc::clone(replica));
+    site.does(policy(multi(), "kept"));
+    site.does(policy(multi(), "last"));
+    site.continue_on(copy);
+    let properties = InitialProperties { policy: "kept".to_owned(), ..InitialProperties::default() };
+    site.does(RegionalBody::AdoptProperties(Box::new(Adoption { copied, properties, enabled: None })));
+    site.amend();
+    assert_eq!(&*site.region.state.key(&multi()).unwrap().policy, "last");
 }
 
 #[test]
@@ -188,4 +207,39 @@ fn an_amendment_neither_removes_nor_invents_generated_material() {
     let mut region = Region::with_keys(1);
     region.does(change(&one_version, &two_versions));
     assert_eq!(region.key(1).materials, one_version.materials);
+}
+
+#[test]
+fn imported_material_that_was_deleted_is_deleted_from_an_older_copy_too() {
+    let mut site = Recorded::new(imports::symmetric());
+    site.does(imports::import(1, ImportType::NewKeyMaterial));
+    site.does(imports::import(2, ImportType::NewKeyMaterial));
+    let copy = site.region.state.clone();
+    site.does(imports::delete(Some(2)));
+    site.does(imports::delete(Some(1)));
+    site.continue_on(copy);
+    let [amendment] = site.fold.amendments().try_into().unwrap();
+    let (_, changes) = site.region.apply(amend(amendment));
+    assert_eq!(changes[..2], [1, 2].map(|n| RegionalChange::DeleteMaterial(key(1), material(n).material_id)));
+    assert_eq!((site.region.key(1).state(), site.region.key(1).materials.len()), (KeyState::PendingImport, 1));
+}
+
+#[test]
+fn a_restore_gets_only_what_the_store_lacks() {
+    let mut region = Region::with_keys(2);
+    region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));
+    let store = region.state.clone();
+    region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 2)));
+    let all = KeyBackup::all(&region.state, &ControlState::default());
+    let missing: Vec<_> = all.into_iter().filter_map(|key| missing_in(&store, key)).map(|key| key.grants).collect();
+    assert_eq!(missing, [[grant(key(1), 2)]]);
+}
+
+#[test]
+fn a_key_is_without_backup_until_one_has_all_its_material() {
+    let mut region = Region::with_keys(2);
+    let count = |region: &Region, backed_up| keys_without_backup(&region.state, &ControlState::default(), backed_up);
+    assert_eq!((count(&region, None), count(&region, Some(at(3)))), (2, 0));
+    region.does(rotate(key(1), 7, RotationType::OnDemand, None));
+    assert_eq!(count(&region, Some(at(3))), 1);
 }

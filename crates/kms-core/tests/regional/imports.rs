@@ -14,7 +14,7 @@ fn waiting(spec: KeySpec, usage: KeyUsage) -> Region {
     region
 }
 
-fn symmetric() -> Region {
+pub(super) fn symmetric() -> Region {
     waiting(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt)
 }
 
@@ -33,11 +33,11 @@ fn import_of(key_id: KeyId, n: u8, import_type: ImportType, expires: Option<u64>
     }))
 }
 
-fn import(n: u8, import_type: ImportType) -> RegionalBody {
+pub(super) fn import(n: u8, import_type: ImportType) -> RegionalBody {
     import_of(key(1), n, import_type, None)
 }
 
-fn delete(n: Option<u8>) -> RegionalBody {
+pub(super) fn delete(n: Option<u8>) -> RegionalBody {
     RegionalBody::DeleteImportedMaterial { key_id: key(1), material_id: n.map(|n| material(n).material_id) }
 }
 

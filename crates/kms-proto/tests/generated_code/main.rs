@@ -23,11 +23,13 @@ const FILES: &[&str] = &[
     "cluster/v1/audit",
     "cluster/v1/members",
     "cluster/v1/backup",
+    "cluster/v1/backup_folder",
     "cluster/v1/upgrade",
     "peer/v1/peer",
     "peer/v1/forwarding",
     "state/v1/state",
     "state/v1/backup",
+    "state/v1/backup_folder",
 ];
 const PACKAGES: [&str; 4] = ["cluster", "kms", "peer", "state"];
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");

@@ -6,10 +6,10 @@ mod keygen;
 use super::client::{Client, failure, within};
 use super::cluster::ClusterArgs;
 use super::describe::time;
+use crate::config::read_recipient;
 use crate::exit::Failure;
 use crate::files::NewFile;
 use crate::output::{self, Format};
-use crate::text_file;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_crypto::BackupRecipient;
@@ -132,12 +132,6 @@ async fn back_up(
     let confirmed = within(region, client.change_timeout(), service.confirm_backup(confirmation)).await;
     confirmed.with_context(|| format!("{} is complete, but the Region did not record it", path.display()))?;
     Ok(Made { keys: last.keys, bytes, taken_at_ms: last.taken_at_ms })
-}
-
-fn read_recipient(path: &Path) -> anyhow::Result<BackupRecipient> {
-    let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
-    let text = text_file::read(path).map_err(|fault| wrong(fault.to_string()))?;
-    Ok(BackupRecipient::parse(&text).map_err(|error| wrong(error.to_string()))?)
 }
 
 fn print(

@@ -4,7 +4,7 @@ mod baseline;
 mod client;
 mod floor;
 mod load;
-mod node;
+pub(super) mod node;
 mod report;
 mod signature;
 
@@ -139,7 +139,7 @@ async fn with_key(args: &BenchArgs, node: &Node, baselines: &Baselines) -> anyho
     let interrupted = signals::listen()?.shutdown;
     let key = match &args.key {
         Some(key) => key.clone(),
-        None => node.create_key().await?,
+        None => node.create_key("meridian bench").await?,
     };
     let outcome = interrupted.run_until_cancelled(compare_all(args, node, baselines, &key).boxed_local()).await;
     if args.key.is_none()

@@ -8,6 +8,7 @@ use futures::future::{Either, select};
 use kms_proto::cluster::v1::access_client::AccessClient;
 use kms_proto::cluster::v1::audit_client::AuditClient;
 use kms_proto::cluster::v1::backup_client::BackupClient;
+use kms_proto::cluster::v1::backup_folder_client::BackupFolderClient;
 use kms_proto::cluster::v1::cluster_client::ClusterClient;
 use kms_proto::cluster::v1::copies_client::CopiesClient;
 use kms_proto::cluster::v1::drills_client::DrillsClient;
@@ -143,6 +144,11 @@ impl Client {
     /// Fails for an unknown Region or an address that cannot be dialled.
     pub(super) fn backup(&self, region: &RegionName) -> anyhow::Result<BackupClient> {
         Ok(BackupClient::new(self.channel(region)?))
+    }
+
+    /// Returns a client for the backup folder of a Region.
+    pub(super) fn backup_folder(&self, region: &RegionName) -> anyhow::Result<BackupFolderClient> {
+        Ok(BackupFolderClient::new(self.channel(region)?))
     }
 
     /// Returns the service of one Region for users and access keys.

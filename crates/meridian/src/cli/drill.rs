@@ -31,6 +31,7 @@ use clap::{Args, Subcommand};
 use fault::{Cut, Fault};
 use kms_types::RegionName;
 use report::{Conducted, Report};
+use restore::single_region::Folder;
 use stage::Stage;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -87,11 +88,17 @@ enum DrillCommand {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Lose the disk of a Region, and wait until its multi-Region keys are back.
+    /// Lose the disk of a Region, wait until its multi-Region keys are back, and restore the rest from its backup folder.
     Restore {
-        /// The Region that loses its disk. Its single-Region keys are lost.
+        /// The Region that loses its disk. Without a backup folder its single-Region keys are lost.
         #[arg(long, value_name = "REGION")]
         region: String,
+        /// The Region's backup folder, as this machine sees it [default: that of the development cluster].
+        #[arg(long, value_name = "FOLDER", requires = "identity")]
+        backup: Option<PathBuf>,
+        /// File with the private key of the folder's recipient.
+        #[arg(long, value_name = "FILE", requires = "backup")]
+        identity: Option<PathBuf>,
         #[command(flatten)]
         settings: Settings,
     },
@@ -161,11 +168,13 @@ pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
             (Asked::RegionLoss { from, to, cut, is_rotating: !no_rotation }, settings)
         }
         DrillCommand::Rotation { settings } => (Asked::Rotation, settings),
-        DrillCommand::Restore { region, settings } => (Asked::Restore { region }, settings),
+        DrillCommand::Restore { region, backup, identity, settings } => {
+            (Asked::Restore { region, folder: backup.zip(identity) }, settings)
+        }
     };
     super::runtime()?.block_on(async {
         let stage = Stage::connect(&cluster, &settings).await?;
-        let plan = plan(&stage, asked, &settings).await?;
+        let plan = plan(&stage, asked, &settings, &cluster).await?;
         perform(&stage, &plan, &settings, output).await
     })
 }
@@ -174,14 +183,14 @@ pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
 enum Asked {
     RegionLoss { from: String, to: String, cut: Cut, is_rotating: bool },
     Rotation,
-    Restore { region: String },
+    Restore { region: String, folder: Option<(PathBuf, PathBuf)> },
 }
 
 /// A drill that the cluster can bear and the operator has agreed to.
 enum Plan {
     RegionLoss { fault: Fault, to: RegionName, is_rotating: bool },
     Rotation,
-    Restore { fault: Fault },
+    Restore { fault: Fault, folder: Option<Folder> },
 }
 
 impl Plan {
@@ -195,7 +204,7 @@ impl Plan {
 
     const fn fault(&self) -> Option<&Fault> {
         match self {
-            Self::RegionLoss { fault, .. } | Self::Restore { fault } => Some(fault),
+            Self::RegionLoss { fault, .. } | Self::Restore { fault, .. } => Some(fault),
             Self::Rotation => None,
         }
     }
@@ -206,14 +215,14 @@ impl Plan {
                 region_loss::conduct(stage, fault, to, *is_rotating, settings).await
             }
             Self::Rotation => Ok(rotation::conduct(stage, settings).await),
-            Self::Restore { fault } => restore::conduct(stage, fault, settings).await,
+            Self::Restore { fault, folder } => restore::conduct(stage, fault, folder.as_ref(), settings).await,
         }
     }
 }
 
 /// Checks what was asked for, and asks for confirmation where the drill concerns more than its own key. Changes
 /// nothing.
-async fn plan(stage: &Stage, asked: Asked, settings: &Settings) -> anyhow::Result<Plan> {
+async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &ClusterArgs) -> anyhow::Result<Plan> {
     let key = &stage.key;
     let is_held = |region: &RegionName| {
         let refused = || Failure::failed(format!("{region} holds no replica of {}", key.id()));
@@ -243,19 +252,23 @@ async fn plan(stage: &Stage, asked: Asked, settings: &Settings) -> anyhow::Resul
             }
             Ok(Plan::RegionLoss { fault: fault(from, cut), to, is_rotating })
         }
-        Asked::Restore { region } => {
+        Asked::Restore { region, folder } => {
             let region = stage.operator.known(&region)?;
             is_held(&region)?;
             stage.check_loss_of(&region).await?;
-            let status = fault::status(&stage.operator, &region).await?;
-            let single = status.map_or(0, |status| status.single_region_key_count);
-            if single > 0 || stage.development.is_none() {
-                let question = format!(
-                    "Begin a drill in which {region} loses its disk? Its {single} single-Region keys are lost then."
-                );
+            let status = fault::status(&stage.operator, &region).await?.unwrap_or_default();
+            let folder = Folder::find(stage, &region, folder, cluster);
+            if let Some(folder) = &folder {
+                folder.check(&status).await.map_err(Failure::failed)?;
+            }
+            let single = status.single_region_key_count;
+            if (single > 0 && folder.is_none()) || stage.development.is_none() {
+                let fate = if folder.is_some() { "return from the backup folder" } else { "are lost then" };
+                let question =
+                    format!("Begin a drill in which {region} loses its disk? Its {single} single-Region keys {fate}.");
                 confirm(&question, settings.yes)?;
             }
-            Ok(Plan::Restore { fault: fault(region, Cut::Kill) })
+            Ok(Plan::Restore { fault: fault(region, Cut::Kill), folder })
         }
     }
 }

@@ -128,7 +128,7 @@ impl NodeDirectories<'_> {
             identity_lease: None,
             quotas: &[],
             checkpoint_interval: None,
-            any_backup_recipient: false,
+            development_backups: None,
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(settings.latency),
             log_format: "json",

@@ -1,6 +1,7 @@
 //! `meridian restore`: checks a backup without a cluster, and brings back what a Region has lost.
 
 mod file;
+mod folder;
 mod plan;
 mod sending;
 mod survey;
@@ -13,6 +14,7 @@ use crate::exit::Failure;
 use crate::output::Format;
 use anyhow::Context as _;
 use clap::Args;
+use folder::{Folder, InMemory};
 use kms_crypto::BackupIdentity;
 use kms_types::KeyId;
 use sending::{Sending, Terms};
@@ -27,14 +29,17 @@ use survey::Survey;
 Examples:
   meridian restore us-east-1.backup --identity identity.key --verify        needs no cluster
   meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows the plan, then asks
+  meridian restore /mnt/backup --identity identity.key --to us-east-1       from a backup folder
 
 First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region keys from
 the other Regions. The restore then adds what the backup has and the cluster lacks: single-Region keys, versions
 of key material, aliases and grants. Keys that were destroyed after the backup are skipped. Backups can be restored
 in any order. The plan names what may have been revoked since the backup. Repeat the command after an
-interruption: it continues. It ends with 0 only if everything has returned that could.")]
+interruption: it continues. It ends with 0 only if everything has returned that could.
+
+A backup folder has every change, so from it keys, aliases and grants return as they were last.")]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// The backup: a file, or a backup folder.
     file: PathBuf,
     /// File with the recipient's private key.
     #[arg(long, value_name = "FILE")]
@@ -68,12 +73,16 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let identity = read_identity(&args.identity)?;
+    if args.file.is_dir() { from_folder(&args, &identity) } else { from_file(&args, &identity) }
+}
+
+fn from_file(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
     let unreadable = || args.file.display().to_string();
     let file = File::open(&args.file).with_context(unreadable)?;
-    let survey = Survey::of(BufReader::new(&file), &identity).with_context(unreadable)?;
-    let Some(to) = args.to else { return survey.print(args.output) };
+    let survey = Survey::of(BufReader::new(&file), identity).with_context(unreadable)?;
+    let Some(to) = &args.to else { return survey.print(args.output) };
     let client = Client::new(args.cluster.find()?)?;
-    let region = client.known(&to)?;
+    let region = client.known(to)?;
     let header = &survey.header;
     if header.region != region || header.cluster_id != *client.cluster_id() {
         let (of, cluster) = (&header.region, &header.cluster_id);
@@ -81,35 +90,59 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
             format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
         return Err(Failure::failed(text).into());
     }
-    let terms = Terms {
-        new_cluster: args.new_cluster,
-        keys_only: args.keys_only,
-        is_current: false,
-        brought_back: args.destroyed.into_iter().collect(),
-    };
     let source = || {
         (&file).rewind()?;
         Ok(Box::new(BufReader::new(&file)) as Box<dyn Read>)
     };
-    let sending = Sending {
-        client: &client,
-        region: &region,
-        identity: &identity,
-        source: &source,
-        survey: &survey,
-        terms: &terms,
-    };
-    let runtime = super::runtime()?;
-    let plan = runtime.block_on(sending.plan())?;
+    let terms = args.terms();
+    let sending =
+        Sending { client: &client, region: &region, identity, source: &source, survey: &survey, terms: &terms };
+    super::runtime()?.block_on(carry_out(args, &sending, None))
+}
+
+fn from_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
+    let Some(to) = &args.to else { return folder::verify(&args.file, identity, args.output) };
+    let (client, mut terms) = (Client::new(args.cluster.find()?)?, args.terms());
+    let (region, runtime) = (client.known(to)?, super::runtime()?);
+    let folder = runtime.block_on(Folder::read(&args.file, identity, &client, &region, &mut terms))?;
+    let InMemory { bytes, survey } = folder.backup()?;
+    let source = || Ok(Box::new(bytes.as_slice()) as Box<dyn Read>);
+    let sending =
+        Sending { client: &client, region: &region, identity, source: &source, survey: &survey, terms: &terms };
+    runtime.block_on(carry_out(args, &sending, Some(&folder)))
+}
+
+/// Shows the plan, asks, restores and reports.
+async fn carry_out(args: &RestoreArgs, sending: &Sending<'_>, folder: Option<&Folder<'_>>) -> anyhow::Result<()> {
+    let mut plan = sending.plan().await?;
+    plan.folder = folder.map(|folder| folder.plan(|key_id| plan.changes(key_id)));
     if plan.has_work() {
         if !args.yes || args.output == Format::Table {
-            plan.print(&survey, &terms, false, args.output)?;
+            plan.print(sending.survey, sending.terms, false, args.output)?;
         }
-        confirm(&format!("Restore this to {region}?"), args.yes)?;
+        confirm(&format!("Restore this to {}?", sending.region), args.yes)?;
     }
-    let report = if sending.has_steps(&plan) { runtime.block_on(sending.restore(&plan))? } else { plan };
-    report.print(&survey, &terms, true, args.output)?;
-    Ok(report.outcome()?)
+    let mut report = if sending.has_steps(&plan) { sending.restore(&plan).await? } else { plan };
+    if let Some(folder) = folder {
+        report.folder = Some(folder.amend(|key_id| report.changes(key_id)).await?);
+    }
+    report.print(sending.survey, sending.terms, true, args.output)?;
+    report.outcome()?;
+    match folder {
+        Some(folder) => folder.confirm().await,
+        None => Ok(()),
+    }
+}
+
+impl RestoreArgs {
+    fn terms(&self) -> Terms {
+        Terms {
+            new_cluster: self.new_cluster,
+            keys_only: self.keys_only,
+            is_current: false,
+            brought_back: self.destroyed.iter().copied().collect(),
+        }
+    }
 }
 
 fn read_identity(path: &Path) -> anyhow::Result<BackupIdentity> {

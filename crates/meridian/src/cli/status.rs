@@ -1,5 +1,6 @@
 //! `meridian status`: the state of every Region of a cluster, as each reports it.
 
+mod backup_folder;
 mod group;
 mod outlook;
 mod redundancy;
@@ -42,11 +43,12 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
         Format::Table => {
             print_table(&answers);
             outlook.sentences().iter().for_each(output::line);
+            backup_folder::sentences(&answers).iter().for_each(output::line);
             settings::sentences(&answers).iter().for_each(output::line);
         }
         Format::Json => print_json(&answers, &outlook)?,
     }
-    match silence(&answers).or_else(|| outlook.problem()) {
+    match silence(&answers).or_else(|| outlook.problem()).or_else(|| backup_folder::problem(&answers)) {
         Some(problem) => Err(Failure::unavailable(problem).into()),
         None => Ok(()),
     }
@@ -213,6 +215,8 @@ fn region_json(status: &StatusResponse) -> serde_json::Value {
         "reload_faults": status.reload_faults,
         "store_lost_at_ms": status.store_lost_at_ms,
         "last_backup_at_ms": status.last_backup_at_ms,
+        "keys_without_backup": status.keys_without_backup,
+        "backup_folder": backup_folder::json(status),
         "format_level": status.format_level,
         "readable_format_level": status.readable_format_level,
         "pending_steps": status.pending_steps,

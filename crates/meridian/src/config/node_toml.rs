@@ -33,7 +33,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(crate) use api::{ApiTls, Forward};
-pub(crate) use backup::BackupRecipients;
+pub(crate) use backup::{BackupFolderConfig, BackupRecipients};
 pub(crate) use identity::IDENTITY_LEASE_MIN;
 pub(crate) use limits::Limits;
 pub(crate) use log::{LogConfig, LogFormat};
@@ -104,6 +104,8 @@ pub(crate) struct NodeConfig {
     pub(crate) audit: AuditConfig,
     /// The recipients for whom backups may be made.
     pub(crate) backup_recipients: BackupRecipients,
+    /// The folder with a backup of every change; none unless configured.
+    pub(crate) backup_folder: Option<BackupFolderConfig>,
     /// Where traces go; nowhere unless configured.
     pub(crate) telemetry: Option<TelemetryConfig>,
     /// Form and detail of the log on standard error.
@@ -236,6 +238,7 @@ impl Checker {
         let limits = self.limits(&raw.limits);
         let quotas = self.quotas(&raw.quotas);
         let audit = self.audit(&raw.audit);
+        let backup_folder = self.backup_folder(&raw.backup, data_dir.as_deref());
         let backup_recipients = self.backup_recipients(raw.backup);
         let key_series = self.count("metrics.key_series", raw.metrics.key_series, 100, 0..=1_000);
         let telemetry = self.telemetry(raw.telemetry);
@@ -281,6 +284,7 @@ impl Checker {
             key_series,
             audit,
             backup_recipients,
+            backup_folder,
             telemetry,
             log: log?,
             settings,

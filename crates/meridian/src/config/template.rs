@@ -48,8 +48,8 @@ pub(crate) struct NodeTemplate<'a> {
     pub(crate) quotas: &'a [(&'static str, u64)],
     /// How often the audit log is signed, as written; absent for the default.
     pub(crate) checkpoint_interval: Option<&'a str>,
-    /// Whether backups may be made for every recipient, as in development.
-    pub(crate) any_backup_recipient: bool,
+    /// For development: the backup folder and the file of its recipient. Backups may then be made for every recipient.
+    pub(crate) development_backups: Option<[String; 2]>,
     /// Where traces go, as written; absent for nowhere.
     pub(crate) otlp_endpoint: Option<&'a str>,
     /// Heartbeat, shortest and longest election timeout in milliseconds.
@@ -122,8 +122,10 @@ impl NodeTemplate<'_> {
         if let Some(interval) = self.checkpoint_interval {
             line("\n[audit]\ncheckpoint_interval", quote(interval));
         }
-        if self.any_backup_recipient {
+        if let Some([directory, recipient]) = &self.development_backups {
             line("\n[backup]\nrecipients", "[\"any\"]".to_owned());
+            line("directory", quote(directory));
+            line("recipient", quote(recipient));
         }
         if let Some(endpoint) = self.otlp_endpoint {
             line("\n[telemetry]\notlp_endpoint", quote(endpoint));

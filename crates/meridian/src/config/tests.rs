@@ -43,7 +43,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         identity_lease: Some("90s"),
         quotas: &[("keys_per_account", 7), ("grants_per_key", 3)],
         checkpoint_interval: None,
-        any_backup_recipient: false,
+        development_backups: None,
         otlp_endpoint: Some("http://collector:4317"),
         raft_ms: raft_timing_ms(0),
         log_format: "text",
@@ -147,6 +147,29 @@ fn what_holds_no_authority_is_no_attestation_root() {
     std::fs::write(&file, "no PEM").unwrap();
     assert!(mistake(&file).contains("root.pem: it has no PEM section with one"), "{}", mistake(&file));
     load_attestation_roots(&[]).unwrap();
+}
+
+#[test]
+fn a_backup_folder_needs_a_recipient_and_a_place_outside_the_data_directory() {
+    let parse = |keys: &str| {
+        let text = format!("{}\n[backup]\n{keys}\n", template(None, "127.0.0.1:8711", None));
+        NodeConfig::parse(&text, Path::new("/etc/meridian"))
+    };
+    assert_eq!(parse("").unwrap().backup_folder, None);
+    let config = parse("directory = '/backup'\nrecipient = 'recipient.pub'").unwrap();
+    let folder = config.backup_folder.unwrap();
+    assert_eq!(folder.recipient, Path::new("/etc/meridian/recipient.pub"));
+    assert_eq!(folder.full_interval.as_secs(), 24 * 3_600);
+    let inside = format!("directory = '{}/backup'\nrecipient = 'r'", config.data_dir.display());
+    for (keys, wrong) in [
+        ("directory = '/backup'", "backup.recipient"),
+        ("recipient = 'r'", "backup.directory"),
+        (inside.as_str(), "backup.directory"),
+        ("directory = '/backup'\nrecipient = 'r'\nfull_interval = '0s'", "backup.full_interval"),
+    ] {
+        let problems = parse(keys).unwrap_err();
+        assert_eq!(problems.iter().map(|problem| problem.key.as_str()).collect::<Vec<_>>(), [wrong]);
+    }
 }
 
 #[test]

@@ -83,7 +83,7 @@ impl Configurations {
             identity_lease: self.options.identity_lease.as_deref(),
             quotas: &self.options.quotas,
             checkpoint_interval: Some("2s"),
-            any_backup_recipient: true,
+            development_backups: Some(super::backups::prepare(data.path(), region)?),
             otlp_endpoint: self.options.otlp_endpoint.as_deref(),
             raft_ms: raft_timing_ms(self.options.latency_ms),
             log_format: "text",

@@ -135,6 +135,8 @@ impl Cluster for ClusterService {
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
             settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
             reload_faults: handles.reload_faults.lock().clone(),
+            backup_folder: handles.backup_folder.as_ref().map(|folder| folder.status()),
+            keys_without_backup: Some(handles.keys_without_backup() as u64),
             last_backup_at_ms: handles.backups.last().map(Timestamp::millis),
             format_level: Some(state.format_level().0),
             readable_format_level: Some(FormatLevel::LATEST.0),

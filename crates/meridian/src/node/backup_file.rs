@@ -34,20 +34,8 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     /// Reads the published state.
     pub(crate) fn take(handles: &Handles, recipient: &BackupRecipient) -> Self {
-        let head = handles.audit.status().head;
         // The time is read before the rows, so that a key that is destroyed meanwhile counts as destroyed afterwards.
-        let header = BackupHeader {
-            cluster_id: handles.cluster_id.clone(),
-            region: handles.service.region().clone(),
-            origin: BackupOrigin {
-                taken_at: handles.clock.now(),
-                store_since: handles.service.config().uses_tracked_since,
-            },
-            applied_index: handles.control.status().applied,
-            audit_sequence: head.sequence,
-            audit_hash: head.hash.to_string(),
-            recipient: recipient.fingerprint(),
-        };
+        let header = header(handles, recipient);
         Self { header, shared: handles.service.shared_for_backup(), keys: handles.service.keys_for_backup() }
     }
 
@@ -88,5 +76,22 @@ impl Snapshot {
         let end = BackupEnd { keys, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
         sink(&sealer.finish(&encode_end(&end), entropy).map_err(BackupError::from)?, keys).await?;
         Ok(digest)
+    }
+}
+
+/// Returns the header of a backup that is made now.
+pub(super) fn header(handles: &Handles, recipient: &BackupRecipient) -> BackupHeader {
+    let head = handles.audit.status().head;
+    BackupHeader {
+        cluster_id: handles.cluster_id.clone(),
+        region: handles.service.region().clone(),
+        origin: BackupOrigin {
+            taken_at: handles.clock.now(),
+            store_since: handles.service.config().uses_tracked_since,
+        },
+        applied_index: handles.control.status().applied,
+        audit_sequence: head.sequence,
+        audit_hash: head.hash.to_string(),
+        recipient: recipient.fingerprint(),
     }
 }

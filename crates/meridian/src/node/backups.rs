@@ -6,14 +6,19 @@
 
 use crate::exit::Failure;
 use kms_core::backup::StoreHistory;
+use kms_core::backup_folder::keys_without_backup;
+use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Instant;
 
 const LAST_KEY: &[u8] = b"backup/last";
 const HISTORY_KEY: &[u8] = b"backup/history";
 const VERSION: u8 = 1;
+/// A count reads every key. It is reused for this many times its duration, so that counting takes 5 % of a core at most.
+const COUNT_REUSE: u32 = 20;
 
 #[derive(Debug)]
 pub(crate) struct Backups {
@@ -22,6 +27,8 @@ pub(crate) struct Backups {
     history: Mutex<StoreHistory>,
     /// The last backup that was sent. It counts once the receiver has confirmed that it is on stable storage.
     sent: Mutex<Option<SentBackup>>,
+    /// The last count of keys without a backup, and until when it is reused.
+    counted: Mutex<Option<(usize, Instant)>>,
 }
 
 /// A backup that was sent completely.
@@ -50,7 +57,13 @@ impl Backups {
         history.backed_up(last.unwrap_or(since));
         history.started(now);
         save(store.as_ref(), &history)?;
-        Ok(Self { store, last: Mutex::new(last), history: Mutex::new(history), sent: Mutex::default() })
+        Ok(Self {
+            store,
+            last: Mutex::new(last),
+            history: Mutex::new(history),
+            sent: Mutex::default(),
+            counted: Mutex::default(),
+        })
     }
 
     /// Returns the history of the store.
@@ -85,9 +98,30 @@ impl Backups {
     pub(crate) fn confirm(&self, confirmation: &[u8]) -> anyhow::Result<bool> {
         let sent = *self.sent.lock();
         let Some(backup) = sent.filter(|sent| sent.confirmation == *confirmation) else { return Ok(false) };
-        self.store.put_durably(Keyspace::Node, LAST_KEY, &row([backup.taken_at]))?;
-        *self.last.lock() = Some(backup.taken_at);
+        self.record(backup.taken_at)?;
         Ok(true)
+    }
+
+    /// Records that a backup of this time is complete; durable afterwards.
+    ///
+    /// # Errors
+    /// Fails when the store does.
+    pub(crate) fn record(&self, taken_at: Timestamp) -> anyhow::Result<()> {
+        self.store.put_durably(Keyspace::Node, LAST_KEY, &row([taken_at]))?;
+        *self.last.lock() = Some(taken_at);
+        Ok(())
+    }
+
+    /// Counts the keys with material that is on this Region's disk only, and newer than the last backup.
+    pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
+        let mut counted = self.counted.lock();
+        if let Some((keys, _)) = counted.filter(|(_, until)| Instant::now() < *until) {
+            return keys;
+        }
+        let (began, last) = (Instant::now(), self.last());
+        let keys = published.read(|regional, control| keys_without_backup(regional, control, last));
+        *counted = Some((keys, began + began.elapsed() * COUNT_REUSE));
+        keys
     }
 }
 

@@ -3,10 +3,12 @@
 use super::issuers::Issuers;
 use super::reload::in_one_line;
 use crate::config::{
-    NodeConfig, Principal, RootKeyProvider, load_attestation_roots, load_principals, read_passphrase, read_root_key,
+    NodeConfig, Principal, RootKeyProvider, load_attestation_roots, load_principals, read_passphrase, read_recipient,
+    read_root_key,
 };
 use crate::exit::{Failure, with_causes};
 use crate::tls::{NodeName, NodeTls};
+use kms_crypto::BackupRecipient;
 use kms_service::TrustRoots;
 use std::sync::Arc;
 
@@ -16,6 +18,7 @@ pub(crate) struct ConfiguredFiles {
     pub(crate) tls: NodeTls,
     pub(crate) principals: Vec<Principal>,
     pub(crate) attestation_roots: TrustRoots,
+    pub(crate) backup_recipient: Option<BackupRecipient>,
 }
 
 impl ConfiguredFiles {
@@ -44,14 +47,18 @@ impl ConfiguredFiles {
             RootKeyProvider::File(path) => read_root_key(path).map(drop),
             RootKeyProvider::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
         };
-        match (tls, principals, attestation_roots, root_key) {
-            (Ok(tls), Ok(principals), Ok(attestation_roots), Ok(())) => Ok(Self { tls, principals, attestation_roots }),
-            (tls, principals, attestation_roots, root_key) => {
+        let recipient = config.backup_folder.as_ref().map(|folder| read_recipient(&folder.recipient)).transpose();
+        match (tls, principals, attestation_roots, root_key, recipient) {
+            (Ok(tls), Ok(principals), Ok(attestation_roots), Ok(()), Ok(backup_recipient)) => {
+                Ok(Self { tls, principals, attestation_roots, backup_recipient })
+            }
+            (tls, principals, attestation_roots, root_key, recipient) => {
                 let tls = tls.err().into_iter().flatten().map(anyhow::Error::from);
                 let others = [
                     principals.err().map(anyhow::Error::from),
                     attestation_roots.err().map(anyhow::Error::from),
                     root_key.err().map(anyhow::Error::from),
+                    recipient.err().map(anyhow::Error::from),
                 ];
                 let mut wrong: Vec<String> = tls.chain(others.into_iter().flatten()).map(|e| with_causes(&e)).collect();
                 // The API and the cluster may use the same certificate.

@@ -2,6 +2,7 @@
 
 use super::audit::RegionAudit;
 use super::audit::store_trouble::StoreTrouble;
+use super::backup_folder::BackupFolder;
 use super::backups::Backups;
 use super::catch_up::CaughtUp;
 use super::identities::KnownPrincipals;
@@ -57,6 +58,8 @@ pub(crate) struct Handles {
     pub(crate) keks_destroyed: CancellationToken,
     /// The last complete backup.
     pub(crate) backups: Backups,
+    /// Absent unless configured.
+    pub(crate) backup_folder: Option<Arc<BackupFolder>>,
     /// The directory of principals.
     pub(crate) identity: Arc<KnownPrincipals>,
     /// The keys of identity providers.
@@ -92,6 +95,14 @@ pub(crate) struct Handles {
 }
 
 impl Handles {
+    /// Counts the keys with material that is on this Region's disk only, and in no backup.
+    pub(crate) fn keys_without_backup(&self) -> usize {
+        match &self.backup_folder {
+            Some(folder) if folder.is_current() => 0,
+            Some(_) | None => self.backups.keys_without_backup(self.service.published()),
+        }
+    }
+
     /// Returns whether this node only votes and has no keys.
     pub(crate) fn is_witness(&self) -> bool {
         self.registration.role == RegionRole::Witness

@@ -1,5 +1,6 @@
 //! Metrics: names, units and where they are recorded.
 
+mod backup_folder;
 mod calls;
 mod exposition;
 mod gauge;
@@ -72,6 +73,7 @@ fn observe(node: &super::handles::Handles) -> String {
         "Highest format level that this version reads; higher than the one in force until an upgrade is finished",
         u64::from(FormatLevel::LATEST.0),
     );
+    backup_folder::observe(node);
     material::observe(node);
     let mut series = Exposition::default();
     observe_damaged_days(&node.audit.damaged_days(), &mut series);

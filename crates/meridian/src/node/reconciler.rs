@@ -3,6 +3,7 @@
 //! The control log's observer only names the keys to check. Each check compares the two states to find the next step. A
 //! key that waits for other Regions is checked again later.
 
+use super::backup_folder::BackupFolder;
 use super::identities::KnownPrincipals;
 use super::missing_material::MissingMaterial;
 use super::peer_addresses::PeerAddresses;
@@ -98,6 +99,7 @@ pub(crate) struct Observer {
     pub(super) missing: Arc<MissingMaterial>,
     pub(super) addresses: Arc<PeerAddresses>,
     pub(super) review: Arc<Review>,
+    pub(super) folder: Option<Arc<BackupFolder>>,
 }
 
 impl kms_control::ControlObserver for Observer {
@@ -106,6 +108,7 @@ impl kms_control::ControlObserver for Observer {
         self.unacknowledged.applied(index, changes);
         self.identity.applied(changes);
         self.addresses.applied(changes);
+        self.folder.iter().for_each(|folder| folder.applied(changes));
         let keys: Vec<KeyId> = effects
             .iter()
             .map(|effect| match effect {
@@ -126,6 +129,7 @@ impl kms_control::ControlObserver for Observer {
         self.published.replace_control(state.clone());
         self.review.control_state_loaded(index);
         self.identity.load_all();
+        self.folder.iter().for_each(|folder| folder.replaced());
         state.members().for_each(|entry| self.addresses.note(entry));
         let keys = all_multi_region_keys(&self.published);
         self.missing.check(keys.iter().copied());

@@ -3,8 +3,12 @@
 //!
 //! Commands that arrive while a barrier is under way are folded into the next batch, so throughput does not depend on
 //! the latency of the disk. The thread's own state runs ahead of what is published; readers see durable rows only.
+//!
+//! With a backup folder, a batch is synced there first. So no key material is in use that the folder lacks.
 
 use super::audit::deleted_keys::DeletedKey;
+use super::backup_folder::BackupFolder;
+use super::backup_folder::recorder::Batch;
 use super::reconciler::PendingKeys;
 use super::regional_rows;
 use crate::exit::Failure;
@@ -13,7 +17,7 @@ use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
 use kms_types::{KeyId, KeyMaterialId};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -36,11 +40,21 @@ pub(crate) struct RegionalWriter {
     published: Arc<PublishedState>,
     changed: watch::Sender<u64>,
     keyring: Arc<OnceLock<Arc<Keyring>>>,
+    folder: Option<Arc<BackupFolder>>,
 }
 
 struct Submission {
     body: RegionalBody,
     reply: oneshot::Sender<Result<RegionalOutcome, RegionalLogError>>,
+}
+
+/// Commands that the writer has applied to its own state only.
+struct Folded {
+    changes: Vec<RegionalChange>,
+    /// Positions of the changes that no caller has made.
+    corrections: BTreeSet<usize>,
+    rows: Vec<Row>,
+    commands: Vec<(Submission, RegionalOutcome)>,
 }
 
 /// State of the writer thread.
@@ -66,6 +80,7 @@ impl RegionalWriter {
         published: Arc<PublishedState>,
         clock: Arc<dyn Clock>,
         pending: Arc<PendingKeys>,
+        folder: Option<Arc<BackupFolder>>,
         failed: CancellationToken,
     ) -> anyhow::Result<Arc<Self>> {
         let (state, sequence) = (regional_rows::load(store.as_ref())?, last_sequence(store.as_ref())?);
@@ -83,13 +98,14 @@ impl RegionalWriter {
             keyring: Arc::clone(&keyring),
             pending,
         };
+        let written_to = folder.clone();
         std::thread::Builder::new().name("regional-writer".into()).spawn(move || {
-            if let Err(error) = writer.run(submissions) {
+            if let Err(error) = writer.run(submissions, written_to.as_deref()) {
                 tracing::error!(%error, "the regional log stops: its store has failed");
                 failed.cancel();
             }
         })?;
-        Ok(Arc::new(Self { queue, store, published, changed, keyring }))
+        Ok(Arc::new(Self { queue, store, published, changed, keyring, folder }))
     }
 
     /// Names the keyring whose cache is cleared when material is destroyed. Called once, before requests are served.
@@ -99,6 +115,9 @@ impl RegionalWriter {
     }
 
     async fn enqueue(&self, body: RegionalBody) -> Result<RegionalOutcome, RegionalLogError> {
+        if let Some(folder) = &self.folder {
+            folder.opened(body.adds_material()).await;
+        }
         let (reply, answer) = oneshot::channel();
         self.queue.try_send(Submission { body, reply }).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => RegionalLogError::Busy,
@@ -159,7 +178,11 @@ impl RegionalLog for RegionalWriter {
 }
 
 impl Writer {
-    fn run(mut self, mut submissions: mpsc::Receiver<Submission>) -> Result<(), StoreError> {
+    fn run(
+        mut self,
+        mut submissions: mpsc::Receiver<Submission>,
+        folder: Option<&BackupFolder>,
+    ) -> Result<(), StoreError> {
         while let Some(first) = submissions.blocking_recv() {
             let mut waiting = VecDeque::from([first]);
             while waiting.len() < BATCH_MAX
@@ -168,19 +191,54 @@ impl Writer {
                 waiting.push_back(next);
             }
             while !waiting.is_empty() {
-                self.commit(&mut waiting)?;
+                self.commit(&mut waiting, folder.map(BackupFolder::batch))?;
             }
         }
         Ok(())
     }
 
     /// Applies, persists, publishes and answers as many waiting commands as one batch can contain.
-    fn commit(&mut self, waiting: &mut VecDeque<Submission>) -> Result<(), StoreError> {
-        let (mut changes, mut rows) = (Vec::new(), Vec::new());
-        let (mut replies, mut bytes) = (Vec::with_capacity(waiting.len()), 0);
+    fn commit(&mut self, waiting: &mut VecDeque<Submission>, mut folder: Option<Batch<'_>>) -> Result<(), StoreError> {
+        let refuses_material = folder.as_ref().is_some_and(|folder| !folder.is_open());
+        let Folded { changes, corrections, mut rows, commands } = self.fold(waiting, refuses_material);
+        if let Some(folder) = &mut folder {
+            let adds_material = commands.iter().any(|(submission, _)| submission.body.adds_material());
+            rows.extend(folder.record(self.clock.now(), &changes, &corrections, &self.state, adds_material));
+            if adds_material && !folder.is_open() {
+                // The batch is folded again, and its new material is refused then.
+                self.state = self.published.read(|regional, _| regional.clone());
+                commands.into_iter().rev().for_each(|(submission, _)| waiting.push_front(submission));
+                return Ok(());
+            }
+        }
+        if !changes.is_empty()
+            && let Err(error) = self.persist(rows)
+        {
+            for (submission, _) in commands {
+                drop(submission.reply.send(Err(RegionalLogError::Storage)));
+            }
+            return Err(error);
+        }
+        folder.iter().for_each(Batch::stored);
+        self.publish(&changes);
+        for (submission, outcome) in commands {
+            // Fails when the caller has given up; it learns the outcome by reading.
+            drop(submission.reply.send(Ok(outcome)));
+        }
+        Ok(())
+    }
+
+    /// Applies waiting commands to the thread's own state, until a batch is full.
+    fn fold(&mut self, waiting: &mut VecDeque<Submission>, refuses_material: bool) -> Folded {
+        let (mut changes, mut corrections, mut rows) = (Vec::new(), BTreeSet::new(), Vec::new());
+        let (mut commands, mut bytes) = (Vec::with_capacity(waiting.len()), 0);
         while bytes < BATCH_BYTES_MAX
             && let Some(Submission { mut body, reply }) = waiting.pop_front()
         {
+            if refuses_material && body.adds_material() {
+                drop(reply.send(Err(RegionalLogError::NoBackup)));
+                continue;
+            }
             if let Some(keyring) = self.keyring.get()
                 && let Err(error) = keyring.bring_up_to_date(&mut body)
             {
@@ -206,20 +264,19 @@ impl Writer {
                 bytes += row.key.len() + row.value.as_ref().map_or(0, Vec::len);
                 rows.push(row);
             }
-            changes.extend(applied.changes);
-            replies.push((reply, applied.outcome));
-        }
-        if !changes.is_empty()
-            && let Err(error) = self.persist(rows)
-        {
-            for (reply, _) in replies {
-                drop(reply.send(Err(RegionalLogError::Storage)));
+            if command.body.is_correction() {
+                corrections.extend(changes.len()..changes.len() + applied.changes.len());
             }
-            return Err(error);
+            changes.extend(applied.changes);
+            commands.push((Submission { body: command.body, reply }, applied.outcome));
         }
+        Folded { changes, corrections, rows, commands }
+    }
+
+    fn publish(&self, changes: &[RegionalChange]) {
         match self.keyring.get() {
-            Some(keyring) => Service::absorb_regional(&self.published, keyring, &changes),
-            None => self.published.absorb_regional(&changes),
+            Some(keyring) => Service::absorb_regional(&self.published, keyring, changes),
+            None => self.published.absorb_regional(changes),
         }
         self.pending.note_changed(changes.iter().filter_map(|change| match change {
             RegionalChange::PutKey(record) => Some(record.key_id),
@@ -233,11 +290,6 @@ impl Writer {
             _ => None,
         }));
         self.changed.send_modify(|generation| *generation = generation.wrapping_add(1));
-        for (reply, outcome) in replies {
-            // Fails when the caller has given up; it learns the outcome by reading.
-            drop(reply.send(Ok(outcome)));
-        }
-        Ok(())
     }
 
     /// Returns the key that a command may delete, for its audit record.

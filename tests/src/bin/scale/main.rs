@@ -5,6 +5,7 @@
     reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
 )]
 
+mod backup_folder;
 mod control;
 mod latency;
 mod overload;
@@ -25,12 +26,13 @@ async fn main() -> ExitCode {
         Some("absence") => control::absence(count(100_000)).await,
         Some("lost-disk") => control::lost_disk(count(400)).await,
         Some("overload") => overload::compare(count(4_000)).await,
+        Some("backup-folder") => backup_folder::compare(count(4_000)).await,
         Some("latency") => latency::compare().await,
         Some("changes") => control::changes().await,
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload [COUNT]\n       scale latency|changes|idle"
+                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }

@@ -14,7 +14,11 @@ pub(crate) struct Requests {
 
 impl Requests {
     pub(crate) fn new(cluster: &Cluster, region: &str, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
-        let (address, signer, time) = (cluster.api(region), Signer::administrator(region), sigv4::time(0));
+        Self::to(cluster.api(region), &Signer::administrator(region), operation, bodies)
+    }
+
+    pub(crate) fn to(address: String, signer: &Signer, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
+        let time = sigv4::time(0);
         let (key, target) = (signer.signing_key(&time[..8]), format!("TrentService.{operation}"));
         let json = "application/x-amz-json-1.1";
         let headers = [("content-type", json), ("host", &address), ("x-amz-date", &time), ("x-amz-target", &target)];

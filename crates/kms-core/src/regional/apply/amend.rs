@@ -1,6 +1,6 @@
 //! The command that brings an existing key, alias or grant to its last state in the backup folder.
 
-use super::{Step, put};
+use super::{Step, import, put};
 use crate::StateFault;
 use crate::regional::{
     AliasRecord, Amend, Amendment, GrantRecord, KeyRecord, Lifecycle, LocalMaterial, RegionalChange, RegionalRefusal,
@@ -36,6 +36,10 @@ impl RegionalState {
         record.policy = self.shared_policy(&record.policy);
         record.materials = stored_versions(present, &record);
         record.settle();
+        // Only the recovery from a lost disk lets a multi-Region key wait for an import while it is disabled.
+        if !(present.lifecycle == Lifecycle::Disabled && present.lacks_import()) {
+            import::forget_switch(&mut record);
+        }
         record.check_invariants().map_err(|_broken| RegionalRefusal::WrongKind)?;
         if record == **present {
             return Ok(Vec::new());

@@ -1918,3 +1918,50 @@ pub struct BackupEnd {
     #[prost(bytes = "vec", tag = "4")]
     pub signature: ::prost::alloc::vec::Vec<u8>,
 }
+/// One change. Without a kind, the record only proves that the folder could be written.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderRecord {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    #[prost(oneof = "folder_record::Kind", tags = "3, 4, 5, 6, 7, 8, 9")]
+    pub kind: ::core::option::Option<folder_record::Kind>,
+}
+/// Nested message and enum types in `FolderRecord`.
+pub mod folder_record {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// A BackupKey with a key resource. All its material follows in the same record of the file.
+        #[prost(bytes, tag = "3")]
+        Key(::prost::alloc::vec::Vec<u8>),
+        /// A BackupKey of which only the key set has changed.
+        #[prost(bytes, tag = "4")]
+        KeySet(::prost::alloc::vec::Vec<u8>),
+        /// A new or changed row of an alias or a grant.
+        #[prost(message, tag = "5")]
+        Row(super::BackupRow),
+        /// The key of the deleted row of a key resource, an alias or a grant.
+        #[prost(bytes, tag = "6")]
+        DeletedRow(::prost::alloc::vec::Vec<u8>),
+        /// A new or changed row of the control state: a user, an access key, a role or the residency rules.
+        #[prost(message, tag = "7")]
+        SharedRow(super::BackupRow),
+        /// The key of such a row that was deleted.
+        #[prost(bytes, tag = "8")]
+        DeletedSharedRow(::prost::alloc::vec::Vec<u8>),
+        /// Like key, but the properties come from the control log or a backup, and not from a caller.
+        #[prost(bytes, tag = "9")]
+        CorrectedKey(::prost::alloc::vec::Vec<u8>),
+    }
+}
+/// The row of a key resource, an alias or a grant in two states. At least one has it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Amendment {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<BackupRow>,
+    #[prost(message, optional, tag = "3")]
+    pub to: ::core::option::Option<BackupRow>,
+}

@@ -18,14 +18,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) struct Node {
+pub(in crate::cli) struct Node {
     pub(super) server: Server,
     operations: SocketAddr,
 }
 
 impl Node {
     /// Reads the credentials for a node. `ca` and `server_name` verify the certificate of its API.
-    pub(super) fn new(
+    pub(in crate::cli) fn new(
         config: &NodeConfig,
         ca: Option<&Path>,
         server_name: &str,
@@ -49,12 +49,12 @@ impl Node {
     }
 
     /// Creates a key and returns its ID.
-    pub(super) async fn create_key(&self) -> anyhow::Result<String> {
-        let created = self.ask("CreateKey", json!({ "Description": "meridian bench" })).await?;
+    pub(in crate::cli) async fn create_key(&self, description: &str) -> anyhow::Result<String> {
+        let created = self.ask("CreateKey", json!({ "Description": description })).await?;
         Ok(created["KeyMetadata"]["KeyId"].as_str().context("the answer has no key ID")?.to_owned())
     }
 
-    pub(super) async fn delete_key(&self, key: &str) -> anyhow::Result<()> {
+    pub(in crate::cli) async fn delete_key(&self, key: &str) -> anyhow::Result<()> {
         self.ask("ScheduleKeyDeletion", json!({ "KeyId": key, "PendingWindowInDays": 7 })).await.map(drop)
     }
 

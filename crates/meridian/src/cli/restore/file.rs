@@ -106,6 +106,11 @@ impl<R: Read> BackupFile<R> {
         Ok(next)
     }
 
+    /// Returns the input, the opener and the position of the next record, for files with other records.
+    pub(super) fn into_parts(self) -> (R, BackupOpener, usize) {
+        (self.input, self.opener, self.offset)
+    }
+
     fn damage(&self, problem: &str) -> Failure {
         Failure::damaged(format!("record {} at byte {} {problem}", self.record, self.offset))
     }

@@ -2,8 +2,10 @@
 
 mod show;
 
+use super::folder::FolderReport;
 use crate::exit::Failure;
 use kms_proto::cluster::v1::{ItemFate, KeyFate, RestoreKeysResponse, RestoredItem, RestoredKey};
+use kms_types::KeyId;
 use std::collections::{BTreeMap, BTreeSet};
 
 type Names = BTreeSet<String>;
@@ -49,6 +51,8 @@ pub(super) struct Plan {
     materials: u64,
     /// Whether the Region runs a version that adds no material to existing keys.
     from_earlier_version: bool,
+    /// What a restore from a backup folder does besides.
+    pub(super) folder: Option<FolderReport>,
 }
 
 impl Plan {
@@ -155,6 +159,12 @@ impl Plan {
         !(self.returning.is_empty() && self.replaced.is_empty())
             || self.aliases + self.grants + self.imports + self.materials > 0
             || changes_items.contains(&true)
+            || self.folder.as_ref().is_some_and(FolderReport::has_work)
+    }
+
+    /// Returns whether a key returns, gets what it lacks, or gets the backup's properties.
+    pub(super) fn changes(&self, key_id: &KeyId) -> bool {
+        [&self.returning, &self.completing, &self.replaced].iter().any(|keys| keys.contains(key_id.as_str()))
     }
 
     /// Returns whether everything returns that could.

@@ -2,6 +2,7 @@
 
 use super::{Names, Plan};
 use crate::cli::describe::time;
+use crate::cli::restore::folder::FolderReport;
 use crate::cli::restore::sending::Terms;
 use crate::cli::restore::survey::Survey;
 use crate::output::{self, Format};
@@ -114,6 +115,7 @@ impl Plan {
             let text = "The Region runs an earlier version, so it is unknown whether existing keys lack material";
             lines.push(format!("{text}. Repeat the restore after the upgrade"));
         }
+        lines.extend(self.folder.iter().flat_map(FolderReport::lines));
         if !self.has_work() {
             lines.push(format!("Nothing {returns}"));
         }
@@ -178,6 +180,7 @@ impl Plan {
                 "name_taken": items(ItemFate::Taken),
                 "skipped": items(ItemFate::Skipped),
             },
+            "folder": self.folder.as_ref().map(FolderReport::to_json),
             "may_have_been_revoked": revocable.collect::<serde_json::Map<_, _>>(),
         })
     }

@@ -1,0 +1,17 @@
+//! The file with the public key of a recipient of backups.
+
+use crate::exit::Failure;
+use crate::text_file;
+use kms_crypto::BackupRecipient;
+use std::path::Path;
+
+/// Reads a file that `meridian backup keygen` has written.
+///
+/// # Errors
+/// Fails when the file cannot be read, or has no public key.
+pub(crate) fn read_recipient(path: &Path) -> Result<BackupRecipient, Failure> {
+    let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
+    let text = text_file::read(path).map_err(|fault| wrong(fault.to_string()))?;
+    BackupRecipient::parse(&text)
+        .map_err(|error| wrong(format!("{error}; use recipient.pub of `meridian backup keygen`")))
+}

@@ -1,0 +1,30 @@
+//! Gauges of the backup folder, and of keys that are in no backup.
+
+use super::super::handles::Handles;
+use super::gauge::gauge;
+
+/// Sets the gauges. Those of the folder are 0 without one.
+pub(super) fn observe(node: &Handles) {
+    let folder = node.backup_folder.as_ref();
+    let status = folder.map(|folder| folder.status()).unwrap_or_default();
+    gauge(
+        "meridian_backup_folder_failed",
+        "1 while the backup folder cannot be written and new key material is refused",
+        !status.refusal.is_empty(),
+    );
+    gauge(
+        "meridian_backup_folder_behind",
+        "1 while the backup folder may lack acknowledged changes, or a full backup cannot be written to it",
+        folder.is_some_and(|folder| !folder.is_current()) || !status.full_backup_fault.is_empty(),
+    );
+    gauge(
+        "meridian_backup_folder_unrestored_generations",
+        "Earlier stores whose changes are in the backup folder and have not been restored",
+        status.unrestored_generations.len(),
+    );
+    gauge(
+        "meridian_keys_without_backup",
+        "Keys with material that is on this Region's disk only, and in no backup",
+        node.keys_without_backup(),
+    );
+}
