@@ -7,9 +7,9 @@
 //! count, property by property. The result has every acknowledged change, whichever store acknowledged it.
 
 use crate::backup::KeyBackup;
-use crate::control::{ControlBody, ControlState};
+use crate::control::{ControlBody, ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::regional::{Amendment, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange};
-use kms_types::{KeyId, Timestamp};
+use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ pub struct Fold {
     store: RegionalState,
     /// Whether that generation has had a full backup.
     has_full: bool,
-    /// The sum of all generations; `None` during the first one.
+    /// The sum of all generations; `None` while that is the store's state.
     sum: Option<RegionalState>,
     /// Destroyed keys, which an older copy must not add again.
     destroyed: BTreeSet<KeyId>,
@@ -92,15 +92,17 @@ impl Fold {
 
     /// Adds a changed row.
     pub fn absorb(&mut self, change: &RegionalChange) {
+        let deleted = if let RegionalChange::DeleteKey(key_id) = change { self.store.key(key_id) } else { None };
+        if deleted.is_some_and(|record| is_released(record)) {
+            self.sum.get_or_insert_with(|| self.store.clone());
+        }
         match (&mut self.sum, change) {
             (Some(sum), RegionalChange::PutKey(record)) => replay_key(sum, self.store.key(&record.key_id), record),
-            (Some(sum), RegionalChange::DeleteKey(key_id)) => replay_destruction(sum, key_id),
+            (Some(sum), RegionalChange::DeleteKey(_)) => deleted.iter().for_each(|it| replay_destruction(sum, it)),
             (Some(sum), other) => sum.absorb(other),
             (None, _) => {}
         }
-        if let RegionalChange::DeleteKey(key_id) = change {
-            self.destroyed.insert(*key_id);
-        }
+        self.destroyed.extend(deleted.filter(|record| !is_released(record)).map(|record| record.key_id));
         self.store.absorb(change);
     }
 
@@ -145,6 +147,25 @@ impl Fold {
     }
 }
 
+/// Adds a key set from a folder to the last ones. An older copy writes sets that lack later versions, so every version
+/// stays that was ever activated.
+pub fn absorb_key_set(last: &mut ControlState, mut set: Arc<KeySet>) {
+    let earlier = last.key_set(&set.key_id).into_iter().flat_map(|earlier| &earlier.materials);
+    for version in earlier.filter(|version| version.activation.is_some()) {
+        if set.material(&version.material_id).is_some_and(|known| known.activation.is_some()) {
+            continue;
+        }
+        let set = Arc::make_mut(&mut set);
+        let empty = |region: &RegionName| (region.clone(), SealedBox { source: region.clone(), bytes: Vec::new() });
+        let boxes = set.holders.keys().filter(|_| !set.is_external()).map(empty).collect();
+        set.materials.retain(|known| known.material_id != version.material_id);
+        let is_older = |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
+        let place = set.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
+        set.materials.insert(place, MaterialVersion { boxes, imported_by: BTreeSet::new(), ..version.clone() });
+    }
+    last.absorb(&ControlChange::PutKeySet(set));
+}
+
 /// Returns what a restore must add of a key to a store; `None` if the store has all of it. Rows that the store has are
 /// left out, so that none returns which a caller deletes in the meantime.
 #[must_use]
@@ -185,7 +206,7 @@ fn differs_for_callers(from: &KeyRecord, to: &KeyRecord) -> bool {
 fn replay(sum: &mut RegionalState, amendment: Amendment) {
     match amendment {
         Amendment::Key(RowChange { from, to: Some(to) }) => replay_key(sum, from.as_ref(), &to),
-        Amendment::Key(RowChange { from, to: None }) => from.iter().for_each(|it| replay_destruction(sum, &it.key_id)),
+        Amendment::Key(RowChange { from, to: None }) => from.iter().for_each(|it| replay_destruction(sum, it)),
         Amendment::Alias(RowChange { to: Some(to), .. }) => sum.absorb(&RegionalChange::PutAlias(to)),
         Amendment::Alias(RowChange { from, to: None }) => {
             from.iter().for_each(|it| sum.absorb(&RegionalChange::DeleteAlias(it.account, it.name.clone())));
@@ -203,31 +224,53 @@ fn replay_key(sum: &mut RegionalState, from: Option<&Arc<KeyRecord>>, to: &Arc<K
     if from.is_some() && sum.key(&to.key_id).is_none() {
         return;
     }
-    // A replica that was removed and added again is another resource.
-    let known = sum.key(&to.key_id).filter(|it| it.created_at == to.created_at && it.lifecycle != Lifecycle::Creating);
-    let record = match (known, from.filter(|from| from.lifecycle != Lifecycle::Creating)) {
-        (None, _) => Arc::clone(to),
-        (Some(known), Some(from)) => {
-            let mut merged = known.merged(from, to);
+    let Some(mut known) = sum.key(&to.key_id).map(|known| KeyRecord::clone(known)) else {
+        return sum.absorb(&RegionalChange::PutKey(Arc::clone(to)));
+    };
+    if known.lifecycle == Lifecycle::Creating {
+        known.lifecycle = to.lifecycle;
+    }
+    let record = match from {
+        // The Region holds the key again. Only the material of its earlier replica still counts.
+        _ if known.created_at < to.created_at => {
+            KeyRecord { materials: known.merged(to, to).materials, ..KeyRecord::clone(to) }
+        }
+        // An older copy has an earlier replica.
+        None if known.created_at > to.created_at => return,
+        // The key comes from an older copy, the control log or a backup. No caller has changed its properties.
+        None => known.merged(to, to),
+        Some(from) => {
+            let mut base = KeyRecord::clone(from);
+            // No caller has chosen the state in which a replica becomes usable.
+            if base.lifecycle == Lifecycle::Creating && to.deletion().is_none() {
+                base.lifecycle = to.lifecycle;
+            }
+            let mut merged = KeyRecord { created_at: known.created_at, ..known.merged(&base, to) };
             // DisableKey counts although the outdated row was disabled already.
             if from == to && to.lifecycle == Lifecycle::Disabled && merged.lifecycle == Lifecycle::Enabled {
                 merged.lifecycle = Lifecycle::Disabled;
                 merged.settle();
             }
-            Arc::new(merged)
+            merged
         }
-        // The key comes from an older copy, the control log or a backup. No caller has changed its properties.
-        (Some(known), None) => Arc::new(known.merged(to, to)),
     };
-    sum.absorb(&RegionalChange::PutKey(record));
+    sum.absorb(&RegionalChange::PutKey(Arc::new(record)));
 }
 
-/// Removes a key from the sum, unless an older copy has destroyed it by a date that had been cancelled.
-fn replay_destruction(sum: &mut RegionalState, key_id: &KeyId) {
-    let was_cancelled =
-        sum.key(key_id).is_some_and(|it| matches!(it.lifecycle, Lifecycle::Enabled | Lifecycle::Disabled));
-    if key_id.is_multi_region() || !was_cancelled {
-        sum.absorb(&RegionalChange::DeleteKey(*key_id));
+/// Returns whether a destroyed resource went with its Region, not at a caller's request. A restore can return it.
+fn is_released(destroyed: &KeyRecord) -> bool {
+    destroyed.is_multi_region() && !destroyed.state().is_pending_deletion()
+}
+
+/// Removes a key from the sum, unless it is released, or an older copy has destroyed an earlier replica or has followed a
+/// date that was cancelled.
+fn replay_destruction(sum: &mut RegionalState, destroyed: &KeyRecord) {
+    let stays = |known: &Arc<KeyRecord>| match destroyed.is_multi_region() {
+        true => is_released(destroyed) || known.created_at > destroyed.created_at,
+        false => matches!(known.lifecycle, Lifecycle::Enabled | Lifecycle::Disabled),
+    };
+    if !sum.key(&destroyed.key_id).is_some_and(stays) {
+        sum.absorb(&RegionalChange::DeleteKey(destroyed.key_id));
     }
 }
 

@@ -5,7 +5,7 @@
 //! linearisable read it submits [`Baseline::corrections`] until there are none. From then on it is
 //! [`Knowledge::Current`].
 
-use crate::control::{ControlState, DestroyedKey, FormatLevel, HoldingEnd, KeptProperties, KeySet};
+use crate::control::{ControlState, DestroyedKey, FormatLevel, HoldingEnd, InitialProperties, KeptProperties, KeySet};
 use crate::reconcile::{Step, next_step};
 use crate::regional::{Adoption, KeyDate, KeyRecord, RegionalBody, RegionalState};
 use kms_types::{KeyId, RegionName, Timestamp};
@@ -142,7 +142,8 @@ impl Baseline {
     /// copy, where it may have been changed without a majority.
     fn adoption(&self, copied: &Arc<KeyRecord>, set_then: Option<&KeySet>, control: &ControlState) -> Option<Adoption> {
         let now = control.key_set(&copied.key_id)?.holders.get(&self.region)?.kept.as_ref()?;
-        let own = KeptProperties::of(copied)?;
+        let own = KeptProperties::of(copied)
+            .unwrap_or_else(|| KeptProperties { properties: InitialProperties::of(copied), enabled: now.enabled });
         let then = set_then.and_then(|set| set.holders.get(&self.region)?.kept.as_ref()).unwrap_or(&own);
         let (before, later, mut properties) = (&then.properties, &now.properties, own.properties.clone());
         if (&later.policy, later.policy_names) != (&before.policy, before.policy_names) {
@@ -156,7 +157,8 @@ impl Baseline {
         }
         // Earlier versions refuse a store with a disabled key that waits for an import.
         let is_storable = now.enabled || !copied.lacks_import() || control.format_level() >= FormatLevel::COPIES;
-        let enabled = (now.enabled != then.enabled && is_storable).then_some(now.enabled);
+        // The key may have been enabled and disabled again, so an unchanged value disables it too.
+        let enabled = (!(now.enabled && then.enabled) && is_storable).then_some(now.enabled);
         Some(Adoption { copied: Arc::clone(copied), properties, enabled })
     }
 

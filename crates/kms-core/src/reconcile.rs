@@ -158,6 +158,10 @@ fn material_step(set: &KeySet, holder: &Holder, record: &KeyRecord) -> Option<St
     let materials: Vec<_> = set.materials.iter().map(|m| m.material_id).filter(missing).collect();
     let current = set.current().map(|version| version.material_id);
     let usable = current.is_some_and(|id| record.has_material(&id) || materials.contains(&id));
+    // Without this, a key whose current material is lost could never decrypt with the versions that a backup returns.
+    let is_lost = current.is_some_and(|id| set.holders.values().all(|holder| holder.unopened.contains(&id)));
+    let mut activated = set.materials.iter().filter(|version| version.activation.is_some());
+    let usable = usable || is_lost && activated.any(|version| record.has_material(&version.material_id));
     let complete = usable && record.lifecycle == Lifecycle::Creating;
     (complete || !materials.is_empty()).then_some(Step::Install { materials, complete })
 }

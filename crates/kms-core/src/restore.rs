@@ -43,7 +43,7 @@ pub struct Terms {
     pub landmarks: Option<SharedBackup>,
     /// Whether only single-Region keys return, without aliases and grants.
     pub keys_only: bool,
-    /// Destroyed keys that the operator brings back.
+    /// Keys that the operator brings back although they, or their imported material, count as destroyed.
     pub brought_back: BTreeSet<KeyId>,
 }
 

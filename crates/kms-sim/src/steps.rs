@@ -28,6 +28,8 @@ pub struct Place<'a, B> {
     pub control: &'a ControlState,
     /// The Region's own state.
     pub regional: &'a RegionalState,
+    /// Whether the Region may be behind.
+    pub knowledge: Knowledge,
     /// The Region's sealing key.
     pub boxes: &'a B,
     /// The later time of the Region's two clocks, from which waiting periods are counted.
@@ -53,9 +55,9 @@ impl<B: Boxes> Place<'_, B> {
     /// Returns the next task for a key. Returns `None` if the states agree, or if the Region has to wait for others.
     #[must_use]
     pub fn next_task(&self, key_id: &KeyId) -> Option<Task> {
-        let Self { region, control, regional, boxes, latest, day } = *self;
+        let Self { region, control, regional, knowledge, boxes, latest, day } = *self;
         let has_sealing_key = control.region(region).is_none_or(|entry| boxes.is_named_by(entry));
-        let (knowledge, default_policy) = (Knowledge::Current, &|_: &_| String::new());
+        let default_policy = &|_: &_| String::new();
         let place =
             reconcile::Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy };
         match place.next_task(key_id)? {

@@ -4,35 +4,54 @@
 //! The log is a total order of committed commands. A caller decides when a proposal is committed, lost or repeated and
 //! when a Region learns what was committed. `OVERVIEW.md` lists what this leaves out.
 
+mod access;
+mod backup;
 mod check;
+mod client;
 mod converge;
+mod departure;
 mod event;
 mod faults;
+mod ledger;
 mod line;
+mod logs;
+mod losses;
 mod members;
+mod plans;
 mod print;
+mod recover;
 mod requests;
+mod restore;
+mod review;
 mod start;
 mod work;
 
+pub(crate) use departure::Departing;
 pub use event::Event;
-pub use requests::Request;
+pub(crate) use faults::Damage;
+pub(crate) use recover::Recovery;
+pub use requests::{Kind, Request};
+pub(crate) use restore::Restoring;
+pub(crate) use review::DECIDED_AFTER;
 pub use start::Start;
 
 use crate::steps::Boxes;
-use kms_core::LogPosition;
-use kms_core::control::{
-    ControlBody, ControlCommand, ControlOutcome, ControlState, MemberStanding, MembershipBody, ProposalId, RegionEntry,
-    SealedBox,
-};
-use kms_core::regional::{RegionalBody, RegionalCommand, RegionalOutcome, RegionalState};
+use backup::{Backup, Folder};
+use kms_core::backup::StoreHistory;
+use kms_core::behind::{Baseline, Property};
+use kms_core::control::{ControlCommand, ControlState, MemberStanding, ProposalId, RegionEntry, SealedBox};
+use kms_core::regional::RegionalState;
+use kms_core::survivors::can_elect;
 use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use ledger::Ledger;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The length of a day in waiting periods.
 pub(crate) const DAY: Duration = Duration::from_secs(5);
+/// Most characters of a line that describes an event.
+const LINE_MAX: usize = 600;
 
 /// A cluster.
 #[derive(Clone, Debug)]
@@ -43,10 +62,25 @@ pub struct World {
     pub(crate) sites: Vec<Site>,
     /// Proposals whose outcome is open.
     pub(crate) in_flight: Vec<Sent>,
-    /// The multi-Region keys that were ever created.
+    /// The keys that were ever created.
     pub(crate) keys: Vec<KeyId>,
     /// Nodes that were given up. They must never take part again.
     pub(crate) lost_nodes: BTreeSet<u64>,
+    /// The node that has replaced each replaced one.
+    replaced: BTreeMap<u64, u64>,
+    /// Nodes that will start with a new root key.
+    new_root_keys: BTreeSet<u64>,
+    /// Identifies the cluster, which is founded again after a total loss.
+    cluster: u64,
+    /// The backup files of all Regions, oldest first.
+    pub(crate) backups: Vec<Arc<Backup>>,
+    ledger: Arc<Ledger>,
+    /// Keys that have changed since the last check.
+    touched: BTreeSet<KeyId>,
+    /// The first failed check that has not been returned yet.
+    failure: Option<String>,
+    /// Everything that has happened, if a caller wants to read it.
+    pub(crate) lines: Option<Vec<String>>,
     /// The last number that was drawn for a proposal, key, material or node.
     drawn: u64,
     /// Requests and faults that may still happen in an exploration.
@@ -73,6 +107,8 @@ pub(crate) struct View {
 #[derive(Clone, Debug)]
 pub(crate) struct Site {
     pub(crate) region: RegionName,
+    /// Whether the Region only votes.
+    pub(crate) witness: bool,
     /// 0 while the Region has no node.
     pub(crate) node_id: u64,
     pub(crate) disk: Disk,
@@ -80,14 +116,25 @@ pub(crate) struct Site {
     pub(crate) view: View,
     /// Protects the sealing key outside the disk.
     pub(crate) root: u64,
-    /// Whether the disk was lost or replaced by an older copy, and the Region has not recovered every key since.
+    /// What the store had at the node's start. `None` once the node has compared it with the control log.
+    pub(crate) baseline: Option<Arc<Baseline>>,
+    /// The last proposal of any Region before the disk was last lost or replaced.
+    disk_replaced: ProposalId,
+    /// Whether the Region has yet to recover material, after a lost or older disk or from new boxes.
     pub(crate) hurt: bool,
     /// Whether the node votes. One with a lost or older disk does not until a leader has filled it.
     pub(crate) votes: bool,
+    /// Whether the node has ever voted.
+    has_voted: bool,
+    /// Whether the machine is lost, so that the node never starts again.
+    pub(crate) is_dead: bool,
     /// Nodes with the same number reach each other. `None` while the node does not run.
     pub(crate) side: Option<u8>,
     /// An older copy of the disk.
     pub(crate) copy: Option<Arc<Disk>>,
+    /// Rises when the restores in progress end: at a restart, and when an operator reads the folder again.
+    restores: u64,
+    folder: Option<Box<Folder>>,
     pub(crate) clock: Offsets,
 }
 
@@ -97,6 +144,17 @@ pub(crate) struct Disk {
     pub(crate) view: View,
     pub(crate) regional: Arc<RegionalState>,
     pub(crate) sealing: SealingKey,
+    /// The applied index at the first start that has not been followed by a review.
+    unreviewed: Option<u64>,
+    /// Whether the node has evidence that this is a copy, which no review has corrected yet.
+    is_copy: bool,
+    /// When the store was closed for new material, because an operator gives it up.
+    closed: Option<Timestamp>,
+    /// What callers have set since the last review.
+    set_by_callers: BTreeSet<(KeyId, Property)>,
+    history: StoreHistory,
+    /// The store's last write to its backup folder.
+    last_write: u64,
 }
 
 /// Differences in milliseconds between a Region's two clocks and the true time.
@@ -113,8 +171,6 @@ pub(crate) struct Sent {
     pub(crate) command: Arc<ControlCommand>,
     /// Whether the proposer no longer waits for the outcome, so that it may propose the same again.
     pub(crate) forgotten: bool,
-    /// Whether the proposer has lost its disk since.
-    pub(crate) orphaned: bool,
 }
 
 /// A simulated sealing key, which is also the signing key: a number that no other key has.
@@ -126,10 +182,11 @@ impl SealingKey {
         self.0.to_be_bytes().to_vec()
     }
 
-    /// Returns the key to which a box is sealed, and the material in it.
-    pub(crate) fn of_box(sealed: &SealedBox) -> (Self, KeyMaterialId) {
-        let (key, material) = sealed.bytes.split_first_chunk::<8>().unwrap();
-        (Self(u64::from_be_bytes(*key)), KeyMaterialId::from_bytes(material.try_into().unwrap()))
+    /// Returns the key to which a box is sealed, and the material in it. `None` for the empty box that a holder has until
+    /// another one has sealed restored material for it.
+    pub(crate) fn of_box(sealed: &SealedBox) -> Option<(Self, KeyMaterialId)> {
+        let (key, material) = sealed.bytes.split_first_chunk::<8>()?;
+        Some((Self(u64::from_be_bytes(*key)), KeyMaterialId::from_bytes(material.try_into().unwrap())))
     }
 }
 
@@ -139,11 +196,11 @@ pub(crate) struct Keyring<'a>(pub(crate) &'a RegionName, pub(crate) SealingKey);
 
 impl Boxes for Keyring<'_> {
     fn is_named_by(&self, entry: &RegionEntry) -> bool {
-        entry.sealing_public_key == self.1.0.to_be_bytes()
+        entry.signing_public_key == self.1.0.to_be_bytes()
     }
 
     fn open(&self, sealed: &SealedBox) -> Option<KeyMaterialId> {
-        let (key, material_id) = SealingKey::of_box(sealed);
+        let (key, material_id) = SealingKey::of_box(sealed)?;
         (key == self.1).then_some(material_id)
     }
 
@@ -195,61 +252,23 @@ impl World {
         self.sites.iter().position(|site| site.region == *region)
     }
 
-    /// Sends a proposal in the name of a Region. Returns `false` if the Region waits for the outcome of the same one.
-    pub(crate) fn propose(&mut self, at: usize, body: ControlBody) -> bool {
-        let node_id = self.sites[at].node_id;
-        let same = |sent: &Sent| !sent.forgotten && sent.node_id == node_id && sent.command.body == body;
-        if self.in_flight.iter().any(same) {
-            return false;
-        }
-        let proposal_id = ProposalId(u128::from(self.draw()).to_be_bytes());
-        let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
-        let region = self.sites[at].region.clone();
-        let command = Arc::new(ControlCommand { proposal_id, region, at: time, body });
-        self.in_flight.push(Sent { node_id, command, forgotten: false, orphaned: false });
-        true
+    /// Returns the sites whose nodes take part.
+    pub(crate) fn members(&self) -> impl Iterator<Item = usize> {
+        (0..self.sites.len()).filter(|at| self.takes_part(*at))
     }
 
-    /// Submits a command to a Region's own log, which is on the disk before anyone sees its effect. Returns whether it
-    /// took effect.
-    pub(crate) fn submit(&mut self, at: usize, body: RegionalBody) -> bool {
-        let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
-        let site = &mut self.sites[at];
-        let applied = Arc::make_mut(&mut site.disk.regional).apply(&RegionalCommand { at: time, body });
-        site.disk.view = site.view.clone();
-        !matches!(applied.outcome, RegionalOutcome::Refused(_))
+    /// Records a failed check, which the next [`Self::check_changes`] returns.
+    fn fail(&mut self, why: String) {
+        self.failure.get_or_insert(why);
     }
 
-    /// Commits a command. Returns its outcome, or `None` if the leader accepts no message from the node.
-    ///
-    /// # Errors
-    /// The promise that this breaks.
-    pub(crate) fn commit(&mut self, sent: &Sent) -> Result<Option<ControlOutcome>, String> {
-        let standing = self.latest.state.member(sent.node_id).map(|entry| entry.standing);
-        if !standing.is_some_and(MemberStanding::takes_part) {
-            return Ok(None);
-        }
-        let before = Arc::clone(&self.latest.state);
-        self.latest.index += 1;
-        let position = LogPosition { term: 1, index: self.latest.index };
-        let applied = Arc::make_mut(&mut self.latest.state).apply(position, &sent.command);
-        let outcome = applied.outcome;
-        // A repeated proposal gets its first outcome and changes nothing.
-        if outcome == ControlOutcome::Done && !applied.changes.is_empty() {
-            self.check_command(&before, sent)?;
-            self.note_created(&sent.command.body);
-        }
-        Ok(Some(outcome))
-    }
-
-    /// Records a new key, and starts the node of a new member.
-    fn note_created(&mut self, body: &ControlBody) {
-        match body {
-            ControlBody::CreateKeySet(body) if !self.keys.contains(&body.key_id) => self.keys.push(body.key_id),
-            ControlBody::Membership(MembershipBody::Add(new) | MembershipBody::Replace { by: new, .. }) => {
-                self.start_node(new);
-            }
-            _ => {}
+    /// Adds a line to the description of the run, if there is one.
+    pub(crate) fn trace(&mut self, line: impl FnOnce(&Self) -> String) {
+        if self.lines.is_some() {
+            // Without their leading zeros, IDs are the short numbers from which they were made.
+            let text = line(self).replace("00000000", "").replace("0, 0, 0, 0, 0, 0, ", "");
+            let line = format!("{} ms  {}", self.now.millis(), text.chars().take(LINE_MAX).collect::<String>());
+            self.lines.get_or_insert_default().push(line);
         }
     }
 
@@ -260,6 +279,7 @@ impl World {
             // Entries are on the disk before later ones arrive.
             site.disk.view = std::mem::replace(&mut site.view, view.clone());
             site.votes |= view.index == self.latest.index;
+            site.has_voted |= site.votes;
         }
     }
 
@@ -270,9 +290,19 @@ impl World {
 
     /// Returns whether a node reaches a majority of the members that can elect a leader.
     pub(crate) fn has_majority(&self, at: usize) -> bool {
-        let members: Vec<usize> = (0..self.sites.len()).filter(|site| self.takes_part(*site)).collect();
-        let votes = members.iter().filter(|site| self.sites[**site].votes && self.reaches(at, **site)).count();
-        votes > members.len() / 2
+        let (mut voters, mut answering, mut trusted) = (0, 0, 0);
+        for member in self.members() {
+            let answers = self.reaches(at, member);
+            voters += 1;
+            answering += usize::from(answers);
+            trusted += usize::from(answers && self.sites[member].votes);
+        }
+        can_elect(voters, answering, trusted)
+    }
+
+    /// Returns a member that reaches a majority.
+    pub(crate) fn with_majority(&self) -> Option<usize> {
+        self.members().find(|at| self.sites[*at].votes && self.has_majority(*at))
     }
 
     pub(crate) fn is_current(&self, at: usize) -> bool {

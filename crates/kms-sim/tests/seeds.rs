@@ -1,15 +1,19 @@
-//! Runs whole clusters from seeds, through crashes, partitions, lost disks, older copies of disks, clock leaps and lost
-//! majorities. Afterwards the Regions must agree, and every promise must have been kept.
+//! Runs whole clusters from seeds, through crashes, partitions, clock leaps, lost disks and root keys, older copies,
+//! backups and operators' commands. `OVERVIEW.md` lists what is checked.
 //!
 //! A failure prints its seed and the command that repeats exactly this run with everything that happens in it.
-//! `MERIDIAN_SEEDS=10000 cargo test -p kms-sim --test seeds` runs more.
+//! `MERIDIAN_SEEDS=20000 cargo test -p kms-sim --test seeds` runs more.
 #![expect(clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 use kms_sim::run::{Counts, run, traced};
+use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Seeds of an ordinary run, from 1.
 const SEEDS: u64 = 1_000;
+/// Failed seeds after which the test ends.
+const FAILURES_MAX: usize = 20;
 /// Lines before a failure that are shown at once.
 const LINES: usize = 40;
 
@@ -36,35 +40,34 @@ fn clusters_keep_their_promises_through_all_faults() {
     }
     let seeds = number("MERIDIAN_SEEDS").unwrap_or(SEEDS);
     let next = AtomicU64::new(1);
+    let results = Mutex::new((Counts::new(), BTreeMap::new()));
     let work = || {
-        let mut all = Counts::new();
-        loop {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed > seeds {
-                return all;
+        for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed <= seeds) {
+            let result = run(seed);
+            let (counts, failures) = &mut *results.lock().expect("no seed has panicked");
+            match result {
+                Ok(counted) => counted.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count),
+                Err(broken) => drop(failures.insert(seed, broken)),
             }
-            for (what, count) in run(seed).unwrap_or_else(|broken| fail(seed, &broken)) {
-                *all.entry(what).or_default() += count;
+            if failures.len() >= FAILURES_MAX {
+                return;
             }
         }
     };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut counts = Counts::new();
-    std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..threads).map(|_| scope.spawn(work)).collect();
-        for worker in workers {
-            for (what, count) in worker.join().expect("no seed failed") {
-                *counts.entry(what).or_default() += count;
-            }
-        }
-    });
+    std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
+    let (counts, failures) = results.into_inner().expect("no seed has panicked");
+    if let Some((seed, broken)) = failures.first_key_value() {
+        failures.iter().for_each(|(seed, broken)| say(&format!("seed {seed}: {broken}")));
+        fail(*seed, broken);
+    }
     say(&format!("{seeds} seeds: {counts:?}"));
     let rare: Vec<_> = NOTABLE.iter().filter(|what| counts.get(*what).is_none_or(|count| *count < 5)).collect();
     assert!(rare.is_empty() || seeds < SEEDS, "hardly any of {rare:?}");
 }
 
 /// Everything that must happen, because a run without faults or changes proves nothing.
-const NOTABLE: [&str; 17] = [
+const NOTABLE: &[&str] = &[
     "ActivateMaterial",
     "AddReplica",
     "ChangeMembers",
@@ -73,15 +76,28 @@ const NOTABLE: [&str; 17] = [
     "RemoveReplica",
     "UpdatePrimary",
     "answer lost",
+    "backup made",
     "clock leap",
+    "cluster lost",
+    "command interrupted",
+    "command repeated",
     "crash",
     "disk lost",
+    "folder away",
+    "held dates resolved",
+    "import deleted",
     "leader elected",
+    "machine lost",
     "majority lost",
+    "material imported",
     "message repeated",
+    "new keys trusted",
     "older disk",
     "outcome unknown",
     "partition",
+    "restore of a file",
+    "restore of a folder",
+    "root key lost",
 ];
 
 fn fail(seed: u64, broken: &str) -> ! {

@@ -65,6 +65,17 @@ pub struct KeptProperties {
 }
 
 impl InitialProperties {
+    /// Returns the properties of a key resource.
+    #[must_use]
+    pub fn of(record: &KeyRecord) -> Self {
+        Self {
+            policy: record.policy.to_string(),
+            policy_names: record.policy_names,
+            description: record.description.clone(),
+            tags: record.tags.clone(),
+        }
+    }
+
     /// Returns whether a key resource has these properties, without copying them.
     #[must_use]
     pub fn match_record(&self, record: &KeyRecord) -> bool {
@@ -78,12 +89,7 @@ impl KeptProperties {
     /// Returns the present properties of a key resource, or `None` while it is being created.
     #[must_use]
     pub fn of(record: &KeyRecord) -> Option<Self> {
-        let properties = InitialProperties {
-            policy: record.policy.to_string(),
-            policy_names: record.policy_names,
-            description: record.description.clone(),
-            tags: record.tags.clone(),
-        };
+        let properties = InitialProperties::of(record);
         let enabled = record.lifecycle == Lifecycle::Enabled;
         (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled })
     }

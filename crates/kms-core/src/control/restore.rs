@@ -51,12 +51,16 @@ impl ControlState {
     }
 
     /// Returns whether a Region may become a holder with its own backup, without the primary's ReplicateKey. Only keys
-    /// that returned from a backup allow it, and not for a Region whose replica was removed since.
+    /// that returned from a backup allow it, and not for a Region whose replica was removed since. A former holder that
+    /// has joined the cluster again may also bring imported material that no holder has: such a key cannot be replicated.
     #[must_use]
     pub fn may_join(&self, key_id: &KeyId, region: &RegionName) -> bool {
         self.histories.get(key_id).is_some_and(|history| {
             let mut ends = history.holdings.iter().filter(|it| it.region == *region).filter_map(|it| it.ended);
+            let registered_at = self.region(region).map(|entry| entry.registered_at);
+            let has_returned = ends.clone().any(|(mark, _)| Some(mark.at) < registered_at);
             history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
+                || has_returned && self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set))
         })
     }
 
@@ -67,4 +71,8 @@ impl ControlState {
         let has_held = history.is_some_and(|it| it.restored || it.holdings.iter().any(|it| it.region == *region));
         has_held || set.is_held_by(region)
     }
+}
+
+fn lacks_import_everywhere(set: &KeySet) -> bool {
+    set.is_external() && set.materials.iter().any(|it| it.activation.is_some() && it.imported_by.is_empty())
 }

@@ -165,8 +165,9 @@ impl Place<'_> {
         if complete {
             let holder = set.holders.get(self.region)?;
             let kept = self.properties(set, holder)?;
-            // The resource is from an earlier version, which created it during a replay, or from an older copy.
-            if holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
+            // Earlier versions create resources during a replay. Any other difference is a caller's change.
+            let may_be_outdated = self.control.format_level() < FormatLevel::COPIES;
+            if may_be_outdated && holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
                 return Some(Task::Submit(creation(set, holder.added_at, kept)));
             }
             disabled = !kept.enabled;

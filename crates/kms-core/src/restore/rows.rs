@@ -112,8 +112,10 @@ impl Restorer {
         // A later store has a single-Region key only after a restore, but multi-Region keys without their aliases and
         // grants. So its backup says nothing about those of an earlier store.
         let is_same_line = is_single || earlier.iter().all(|it| it.store_since == origin.store_since);
+        // In a new cluster, a current backup is not compared with the changes that callers have made there.
+        let lacks_only_lost = self.terms.is_current && !self.terms.new_cluster;
         let is_news = (is_missed || continues)
-            && (continues || self.terms.is_current || (!is_seen && (is_newest || !is_single)))
+            && (continues || lacks_only_lost || (!is_seen && (is_newest || !is_single)))
             && saved.lifecycle != Lifecycle::Creating
             && !self.was_removed(&saved.key_id, control);
         let decides = is_news && is_newest && !self.terms.is_current && offer.consent != Consent::NotAsked;
@@ -207,6 +209,10 @@ impl Restorer {
         {
             return false;
         }
+        // After several losses, the history cannot tell a lost import from a deleted one. A folder or an operator can.
+        if self.terms.brought_back.contains(key_id) || self.terms.is_current && !self.terms.new_cluster {
+            return true;
+        }
         let last = self.holdings(key_id, control).rfind(|holding| holding.material_id == *id);
         match last.map(|holding| holding.ended) {
             None => age.is_missed,
@@ -231,8 +237,11 @@ impl Restorer {
         };
         let kept = set.holders.get(&self.region).and_then(|holder| holder.kept.clone());
         let Some(KeptProperties { properties, enabled }) = kept.or_else(|| KeptProperties::of(saved)) else { return };
-        (target.policy, target.policy_names) = (properties.policy.into(), properties.policy_names);
-        (target.description, target.tags) = (properties.description, properties.tags);
+        // Earlier versions create resources during a replay. Any other difference is a caller's change.
+        if control.format_level() < FormatLevel::COPIES {
+            (target.policy, target.policy_names) = (properties.policy.into(), properties.policy_names);
+            (target.description, target.tags) = (properties.description, properties.tags);
+        }
         target.lifecycle = if enabled { Lifecycle::Enabled } else { Lifecycle::Disabled };
     }
 

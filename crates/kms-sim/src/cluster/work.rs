@@ -28,6 +28,7 @@ impl Cluster {
             region: &me.region,
             control: &me.control,
             regional: &me.regional,
+            knowledge: Knowledge::Current,
             boxes: &cast::Addressee(&me.region),
             latest: self.now,
             day: DayLength::new(DAY),

@@ -77,18 +77,15 @@ impl Run {
         }
     }
 
-    /// Gives clocks to Regions that have joined. Of two members that disagree, neither can tell which one is wrong, so
+    /// Corrects the clocks of a small cluster. Of two members that disagree, neither can tell which one is wrong, so
     /// operators keep their clocks right.
     pub(super) fn members_changed(&mut self) {
         if self.members() < 3 {
             self.world.sites.iter_mut().for_each(|site| site.clock.wall = 0);
         }
-        while self.clocks.len() < self.world.sites.len() {
-            self.clocks.push(Clock::new(self.members(), self.world.now));
-        }
     }
 
     fn members(&self) -> usize {
-        (0..self.world.sites.len()).filter(|at| self.world.takes_part(*at)).count()
+        self.world.members().count()
     }
 }

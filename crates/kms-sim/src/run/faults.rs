@@ -1,8 +1,8 @@
-//! The faults of a run. At most one clock is wrong at a time. Never more disks are lost than the cluster promises to
-//! survive, except when a majority is lost on purpose.
+//! The faults of a run. At most one clock is wrong at a time. Only a run with disasters loses more disks than the cluster
+//! survives without an operator.
 
 use super::{Next, Run};
-use kms_core::control::MemberStanding;
+use crate::world::Damage;
 
 /// A fault that ends later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,61 +13,65 @@ pub(super) enum Fault {
     Partition,
     /// A wall clock is wrong.
     WrongClock(usize),
-    /// Members were lost permanently.
-    Lost,
+    /// A node cannot write its backup folder.
+    FolderAway(usize),
 }
 
 impl Run {
-    pub(super) fn begin_fault(&mut self) -> Result<(), String> {
-        let sites: Vec<usize> = (0..self.world.sites.len()).filter(|at| self.world.takes_part(*at)).collect();
-        let Some(at) = self.random.pick(&sites) else { return Ok(()) };
-        let region = self.world.sites[at].region.clone();
-        match self.random.below(16) {
-            0..=4 => self.stop(at, "crash"),
-            5..=8 => {
-                for site in &mut self.world.sites {
-                    if site.side.is_some() {
-                        site.side = Some(u8::from(self.random.percent(40)));
-                    }
-                }
-                let sides: Vec<_> = self.world.sites.iter().map(|site| site.side).collect();
-                self.note(|_| format!("partition: {sides:?}"));
-                self.count("partition");
-                self.soon(500, 12_000, Next::Repair(Fault::Partition));
+    pub(super) fn begin_fault(&mut self) {
+        let sites: Vec<usize> = self.world.members().filter(|at| !self.world.sites[*at].is_dead).collect();
+        let Some(at) = self.random.pick(&sites) else { return };
+        let may_lose = self.world.can_spare(at) || self.has_disasters && self.random.percent(50);
+        match self.random.below(if self.has_disasters { 21 } else { 18 }) {
+            0 if self.world.set_folder_away(at, true) => {
+                self.note(at, "folder away");
+                self.soon(500, 12_000, Next::Repair(Fault::FolderAway(at)));
             }
-            9..=10 => {
-                if self.world.lose_disk(at) {
-                    self.note(|_| format!("{region} loses its disk"));
-                    self.promises.disk_replaced(&self.world, at);
-                    self.stop(at, "disk lost");
-                }
+            0..=3 => self.stop(at, "crash"),
+            4..=7 => self.partition(),
+            8..=9 if may_lose => self.lose(at, Damage::Disk),
+            10..=15 if self.world.sites[at].copy.is_none() || self.random.percent(20) => {
+                self.world.copy_disk(at);
+                self.note(at, "disk copied");
             }
-            11..=12 => {
-                if self.world.sites[at].copy.is_none() {
-                    self.world.copy_disk(at);
-                    self.note(|_| format!("the disk of {region} is copied"));
-                } else if self.world.put_copy_back(at) {
-                    self.note(|_| format!("{region} gets an older copy of its disk"));
-                    self.promises.disk_replaced(&self.world, at);
-                    self.stop(at, "older disk");
-                }
+            10..=15 if may_lose && self.world.put_copy_back(at) => self.stop(at, "older disk"),
+            16..=17 if sites.len() > 2 && self.world.sites.iter().all(|site| site.clock.wall == 0) => {
+                let days = i64::try_from(self.random.below(60)).unwrap() - 30;
+                self.world.sites[at].clock.wall = days * 5_000 + 1_234;
+                self.note(at, "clock leap");
+                self.soon(100, 30_000, Next::Repair(Fault::WrongClock(at)));
             }
-            13..=14 => {
-                if sites.len() > 2 && self.world.sites.iter().all(|site| site.clock.wall == 0) {
-                    let days = i64::try_from(self.random.below(60)).unwrap() - 30;
-                    self.world.sites[at].clock.wall = days * 5_000 + 1_234;
-                    self.note(|_| format!("the wall clock of {region} leaps by {days} days"));
-                    self.count("clock leap");
-                    self.soon(100, 30_000, Next::Repair(Fault::WrongClock(at)));
+            18 => self.lose(at, Damage::RootKey),
+            19 => self.lose(at, Damage::Machine),
+            20 => {
+                // All members, or all but one.
+                let is_total = self.random.percent(30);
+                for other in sites.into_iter().filter(|other| is_total || *other != at) {
+                    let damage = self.random.pick(&[Damage::Disk, Damage::Machine, Damage::Machine]).unwrap();
+                    self.lose(other, damage);
                 }
             }
-            _ => {
-                if sites.len() > 2 && !self.counts.contains_key("majority lost") && self.random.percent(30) {
-                    self.lose_majority(at)?;
-                }
-            }
+            _ => {}
         }
-        Ok(())
+    }
+
+    fn partition(&mut self) {
+        for site in self.world.sites.iter_mut().filter(|site| site.side.is_some()) {
+            site.side = Some(u8::from(self.random.percent(40)));
+        }
+        self.world.trace(|world| format!("partition: {:?}", world.sites.iter().map(|it| it.side).collect::<Vec<_>>()));
+        self.count("partition");
+        self.soon(500, 12_000, Next::Repair(Fault::Partition));
+    }
+
+    fn lose(&mut self, at: usize, damage: Damage) {
+        self.world.lose_disk(at, damage);
+        let what = match damage {
+            Damage::Disk => "disk lost",
+            Damage::RootKey => "root key lost",
+            Damage::Machine => "machine lost",
+        };
+        self.stop(at, what);
     }
 
     /// Stops a node for a while.
@@ -76,63 +80,33 @@ impl Run {
         let node_id = self.world.sites[at].node_id;
         self.world.in_flight.retain(|sent| sent.node_id != node_id);
         self.world.sites[at].side = None;
-        self.note(|run| format!("{} stops ({what})", run.world.sites[at].region));
-        self.count(what);
+        self.note(at, what);
         self.soon(50, 8_000, Next::Repair(Fault::Down(at)));
     }
 
     pub(super) fn repair(&mut self, fault: Fault) {
         match fault {
-            Fault::Down(at) => {
+            Fault::Down(at) if self.world.takes_part(at) && !self.world.sites[at].is_dead => {
                 let machine = self.random.percent(30);
-                self.world.sites[at].side = Some(0).filter(|_| self.world.takes_part(at));
+                self.world.sites[at].side = Some(0);
                 self.restart_clock(at, machine);
-                self.note(|run| format!("{} runs again", run.world.sites[at].region));
+                self.note(at, "node started");
+            }
+            Fault::Down(_) => {}
+            Fault::FolderAway(at) => {
+                self.world.set_folder_away(at, false);
+                self.note(at, "folder back");
             }
             Fault::Partition => {
                 for site in self.world.sites.iter_mut().filter(|site| site.side.is_some()) {
                     site.side = Some(0);
                 }
-                self.note(|_| "the partition ends".to_owned());
-            }
-            Fault::Lost => {
-                if let Some(at) = self.lost() {
-                    self.give_up_on(at);
-                    self.soon(1_000, 20_000, Next::Repair(Fault::Lost));
-                }
+                self.world.trace(|_| "the partition ends".to_owned());
             }
             Fault::WrongClock(at) => {
                 self.world.sites[at].clock.wall = 0;
-                self.note(|run| format!("the clock of {} is right again", run.world.sites[at].region));
+                self.note(at, "clock corrected");
             }
         }
-    }
-
-    /// Loses all members except one. An operator forms a new group from it and gives the other Regions new nodes.
-    fn lose_majority(&mut self, survivor: usize) -> Result<(), String> {
-        if !self.world.recover_from(survivor)? {
-            return Ok(());
-        }
-        self.note(|run| format!("only {} is left", run.world.sites[survivor].region));
-        self.count("majority lost");
-        self.set_all_clocks();
-        self.leader = None;
-        // The survivor is stopped for this, and forgets its proposals.
-        self.unfinished.clear();
-        self.queue.retain(|_, next| !matches!(next, Next::Arrive(_)));
-        self.promises.majority_lost(&self.world);
-        self.soon(1_000, 20_000, Next::Repair(Fault::Lost));
-        Ok(())
-    }
-
-    /// Returns a Region whose node was lost and not replaced yet.
-    pub(super) fn lost(&self) -> Option<usize> {
-        (0..self.world.sites.len()).find(|at| self.world.standing(*at) == Some(MemberStanding::Lost))
-    }
-
-    /// An operator gives a lost Region a new node, or removes it.
-    pub(super) fn give_up_on(&mut self, at: usize) {
-        let remove = self.random.percent(50);
-        self.world.replace_lost(at, remove);
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{Next, Run};
 use crate::world::Sent;
-use kms_core::control::{ControlBody, ControlOutcome, MembershipBody, SharedChange};
+use kms_core::control::{ControlOutcome, SharedChange};
 use std::time::Duration;
 
 /// How long a Region repeats a proposal.
@@ -41,7 +41,6 @@ impl Run {
         for sent in new {
             let id = sent.command.proposal_id;
             self.last_sent = id;
-            self.note(|_| format!("proposed: {}", described(&sent)));
             self.later(DEADLINE, Next::GiveUp(id));
             if self.random.percent(5) {
                 self.count("message repeated");
@@ -91,11 +90,6 @@ impl Run {
 
     fn commit_one(&mut self, sent: &Sent) -> Result<(), String> {
         let outcome = self.world.commit(sent)?;
-        self.note(|_| match &outcome {
-            Some(ControlOutcome::Done) => format!("committed: {}", described(sent)),
-            Some(ControlOutcome::Refused(refusal)) => format!("refused ({refusal}): {}", described(sent)),
-            None => format!("not accepted from this node: {}", described(sent)),
-        });
         match outcome {
             Some(ControlOutcome::Done) => {
                 self.count(SharedChange::of(&sent.command.body).map_or("report committed", SharedChange::as_str));
@@ -103,27 +97,19 @@ impl Run {
             Some(ControlOutcome::Refused(_)) => self.count("refused"),
             None => self.count("not accepted"),
         }
-        if let ControlBody::Membership(MembershipBody::ReleaseReplicas { node_id, .. }) = &sent.command.body
-            && let Some(entry) = self.world.latest.state.member(*node_id)
-        {
-            self.promises.removed(&entry.node.region);
-        }
+        self.log.push(self.world.latest.clone());
         self.members_changed();
-        self.world.check()
+        self.world.check_changes()
     }
 
-    /// The leader sends a Region what it lacks.
+    /// The leader sends a Region what it lacks, or the first part of that.
     pub(super) fn catch_up(&mut self, at: usize) {
         let Some(leader) = self.leader() else { return };
         if self.world.reaches(leader, at) && !self.world.is_current(at) && self.random.percent(80) {
-            let latest = self.world.latest.clone();
-            self.soon(1, LATENCY_MAX, Next::Follow(at, latest));
+            let missing = &self.log[self.log.partition_point(|view| view.index <= self.world.sites[at].view.index)..];
+            let part = self.random.pick(&missing.iter().collect::<Vec<_>>()).filter(|_| self.random.percent(30));
+            let view = part.unwrap_or(&self.world.latest).clone();
+            self.soon(1, LATENCY_MAX, Next::Follow(at, view));
         }
     }
-}
-
-fn described(sent: &Sent) -> String {
-    let number = u128::from_be_bytes(sent.command.proposal_id.0);
-    let text = format!("{number} of {}: {:?}", sent.command.region, sent.command.body);
-    text.chars().take(400).collect()
 }

@@ -1,72 +1,75 @@
 //! What must hold after every event.
 
+use super::access::Withdrawal;
 use super::{SealingKey, Sent, World};
-use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet, MaterialVersion};
-use kms_core::regional::{KeyRecord, Lifecycle};
-use kms_types::{KeyId, RegionName, Timestamp};
-use std::sync::Arc;
+use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet};
+use kms_core::regional::KeyRecord;
+use kms_types::{KeyId, Origin};
 
 impl World {
-    /// Checks what must hold at any time.
+    /// Checks everything that must hold at any time.
     ///
     /// # Errors
-    /// The promise that is broken.
-    pub fn check(&self) -> Result<(), String> {
+    /// The check that fails.
+    pub fn check(&mut self) -> Result<(), String> {
         self.latest.state.check_invariants().map_err(|(key_id, broken)| format!("{key_id}: {broken}"))?;
-        let takes_part =
-            |node: &&u64| self.latest.state.member(**node).is_some_and(|entry| entry.standing.takes_part());
+        self.sites.iter().try_for_each(|site| site.disk.regional.check_invariants())?;
+        self.touched.extend(self.keys.iter().copied());
+        self.check_changes()
+    }
+
+    /// Checks the keys that have changed since the last call.
+    pub(crate) fn check_changes(&mut self) -> Result<(), String> {
+        if let Some(why) = self.failure.take() {
+            return Err(why);
+        }
+        let takes_part = |node: &&u64| self.latest.state.member(**node).is_some_and(|it| it.standing.takes_part());
         if let Some(node) = self.lost_nodes.iter().find(takes_part) {
             return Err(format!("node {node} was given up and takes part again"));
         }
-        for set in self.latest.state.key_sets() {
-            self.check_set(set).map_err(|broken| format!("{}: {broken}", set.key_id))?;
-        }
-        for at in 0..self.sites.len() {
-            self.check_site(at).map_err(|broken| format!("{}: {broken}", self.sites[at].region))?;
+        for key_id in std::mem::take(&mut self.touched) {
+            if let Some(set) = self.latest.state.key_set(&key_id) {
+                self.check_set(set).map_err(|broken| format!("{broken} ({key_id})"))?;
+            }
+            for (at, site) in self.sites.iter().enumerate() {
+                let Some(record) = site.disk.regional.key(&key_id) else { continue };
+                self.check_resource(at, record).map_err(|broken| format!("{broken} ({key_id} in {})", site.region))?;
+            }
         }
         Ok(())
     }
 
     fn check_set(&self, set: &KeySet) -> Result<(), String> {
-        for version in &set.materials {
-            for (region, sealed) in &version.boxes {
-                let (_, material_id) = SealingKey::of_box(sealed);
-                if material_id != version.material_id {
-                    return Err(format!("the box for {region} has other material"));
-                }
+        set.check_invariants()?;
+        for version in set.materials.iter().filter(|_| !set.is_external()) {
+            let material_id = &version.material_id;
+            if version.boxes.values().filter_map(SealingKey::of_box).any(|(_, sealed)| sealed != *material_id) {
+                return Err(format!("a box of {material_id} has other material"));
             }
-            if version.activation.is_some() && !set.holders.keys().any(|region| self.can_use(set, version, region)) {
-                return Err(format!("no Region has the material {} or can open it", version.material_id));
+            let is_left = self.is_left(set, material_id);
+            let version = (set.key_id, *material_id);
+            if !is_left && self.ledger.ciphertexts.contains(&version) && !self.ledger.lost.contains(&version) {
+                return Err(format!("loss: no Region has the material {material_id} or can open it"));
             }
         }
         Ok(())
     }
 
-    /// Returns whether a Region has a material or can open its box, if necessary with its keys in the control log.
-    fn can_use(&self, set: &KeySet, version: &MaterialVersion, region: &RegionName) -> bool {
-        let Some(site) = self.site(region).map(|at| &self.sites[at]) else { return false };
-        let installed = site.disk.regional.key(&set.key_id).is_some_and(|r| r.has_material(&version.material_id));
-        let sealed_to = version.boxes.get(region).map(|sealed| SealingKey::of_box(sealed).0);
-        let kept = self.latest.state.region(region).and_then(|line| site.unwrapped(line));
-        installed || sealed_to.is_some_and(|key| key == site.disk.sealing || Some(key) == kept)
-    }
-
-    fn check_site(&self, at: usize) -> Result<(), String> {
-        let site = &self.sites[at];
-        site.disk.regional.check_invariants()?;
-        for record in site.disk.regional.keys_after(None) {
-            let key_id = &record.key_id;
-            let history = self.latest.state.history(key_id);
-            let history = history.ok_or_else(|| format!("{key_id} was never in the control log"))?;
-            let was_sealed = |material_id| {
-                history.holdings.iter().any(|held| held.material_id == material_id && held.region == site.region)
-            };
-            if let Some(stray) = record.materials.iter().find(|local| !was_sealed(local.material_id)) {
-                return Err(format!("{key_id}: {} was never sealed to this Region", stray.material_id));
-            }
-            self.check_encryption(at, key_id)?;
+    fn check_resource(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
+        self.check_access(at, record)?;
+        if self.sites[at].witness {
+            return Err("a witness has a key".to_owned());
         }
-        Ok(())
+        if !record.is_multi_region() || record.origin == Origin::External {
+            return Ok(());
+        }
+        let history = self.latest.state.history(&record.key_id).ok_or("the key was never in the control log")?;
+        let here = history.holdings.iter().filter(|held| held.region == self.sites[at].region);
+        let sealed: Vec<_> = here.map(|held| held.material_id).collect();
+        if let Some(stray) = record.materials.iter().find(|local| !sealed.contains(&local.material_id)) {
+            return Err(format!("{} was never sealed to this Region", stray.material_id));
+        }
+        self.check_encryption(at, &record.key_id)
     }
 
     /// Checks that every Region that holds the key can decrypt what this Region encrypts now. Regions that recover from a
@@ -74,50 +77,62 @@ impl World {
     fn check_encryption(&self, at: usize, key_id: &KeyId) -> Result<(), String> {
         let Some(material_id) = self.encrypts_with(at, key_id) else { return Ok(()) };
         let Some(set) = self.latest.state.key_set(key_id) else { return Ok(()) };
+        if self.resource(at, key_id).is_none() || self.ledger.lost.iter().any(|(lost, _)| lost == key_id) {
+            return Ok(());
+        }
         let activation = set.material(&material_id).and_then(|version| version.activation.as_ref());
-        let activation =
-            activation.ok_or_else(|| format!("{key_id}: encrypts with {material_id}, which is not activated"))?;
+        let activation = activation.ok_or_else(|| format!("encrypts with {material_id}, which is not activated"))?;
         for (region, holder) in &set.holders {
             let Some(other) = self.site(region).map(|other| &self.sites[other]) else { continue };
             let recovers = other.hurt || holder.status != HolderStatus::Ready || holder.unopened.contains(&material_id);
             let excused = recovers || activation.without.contains(region);
             let record = other.disk.regional.key(key_id);
             if !excused && !record.is_some_and(|record| record.has_material(&material_id)) {
-                return Err(format!("{key_id}: encrypts with {material_id}, which {region} does not have"));
+                return Err(format!("encrypts with {material_id}, which {region} does not have"));
             }
         }
         Ok(())
     }
 
-    /// Checks a command that took effect. The latest state is the one after it.
-    pub(super) fn check_command(&self, before: &ControlState, sent: &Sent) -> Result<(), String> {
-        let command = &sent.command;
-        // An older copy of the disk does not know a deletion that was proposed before.
-        if let (ControlBody::RemoveReplica { key_id, .. } | ControlBody::DeleteKeySet { key_id }, false) =
-            (&command.body, sent.orphaned)
-            && let Some(holder) = before.key_set(key_id).and_then(|set| set.holders.get(&command.region))
-        {
-            self.check_deletion(&command.region, key_id, holder.added_at)?;
-        }
-        for set in before.key_sets() {
-            let Some(now) = self.latest.state.key_set(&set.key_id) else { continue };
-            let moved = now.primary != set.primary;
-            if now.epoch != set.epoch + u64::from(moved) {
-                return Err(format!("{}: from epoch {} to {}", set.key_id, set.epoch, now.epoch));
+    /// Checks a command that took effect, and records the holders that it adds and ends. The latest state is the one
+    /// after it.
+    pub(super) fn check_command(&mut self, before: &ControlState, sent: &Sent) -> Result<(), String> {
+        let (body, after) = (&sent.command.body, self.latest.state.clone());
+        for key_id in self.touched.clone() {
+            let (old, new) = (before.key_set(&key_id), after.key_set(&key_id));
+            if let (Some(old), Some(new)) = (old, new)
+                && new.epoch.cmp(&old.epoch) != (new.primary != old.primary).cmp(&false)
+            {
+                return Err(format!("{key_id}: from epoch {} to {}", old.epoch, new.epoch));
+            }
+            for at in 0..self.sites.len() {
+                let [was, is] = [old, new].map(|set| set?.holders.get(&self.sites[at].region));
+                match (was, is.map(|holder| &holder.status)) {
+                    (Some(holder), None) if matches!(body, ControlBody::Membership(_)) => {
+                        self.ledger().released.insert((at, key_id, holder.added_at));
+                    }
+                    (Some(holder), None) => {
+                        if !self.ledger.released.contains(&(at, key_id, holder.added_at)) {
+                            return Err(format!(
+                                "loss: {key_id} leaves {}, where no client deleted it",
+                                sent.command.region
+                            ));
+                        }
+                        self.withdraw(at, key_id, Withdrawal::Destroyed);
+                        for version in old.iter().flat_map(|set| &set.materials) {
+                            self.note_destroyed(at, (key_id, version.material_id));
+                        }
+                    }
+                    (None, Some(HolderStatus::Creating(initial)))
+                        if matches!(body, ControlBody::CreateKeySet(_) | ControlBody::AddReplica(_)) =>
+                    {
+                        self.allow(at, key_id, |_| true);
+                        self.withdraw(at, key_id, Withdrawal::Policy(vec![initial.policy.clone()]));
+                    }
+                    _ => {}
+                }
             }
         }
         Ok(())
-    }
-
-    /// Checks that a key leaves a Region only after its deletion was requested there and not cancelled.
-    fn check_deletion(&self, region: &RegionName, key_id: &KeyId, added_at: Timestamp) -> Result<(), String> {
-        let Some(site) = self.site(region).map(|at| &self.sites[at]) else { return Ok(()) };
-        let is_deleted = |record: &Arc<KeyRecord>| {
-            record.created_at == added_at && matches!(record.lifecycle, Lifecycle::Deleting { .. })
-        };
-        if site.disk.regional.key(key_id).is_some_and(is_deleted) {
-            return Ok(());
-        }
-        Err(format!("{key_id} leaves {region}, where no client deleted it"))
     }
 }

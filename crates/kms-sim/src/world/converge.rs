@@ -1,7 +1,7 @@
 //! The end of all faults: the Regions work until nothing is left to do, and then agree.
 
 use super::World;
-use kms_core::control::{ControlOutcome, HolderStatus, KeySet};
+use kms_core::control::{ControlOutcome, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, RegionName};
 
@@ -16,19 +16,25 @@ impl World {
     pub fn converge(&mut self) -> Result<(), String> {
         self.connect_all();
         self.settle()?;
-        for at in (0..self.sites.len()).filter(|at| !self.takes_part(*at)).collect::<Vec<_>>() {
-            // A node that was removed destroys what it still has when it learns of it. After a crash it may have
-            // installed material again that the Region no longer holds.
-            self.sites[at].disk = self.empty_disk();
-        }
-        self.check_agreement()
+        self.check()?;
+        self.check_agreement().map_err(|why| format!("way back: {why}"))?;
+        self.check_ciphertexts()
     }
 
-    /// Starts and connects all nodes that belong to the cluster.
+    /// Starts and connects all nodes that belong to the cluster and have a machine.
     pub(crate) fn connect_all(&mut self) {
-        for at in (0..self.sites.len()).filter(|at| self.takes_part(*at)).collect::<Vec<_>>() {
+        for at in self.living_members() {
             self.sites[at].side = Some(0);
         }
+    }
+
+    /// Returns whether a proposal is on its way, or a key has changed since the last check.
+    pub(crate) fn has_news(&self) -> bool {
+        !(self.in_flight.is_empty() && self.touched.is_empty())
+    }
+
+    fn living_members(&self) -> Vec<usize> {
+        self.members().filter(|at| !self.sites[*at].is_dead).collect()
     }
 
     /// Lets all Regions work until nothing is left to do.
@@ -38,42 +44,44 @@ impl World {
                 return Ok(());
             }
         }
-        Err("the work of the Regions does not end".to_owned())
+        Err("way back: the work of the Regions does not end".to_owned())
     }
 
-    /// Commits all proposals, and lets every member do one task for every key. Returns whether there was any.
+    /// Commits all proposals, and lets every member do one task for every key. An operator confirms new keys and decides
+    /// about held dates. Returns whether there was any work.
     fn work_once(&mut self) -> Result<bool, String> {
         let mut busy = false;
-        while !self.in_flight.is_empty() {
+        while !self.in_flight.is_empty() && self.with_majority().is_some() {
             let sent = self.in_flight.remove(0);
             busy |= self.commit(&sent)? == Some(ControlOutcome::Done);
-            self.check()?;
+            self.check_changes()?;
+        }
+        if self.with_majority().is_none() {
+            return Ok(false);
         }
         let latest = self.latest.clone();
-        for at in (0..self.sites.len()).filter(|at| self.takes_part(*at)).collect::<Vec<_>>() {
+        for at in self.living_members() {
             self.now = self.now.plus(std::time::Duration::from_millis(1));
             self.follow(at, &latest);
-            busy |= self.renew_line(at) || self.trust(at);
-            for key_id in self.keys.clone() {
-                busy |= self.do_due(at, &key_id) | self.step(at, &key_id);
-                self.check()?;
-            }
-            self.recovered(at);
+            busy |= self.work(at) | self.trust(at) | self.resolve_held_dates(at);
+            self.check_changes()?;
         }
         busy |= self.advance_removal();
         Ok(busy)
     }
 
-    /// Notes that a Region has all its keys back.
+    /// Notes that a Region has all its generated material back, as far as the cluster has it.
     pub(crate) fn recovered(&mut self, at: usize) {
         let site = &self.sites[at];
+        if !site.hurt || !self.is_current(at) {
+            return;
+        }
         let has_all = |set: &KeySet| {
-            let record = site.disk.regional.key(&set.key_id);
-            record.is_some_and(|record| set.materials.iter().all(|m| record.has_material(&m.material_id)))
+            let record = self.resource(at, &set.key_id);
+            let has = |id| record.is_some_and(|record| record.has_material(id)) || !self.is_left(set, id);
+            set.is_external() || set.materials.iter().all(|version| has(&version.material_id))
         };
-        let state = &self.latest.state;
-        let complete = state.key_sets().filter(|set| set.is_held_by(&site.region)).all(|set| has_all(set));
-        if site.hurt && site.view.index == self.latest.index && complete {
+        if self.latest.state.key_sets().filter(|set| set.is_held_by(&site.region)).all(|set| has_all(set)) {
             self.sites[at].hurt = false;
         }
     }
@@ -87,13 +95,13 @@ impl World {
             let region = &site.region;
             let held = state.key_sets().filter(|set| set.is_held_by(region)).map(|set| set.key_id);
             let held: Vec<KeyId> = held.collect();
-            if !held.iter().copied().eq(site.disk.regional.keys_after(None).map(|record| record.key_id)) {
+            if !held.iter().copied().eq(site.disk.regional.multi_region_keys().copied()) {
                 return Err(format!("{region} has other keys than it holds"));
             }
             if !self.takes_part(at) {
                 continue;
             }
-            if site.view.index != self.latest.index || site.hurt {
+            if site.view.index != self.latest.index || site.hurt || site.baseline.is_some() {
                 return Err(format!("{region} is behind"));
             }
             let line = state.region(region).ok_or_else(|| format!("{region} is not registered"))?;
@@ -102,38 +110,47 @@ impl World {
             }
             for key_id in held {
                 let (set, record) = (state.key_set(&key_id), site.disk.regional.key(&key_id));
-                let agree = set.zip(record).map_or(Err("missing"), |(set, record)| agree(region, set, record));
+                let agree = set.zip(record).map_or(Err("missing"), |(set, record)| self.agree(region, set, record));
                 agree.map_err(|wrong| format!("{key_id} in {region}: {wrong}"))?;
             }
         }
         Ok(())
     }
-}
 
-fn agree(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Result<(), &'static str> {
-    let holder = set.holders.get(region).ok_or("not held")?;
-    let alone = set.replicas().next().is_none();
-    if holder.status != HolderStatus::Ready || holder.added_at != record.created_at {
-        return Err("not reported as ready");
-    }
-    if !holder.unopened.is_empty() || !set.materials.iter().all(|m| record.has_material(&m.material_id)) {
-        return Err("a material is missing");
-    }
-    if set.staged().is_some() {
-        return Err("a rotation is unfinished");
-    }
-    if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record)) {
-        return Err("the control log has other properties");
-    }
-    match record.lifecycle {
-        Lifecycle::Creating => Err("still being created"),
-        Lifecycle::PendingReplicaDeletion { .. } if alone => Err("waits for replicas that are gone"),
-        // The Region became the primary one after its deletion had begun. It waits for its replicas.
-        Lifecycle::Deleting { .. } if set.primary != *region || alone => Err("its deletion does not end"),
-        Lifecycle::Enabled
-        | Lifecycle::Disabled
-        | Lifecycle::PendingDeletion { .. }
-        | Lifecycle::PendingReplicaDeletion { .. }
-        | Lifecycle::Deleting { .. } => Ok(()),
+    fn agree(&self, region: &RegionName, set: &KeySet, record: &KeyRecord) -> Result<(), &'static str> {
+        let holder = set.holders.get(region).ok_or("not held")?;
+        if !set.is_external() && !self.is_whole(set) {
+            // The key cannot become whole. `check_ciphertexts` checks the versions that are left.
+            return Ok(());
+        }
+        let alone = set.replicas().next().is_none();
+        if holder.status != HolderStatus::Ready || holder.added_at != record.created_at {
+            return Err("not reported as ready");
+        }
+        let is_as_shared = |version: &MaterialVersion| {
+            record
+                .material(&version.material_id)
+                .is_some_and(|local| local.is_present() == (!set.is_external() || version.imported_by.contains(region)))
+        };
+        if !holder.unopened.is_empty() || !set.materials.iter().all(is_as_shared) {
+            return Err("a material is missing");
+        }
+        if set.staged().is_some() && !set.is_external() {
+            return Err("a rotation is unfinished");
+        }
+        if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record)) {
+            return Err("the control log has other properties");
+        }
+        match record.lifecycle {
+            Lifecycle::Creating => Err("still being created"),
+            Lifecycle::PendingReplicaDeletion { .. } if alone => Err("waits for replicas that are gone"),
+            // The Region became the primary one after its deletion had begun. It waits for its replicas.
+            Lifecycle::Deleting { .. } if set.primary != *region || alone => Err("its deletion does not end"),
+            Lifecycle::Enabled
+            | Lifecycle::Disabled
+            | Lifecycle::PendingDeletion { .. }
+            | Lifecycle::PendingReplicaDeletion { .. }
+            | Lifecycle::Deleting { .. } => Ok(()),
+        }
     }
 }

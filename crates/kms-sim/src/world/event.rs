@@ -1,7 +1,7 @@
 //! The events of an exploration: every way in which a cluster can continue.
 
 use super::requests::WINDOW_DAYS;
-use super::{Request, World};
+use super::{Damage, Kind, Request, World};
 use kms_core::control::ControlOutcome;
 use kms_core::regional::Lifecycle;
 use std::fmt;
@@ -46,7 +46,7 @@ pub enum Event {
         /// The key.
         key: u8,
     },
-    /// A Region brings its entry in the list of Regions up to date.
+    /// A Region reviews its store after a start, and brings its entry in the list of Regions up to date.
     Line(u8),
     /// The leader continues to remove a Region.
     Removal,
@@ -103,7 +103,9 @@ impl World {
         if self.left.requests > 0 {
             for at in sites() {
                 let ask = |request, key| Event::Request { at, request, key };
-                events.extend([Request::Create, Request::Join, Request::Leave].map(|request| ask(request, 0)));
+                events.extend(
+                    [Request::Create(Kind::MultiRegion), Request::Join, Request::Leave].map(|request| ask(request, 0)),
+                );
                 for key in count(self.keys.len()) {
                     let replicate = sites().map(Request::Replicate);
                     let others = [Request::Rotate, Request::ActivateWithoutOthers, Request::Promote];
@@ -126,7 +128,7 @@ impl World {
             Event::Request { at, request, key } => {
                 self.left.requests -= 1;
                 let key_id = self.keys.get(usize::from(key)).copied();
-                let fits = request != Request::Create || self.keys.len() < KEYS_MAX;
+                let fits = !matches!(request, Request::Create(_)) || self.keys.len() < KEYS_MAX;
                 let is_member = request == Request::Join || self.takes_part(usize::from(at));
                 fits && is_member && self.request(usize::from(at), request, key_id.as_ref())
             }
@@ -153,22 +155,23 @@ impl World {
             }
             Event::Due { at, key } => {
                 let key_id = self.keys[usize::from(key)];
-                self.do_due(usize::from(at), &key_id)
+                self.do_due(usize::from(at), Some(key_id))
             }
-            Event::Line(region) => self.renew_line(at(region)),
+            Event::Line(region) => self.review(at(region)) | self.renew_line(at(region)),
             Event::Removal => self.advance_removal(),
             Event::Wait => self.end_waiting_periods(),
             Event::Crash(region) => {
                 self.left.faults -= 1;
-                self.crash(at(region))
+                self.crash(at(region));
+                true
             }
             Event::LoseDisk(region) => {
                 self.left.faults -= 1;
-                self.lose_disk(at(region))
+                self.can_spare(at(region)).then(|| self.lose_disk(at(region), Damage::Disk)).is_some()
             }
             Event::PutCopyBack(region) => {
                 self.left.faults -= 1;
-                self.put_copy_back(at(region))
+                self.can_spare(at(region)) && self.put_copy_back(at(region))
             }
         };
         Ok(done && self.in_flight.len() <= IN_FLIGHT_MAX)

@@ -3,59 +3,71 @@
 use super::{Disk, World};
 use std::sync::Arc;
 
+/// What a Region loses together with its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Damage {
+    /// Nothing else. The node starts again with an empty disk.
+    Disk,
+    /// The root key, without which the copies of the disk are useless too. The node starts again with a new one.
+    RootKey,
+    /// The machine. The node never starts again.
+    Machine,
+}
+
 impl World {
     /// Restarts a node. It loses what was not on its disk, and no longer waits for its proposals.
-    pub(crate) fn crash(&mut self, at: usize) -> bool {
-        let site = &mut self.sites[at];
-        let node_id = site.node_id;
-        let mut lost = site.view.index != site.disk.view.index;
-        site.view = site.disk.view.clone();
-        for sent in self.in_flight.iter_mut().filter(|sent| sent.node_id == node_id) {
-            lost |= !std::mem::replace(&mut sent.forgotten, true);
-        }
-        lost
+    pub(crate) fn crash(&mut self, at: usize) {
+        let node_id = self.sites[at].node_id;
+        self.in_flight.iter_mut().filter(|sent| sent.node_id == node_id).for_each(|sent| sent.forgotten = true);
+        self.sites[at].view = self.sites[at].disk.view.clone();
+        self.sites[at].disk.history.started(self.now);
+        self.sites[at].restores += 1;
+        self.begin_review(at);
+        self.open_folder(at);
     }
 
-    /// Replaces a disk by an empty one. The root key is kept elsewhere.
-    pub(crate) fn lose_disk(&mut self, at: usize) -> bool {
-        if !self.can_spare(at) {
-            return false;
-        }
-        self.sites[at].disk = self.empty_disk();
-        self.come_back_older(at);
-        true
+    /// Destroys a disk.
+    pub(crate) fn lose_disk(&mut self, at: usize, damage: Damage) {
+        self.damage(&[at], |world| {
+            let (empty, root) = (world.empty_disk(), world.draw());
+            world.replace_disk(at, empty);
+            let site = &mut world.sites[at];
+            match damage {
+                Damage::Disk => {}
+                Damage::RootKey => (site.root, site.copy) = (root, None),
+                Damage::Machine => (site.is_dead, site.side, site.copy) = (true, None, None),
+            }
+        });
     }
 
+    /// Copies a disk. The node finds out that it starts from the copy, as it does with a copied directory.
     pub(crate) fn copy_disk(&mut self, at: usize) {
         let site = &mut self.sites[at];
-        site.copy = Some(Arc::new(site.disk.clone()));
+        site.copy = Some(Arc::new(Disk { is_copy: true, ..site.disk.clone() }));
     }
 
-    /// Replaces a disk by its older copy.
+    /// Replaces a disk by its older copy. Returns `false` if there is none.
     pub(crate) fn put_copy_back(&mut self, at: usize) -> bool {
-        let Some(copy) = self.sites[at].copy.clone().filter(|_| self.can_spare(at)) else { return false };
-        self.sites[at].disk = Disk::clone(&copy);
-        self.come_back_older(at);
+        let Some(copy) = self.sites[at].copy.clone() else { return false };
+        self.damage(&[at], |world| world.replace_disk(at, Disk::clone(&copy)));
         true
     }
 
-    fn come_back_older(&mut self, at: usize) {
-        self.crash(at);
-        let node_id = self.sites[at].node_id;
-        self.in_flight.iter_mut().filter(|sent| sent.node_id == node_id).for_each(|sent| sent.orphaned = true);
+    pub(super) fn replace_disk(&mut self, at: usize, disk: Disk) {
+        self.suspend_unknown_withdrawals(at, Some(&disk));
+        self.lose_unwritten_changes(at);
+        let last = self.last_proposal();
         let site = &mut self.sites[at];
-        (site.hurt, site.votes) = (true, false);
+        (site.disk, site.disk_replaced, site.hurt, site.votes) = (disk, last, true, false);
+        self.crash(at);
     }
 
-    /// Returns whether the cluster promises to survive the loss of this disk: the other members are a majority that has
-    /// every committed command, and the control log keeps the Region's own keys.
-    pub(super) fn can_spare(&self, at: usize) -> bool {
+    /// Returns whether the cluster survives the loss of this disk without an operator: the other members are a majority
+    /// that has every committed command, and the control log keeps the Region's own keys.
+    pub(crate) fn can_spare(&self, at: usize) -> bool {
         let site = &self.sites[at];
-        let members = (0..self.sites.len()).filter(|other| self.takes_part(*other));
-        let (all, voting) = members.fold((0, 0), |(all, voting), other| {
-            (all + 1, voting + usize::from(other != at && self.sites[other].votes))
-        });
+        let voting = self.members().filter(|other| *other != at && self.sites[*other].votes).count();
         let line = self.latest.state.region(&site.region);
-        voting > all / 2 && line.is_some_and(|line| site.unwrapped(line) == Some(site.disk.sealing))
+        voting > self.members().count() / 2 && line.is_some_and(|line| site.unwrapped(line) == Some(site.disk.sealing))
     }
 }

@@ -9,7 +9,7 @@ impl World {
         let site = &self.sites[at];
         let own = site.disk.sealing;
         let line = site.view.state.region(&site.region).cloned();
-        if let Some(line) = line.as_ref().filter(|line| line.sealing_public_key == own.public()) {
+        if let Some(line) = line.as_ref().filter(|line| line.signing_public_key == own.public()) {
             if line.recovery.unconfirmed.is_some() {
                 return self.register(at);
             }
@@ -26,7 +26,7 @@ impl World {
                 return true;
             }
             let unconfirmed = line.recovery.unconfirmed.as_ref();
-            if unconfirmed.is_some_and(|new| new.sealing_public_key == own.public()) {
+            if unconfirmed.is_some_and(|new| new.signing_public_key == own.public()) {
                 // Waits for an operator.
                 return false;
             }
@@ -36,7 +36,9 @@ impl World {
 
     fn register(&mut self, at: usize) -> bool {
         let key = self.sites[at].disk.sealing.public();
-        let body = RegisterRegion { sealing_public_key: key.clone(), role: RegionRole::Full, signing_public_key: key };
+        let (role, sealing_public_key) =
+            if self.sites[at].witness { (RegionRole::Witness, Vec::new()) } else { (RegionRole::Full, key.clone()) };
+        let body = RegisterRegion { sealing_public_key, role, signing_public_key: key };
         self.propose(at, ControlBody::RegisterRegion(body))
     }
 
@@ -51,7 +53,7 @@ impl World {
         let region = self.sites[at].region.clone();
         let new = self.latest.state.region(&region).and_then(|line| line.recovery.unconfirmed.clone());
         let own = self.sites[at].disk.sealing.public();
-        let Some(new) = new.filter(|new| new.sealing_public_key == own) else { return false };
+        let Some(new) = new.filter(|new| new.signing_public_key == own) else { return false };
         let (sealing_public_key, signing_public_key) = (new.sealing_public_key, new.signing_public_key);
         let body = RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key };
         self.propose(at, ControlBody::Recovery(body))
@@ -69,6 +71,6 @@ impl Site {
     pub(super) fn unwrapped(&self, line: &RegionEntry) -> Option<SealingKey> {
         let (root, key) = line.recovery.wrapped_keys.split_first_chunk::<8>()?;
         let key = SealingKey(u64::from_be_bytes(key.try_into().ok()?));
-        (*root == self.root.to_be_bytes() && key.public() == line.sealing_public_key).then_some(key)
+        (*root == self.root.to_be_bytes() && key.public() == line.signing_public_key).then_some(key)
     }
 }

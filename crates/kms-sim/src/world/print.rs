@@ -36,7 +36,7 @@ impl World {
         for sent in &self.in_flight {
             print.number(sent.node_id);
             print.flag(sent.forgotten);
-            print.flag(sent.orphaned);
+            print.flag(self.is_orphan(sent));
             print.body(&sent.command.body);
         }
         print.hash
@@ -110,7 +110,7 @@ impl<'a> Print<'a> {
     }
 
     fn sealed(&mut self, sealed: &SealedBox) {
-        let (key, material_id) = SealingKey::of_box(sealed);
+        let (key, material_id) = SealingKey::of_box(sealed).unwrap();
         self.number(key.0);
         self.material(material_id);
     }
@@ -173,6 +173,7 @@ impl<'a> Print<'a> {
         self.number(site.node_id);
         self.flag(site.hurt);
         self.flag(site.votes);
+        self.flag(site.baseline.is_some());
         self.view(&site.view);
         self.disk(&site.disk);
         if self.world.left.faults > 0 || self.world.left.requests > 0 {
@@ -182,6 +183,9 @@ impl<'a> Print<'a> {
 
     fn disk(&mut self, disk: &'a Disk) {
         self.number(disk.sealing.0);
+        self.flag(disk.is_copy);
+        self.flag(disk.closed.is_some());
+        self.count(disk.regional.held_dates(None).count());
         if self.world.left.faults > 0 {
             self.view(&disk.view);
         }

@@ -4,22 +4,35 @@ use super::{Keyring, World};
 use crate::cast;
 use crate::steps::{Boxes as _, encrypts_with};
 use kms_core::control::{
-    ActivateMaterial, AddReplica, ControlBody, CreateKeySet, InitialProperties, KeySet, MembershipBody, RestoreKeySet,
-    StageMaterial, UpdatePrimary,
+    ActivateMaterial, AddReplica, ControlBody, KeySet, RestoreKeySet, StageMaterial, UpdatePrimary,
 };
+use kms_core::copies::Departure;
 use kms_core::regional::{KeyRecord, RegionalBody, ScheduleDeletion};
-use kms_types::{KeyId, KeyMaterialId, KeySpec, KeyState, KeyUsage, Origin, RotationType, limits};
-use std::collections::BTreeMap;
+use kms_types::{KeyId, KeyMaterialId, KeyState, RotationType, limits};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The waiting period that clients request, in days.
 pub(crate) const WINDOW_DAYS: u32 = 7;
 
+/// A kind of key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A multi-Region key with generated material.
+    MultiRegion,
+    /// A multi-Region key with imported material.
+    MultiRegionImported,
+    /// A single-Region key with generated material.
+    SingleRegion,
+    /// A single-Region key with imported material.
+    SingleRegionImported,
+}
+
 /// A request to one Region about one key or, for changes of the members, about that Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// `CreateKey`, for a multi-Region key.
-    Create,
+    /// `CreateKey`.
+    Create(Kind),
     /// `ReplicateKey` to the Region with this number.
     Replicate(u8),
     /// `RotateKeyOnDemand`.
@@ -36,12 +49,23 @@ pub enum Request {
     Disable,
     /// `EnableKey`.
     Enable,
+    /// `PutKeyPolicy`.
+    PutPolicy,
+    /// `RevokeGrant`, or `CreateGrant` for a key without one.
+    ChangeGrant,
+    /// `ImportKeyMaterial` with new material.
+    ImportNew,
+    /// `ImportKeyMaterial` with material of the key.
+    Import {
+        /// Whether the material expires.
+        expires: bool,
+    },
+    /// `DeleteImportedKeyMaterial`.
+    DeleteImport,
     /// Adds the Region to the cluster.
     Join,
-    /// Removes the Region from the cluster.
+    /// Removes the Region from the cluster, if that loses no key.
     Leave,
-    /// Gives the Region a new node.
-    Replace,
     /// Creates a key again from the copy of the Region's disk.
     Restore,
 }
@@ -49,83 +73,60 @@ pub enum Request {
 impl World {
     /// Carries out a request. Returns `false` if the Region refuses it or has nothing to do.
     pub(crate) fn request(&mut self, at: usize, request: Request, key_id: Option<&KeyId>) -> bool {
-        let region = self.sites[at].region.clone();
-        let node_id = self.sites[at].node_id;
-        match (request, key_id) {
-            (Request::Create, _) => self.create(at),
-            (Request::Join, _) => {
-                let body = MembershipBody::Add(self.new_member(&region));
-                self.standing(at).is_none_or(|standing| !standing.takes_part()) && self.change_members(body)
+        let record = key_id.and_then(|key_id| self.sites[at].disk.regional.key(key_id)).cloned();
+        match (request, key_id, record) {
+            (Request::Create(kind), ..) => self.create(at, kind),
+            (Request::Join, ..) => self.join(at),
+            (Request::Leave, ..) => {
+                let (mut command, proposals) = (self.departing(at, Departure::Region, false), self.in_flight.len());
+                self.advance(&mut command) && self.advance(&mut command) && self.in_flight.len() > proposals
             }
-            (Request::Leave, _) => match self.move_a_primary_away(at) {
-                Some(moving) => moving,
-                None => self.change_members(MembershipBody::BeginRemoval { node_id, relies_on: Default::default() }),
-            },
-            (Request::Replace, _) => {
-                let body =
-                    MembershipBody::Replace { node_id, by: self.new_member(&region), relies_on: Default::default() };
-                self.can_spare(at) && self.change_members(body)
-            }
-            (_, None) => false,
-            (Request::Restore, Some(key_id)) => self.restore(at, key_id),
-            (Request::Delete, Some(key_id)) => self.schedule_deletion(at, key_id),
-            (Request::CancelDeletion, Some(key_id)) => self.submit(at, RegionalBody::CancelDeletion(*key_id)),
-            (Request::Disable, Some(key_id)) => self.submit(at, RegionalBody::DisableKey(*key_id)),
-            (Request::Enable, Some(key_id)) => self.submit(at, RegionalBody::EnableKey(*key_id)),
-            (Request::Promote, Some(key_id)) => self.promote(at, key_id),
-            (Request::Replicate(_) | Request::Rotate | Request::ActivateWithoutOthers, Some(key_id)) => {
-                let site = &self.sites[at];
-                let set = site.view.state.key_set(key_id).filter(|set| set.primary == site.region).cloned();
-                let record = site.disk.regional.key(key_id).cloned();
-                let (Some(set), Some(record)) = (set, record) else { return false };
-                self.request_to_primary(at, request, &set, &record)
-            }
+            (Request::Restore, Some(key_id), _) => self.restore(at, key_id),
+            (_, _, None) | (Request::Restore, None, _) => false,
+            (_, _, Some(record)) => self.request_about(at, request, &record),
         }
     }
 
-    fn request_to_primary(&mut self, at: usize, request: Request, set: &KeySet, record: &KeyRecord) -> bool {
+    fn request_about(&mut self, at: usize, request: Request, record: &KeyRecord) -> bool {
+        let (key_id, site) = (record.key_id, &self.sites[at]);
+        let set = site.view.state.key_set(&key_id).filter(|set| set.primary == site.region).cloned();
         let enabled = record.state() == KeyState::Enabled;
-        let body = match request {
-            Request::Replicate(to) if enabled => self.new_replica(at, set, record, to),
-            Request::Rotate if enabled => self.new_material(at, set),
-            Request::ActivateWithoutOthers => self.activation_without_others(set),
+        let body = match (request, set) {
+            (Request::Delete, _) => return self.schedule_deletion(at, key_id),
+            (Request::CancelDeletion, _) => return self.acknowledge(at, key_id, RegionalBody::CancelDeletion(key_id)),
+            (Request::Disable, _) => return self.acknowledge(at, key_id, RegionalBody::DisableKey(key_id)),
+            (Request::Enable, _) => return self.acknowledge(at, key_id, RegionalBody::EnableKey(key_id)),
+            (Request::PutPolicy, _) => return self.put_policy(at, key_id),
+            (Request::ChangeGrant, _) => return self.change_grant(at, key_id),
+            (Request::ImportNew, _) => return self.import_new(at, record),
+            (Request::Import { expires }, _) => return self.import_known(at, record, expires),
+            (Request::DeleteImport, _) => return self.delete_import(at, record),
+            (Request::Promote, _) => return self.promote(at, &key_id),
+            (Request::Rotate, _) if !key_id.is_multi_region() => return self.rotate_single_region_key(at, record),
+            (Request::Replicate(to), Some(set)) if enabled => self.new_replica(at, &set, record, to),
+            (Request::Rotate, Some(set)) if enabled && set.is_external() => activation(&set, BTreeSet::new()),
+            (Request::Rotate, Some(set)) if enabled => self.new_material(at, &set),
+            (Request::ActivateWithoutOthers, Some(set)) => self.activation_without_others(&set),
             _ => None,
         };
         body.is_some_and(|body| self.propose(at, body))
     }
 
-    fn create(&mut self, at: usize) -> bool {
-        let number = self.draw();
-        let site = &self.sites[at];
-        let keyring = Keyring(&site.region, site.disk.sealing);
-        let Some(own) = site.view.state.region(&site.region).filter(|line| keyring.is_named_by(line)) else {
-            return false;
-        };
-        let material_id = cast::material(number);
-        let body = CreateKeySet {
-            key_id: cast::multi_region_key(number),
-            account: cast::account(),
-            spec: KeySpec::SymmetricDefault,
-            usage: KeyUsage::EncryptDecrypt,
-            origin: Origin::AwsKms,
-            first: Some((material_id, keyring.seal(own, &material_id))),
-            initial: InitialProperties::default(),
-        };
-        self.propose(at, ControlBody::CreateKeySet(body))
-    }
-
-    fn new_replica(&self, at: usize, set: &KeySet, record: &KeyRecord, to: u8) -> Option<ControlBody> {
-        let site = &self.sites[at];
+    fn new_replica(&mut self, at: usize, set: &KeySet, record: &KeyRecord, to: u8) -> Option<ControlBody> {
+        let (initial, site) = (self.new_properties(), &self.sites[at]);
         let replica = self.sites.get(usize::from(to))?.region.clone();
         let line = site.view.state.region(&replica).filter(|_| !set.is_held_by(&replica))?;
         let keyring = Keyring(&site.region, site.disk.sealing);
         let seal = |id: KeyMaterialId| record.has_material(&id).then(|| (id, keyring.seal(line, &id)));
+        let generated = set.materials.iter().filter(|_| !set.is_external());
+        // A witness has no key to seal to.
+        (!line.sealing_public_key.is_empty()).then_some(())?;
         Some(ControlBody::AddReplica(AddReplica {
             key_id: set.key_id,
             expected_epoch: set.epoch,
-            boxes: set.materials.iter().map(|version| seal(version.material_id)).collect::<Option<_>>()?,
+            boxes: generated.map(|version| seal(version.material_id)).collect::<Option<_>>()?,
             replica,
-            initial: InitialProperties::default(),
+            initial,
             primary_tags: BTreeMap::new(),
         }))
     }
@@ -153,12 +154,8 @@ impl World {
             let record = self.site(region).and_then(|site| self.sites[site].disk.regional.key(&set.key_id));
             !record.is_some_and(|record| record.has_material(&material_id))
         };
-        let without = set.holders.keys().filter(lacks).cloned().collect::<std::collections::BTreeSet<_>>();
-        let (key_id, expected_epoch) = (set.key_id, set.epoch);
-        let on_demand_limit = limits::ON_DEMAND_ROTATIONS_MAX;
-        let sensible = !without.is_empty() && !without.contains(&set.primary);
-        let body = ActivateMaterial { key_id, expected_epoch, material_id, without, on_demand_limit };
-        sensible.then_some(ControlBody::ActivateMaterial(body))
+        let without = set.holders.keys().filter(lacks).cloned().collect::<BTreeSet<_>>();
+        (!without.is_empty() && !without.contains(&set.primary)).then(|| activation(set, without))?
     }
 
     /// Promotes a Region. The plan needs a linearisable read and a usable replica there.
@@ -172,13 +169,13 @@ impl World {
         usable && body.from != body.to && self.propose(at, ControlBody::UpdatePrimary(body))
     }
 
-    fn schedule_deletion(&mut self, at: usize, key_id: &KeyId) -> bool {
+    fn schedule_deletion(&mut self, at: usize, key_id: KeyId) -> bool {
         let site = &self.sites[at];
-        let set = site.view.state.key_set(key_id);
+        let set = site.view.state.key_set(&key_id);
         let waits = set.is_some_and(|set| set.primary == site.region && set.replicas().next().is_some());
         let deletion_date = (!waits).then(|| self.latest_time(at).plus(Self::day().days(WINDOW_DAYS)));
-        let body = ScheduleDeletion { key_id: *key_id, window_days: WINDOW_DAYS, deletion_date };
-        self.submit(at, RegionalBody::ScheduleDeletion(body))
+        let body = ScheduleDeletion { key_id, window_days: WINDOW_DAYS, deletion_date };
+        self.acknowledge(at, key_id, RegionalBody::ScheduleDeletion(body))
     }
 
     /// Proposes a key set from the copy of a disk, as the Region's own.
@@ -191,13 +188,6 @@ impl World {
         set.holders = BTreeMap::from([(region.clone(), kms_core::control::Holder::new(self.now, Default::default()))]);
         set.materials.iter_mut().for_each(|version| version.boxes.retain(|holder, _| *holder == region));
         self.propose(at, ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(set))))
-    }
-
-    /// Proposes a change of the members through any Region that reaches a majority.
-    pub(super) fn change_members(&mut self, body: MembershipBody) -> bool {
-        let mut members = (0..self.sites.len()).filter(|at| self.takes_part(*at) && self.has_majority(*at));
-        let Some(through) = members.next() else { return false };
-        self.propose(through, ControlBody::Membership(body))
     }
 
     /// Returns a Region that still has a key which it no longer holds.
@@ -213,7 +203,21 @@ impl World {
     /// Returns the material with which a Region encrypts now, if it does.
     pub(crate) fn encrypts_with(&self, at: usize, key_id: &KeyId) -> Option<KeyMaterialId> {
         let site = &self.sites[at];
-        let record = site.disk.regional.key(key_id).filter(|record| record.state() == KeyState::Enabled)?;
-        encrypts_with(site.view.state.key_set(key_id)?, record)
+        let record = site.disk.regional.key(key_id).filter(|it| it.state_at(self.earliest(at)) == KeyState::Enabled)?;
+        if record.is_multi_region() {
+            encrypts_with(site.view.state.key_set(key_id)?, record)
+        } else {
+            record.current_material().map(|version| version.material_id)
+        }
     }
+}
+
+fn activation(set: &KeySet, without: BTreeSet<kms_types::RegionName>) -> Option<ControlBody> {
+    Some(ControlBody::ActivateMaterial(ActivateMaterial {
+        key_id: set.key_id,
+        expected_epoch: set.epoch,
+        material_id: set.staged()?.material_id,
+        without,
+        on_demand_limit: limits::ON_DEMAND_ROTATIONS_MAX,
+    }))
 }

@@ -1,10 +1,10 @@
 //! Clusters from which an exploration starts. Each is shortly before something that can go wrong.
 
-use super::{Left, Request, Sent, View, World};
+use super::{Damage, Kind, Left, Request, Sent, View, World};
 use crate::cast;
 use kms_core::control::{ControlBody, ControlCommand, FormatLevel, MembershipBody, NewMember, ProposalId};
 use kms_types::Timestamp;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A cluster to start from.
@@ -40,49 +40,58 @@ impl Start {
 }
 
 impl World {
-    /// Founds a cluster whose first Regions are members.
+    /// Founds a cluster whose first Regions are members. The last Region may be a witness.
     #[must_use]
-    pub fn found(regions: usize, members: usize) -> Self {
-        let view = View { index: 0, state: Arc::default() };
+    pub fn found(regions: usize, members: usize, with_witness: bool) -> Self {
         let mut world = Self {
             now: Timestamp::from_millis(1_000_000),
-            latest: view,
+            latest: View { index: 0, state: Arc::default() },
             sites: Vec::new(),
             in_flight: Vec::new(),
             keys: Vec::new(),
             lost_nodes: BTreeSet::new(),
+            replaced: BTreeMap::new(),
+            new_root_keys: BTreeSet::new(),
+            cluster: 0,
+            backups: Vec::new(),
+            ledger: Arc::default(),
+            touched: BTreeSet::new(),
+            failure: None,
+            lines: None,
             drawn: 0,
             left: Left { requests: 0, faults: 0 },
         };
-        let founders: Vec<NewMember> = (0..regions).map(|n| world.new_member(&cast::region(n))).collect();
-        founders.iter().for_each(|member| world.start_node(member));
-        let founding = [
-            ControlBody::RaiseFormat(FormatLevel::LATEST),
-            ControlBody::Membership(MembershipBody::Record(founders[..members].to_vec())),
-        ];
-        for body in founding {
-            let proposal_id = ProposalId(u128::from(world.draw()).to_be_bytes());
-            let command = ControlCommand { proposal_id, region: cast::region(0), at: world.now, body };
-            Arc::make_mut(&mut world.latest.state).apply(Default::default(), &command);
-            world.latest.index += 1;
-        }
-        let latest = world.latest.clone();
-        for at in 0..members {
-            world.sites[at].votes = true;
-            world.follow(at, &latest);
-        }
+        (0..regions).for_each(|n| world.add_site(cast::region(n), with_witness && n + 1 == regions));
+        world.found_with(members);
         world.settle().unwrap();
         world
+    }
+
+    /// Begins a new control log, and starts new nodes at the first sites.
+    pub(super) fn found_with(&mut self, members: usize) {
+        let founders: Vec<NewMember> = (0..members).map(|at| self.new_member(at)).collect();
+        (self.latest.state, self.cluster) = (Arc::default(), self.draw());
+        founders.iter().for_each(|member| self.start_node(member));
+        let founding =
+            [ControlBody::RaiseFormat(FormatLevel::LATEST), ControlBody::Membership(MembershipBody::Record(founders))];
+        for body in founding {
+            let proposal_id = ProposalId(u128::from(self.draw()).to_be_bytes());
+            let command = ControlCommand { proposal_id, region: cast::region(0), at: self.now, body };
+            Arc::make_mut(&mut self.latest.state).apply(Default::default(), &command);
+            self.latest.index += 1;
+        }
+        let latest = self.latest.clone();
+        (0..members).for_each(|at| self.follow(at, &latest));
     }
 
     /// Creates a cluster from which an exploration starts.
     #[must_use]
     pub fn start(start: Start, left: Left) -> Self {
         let mut world = match start {
-            Start::Empty => Self::found(3, 3),
+            Start::Empty => Self::found(3, 3, false),
             Start::TwoRegions => {
-                let mut world = Self::found(3, 2);
-                world.ask(0, Request::Create, 0);
+                let mut world = Self::found(3, 2, false);
+                world.ask(0, Request::Create(Kind::MultiRegion), 0);
                 world.ask(0, Request::Replicate(1), 0);
                 world
             }
@@ -100,7 +109,7 @@ impl World {
                 world.request(2, Request::Leave, None);
                 world.commit_all();
             }
-            Start::DiskLost => assert!(world.lose_disk(1)),
+            Start::DiskLost => world.lose_disk(1, Damage::Disk),
             Start::Deleting => {
                 let key_id = world.keys[0];
                 world.request(1, Request::Delete, Some(&key_id));
@@ -114,12 +123,12 @@ impl World {
 
     /// Returns a cluster in which every Region holds the first key, and the last two hold the second.
     fn replicated() -> Self {
-        let mut world = Self::found(3, 3);
-        world.ask(0, Request::Create, 0);
+        let mut world = Self::found(3, 3, false);
+        world.ask(0, Request::Create(Kind::MultiRegion), 0);
         world.ask(0, Request::Replicate(1), 0);
         world.copy_disk(1);
         world.ask(0, Request::Replicate(2), 0);
-        world.ask(1, Request::Create, 0);
+        world.ask(1, Request::Create(Kind::MultiRegion), 0);
         world.ask(1, Request::Replicate(2), 1);
         world
     }

@@ -1,21 +1,36 @@
-//! What the Regions do by themselves: the steps for each key, and what is due.
+//! What the Regions do automatically: the steps for each key, what is due, and the report of destroyed keys.
 
 use super::{Keyring, World};
 use crate::steps::{Place, Task};
 use kms_core::behind::Knowledge;
-use kms_core::control::{ActivateMaterial, ControlBody};
+use kms_core::control::{ActivateMaterial, ControlBody, ReportDestroyed};
 use kms_core::regional::RegionalBody;
 use kms_core::schedule::{self, Due};
 use kms_types::KeyId;
+use std::collections::BTreeSet;
 
 impl World {
-    /// Does the next task for a key. Returns whether there was one that could be done.
+    /// Does one round of a node's work: one task for every key. Returns whether there was any.
+    pub(crate) fn work(&mut self, at: usize) -> bool {
+        let mut busy = self.review(at) | self.renew_line(at) | self.report_destroyed(at) | self.do_due(at, None);
+        for key in 0..self.keys.len() {
+            let key_id = self.keys[key];
+            busy |= key_id.is_multi_region() && self.step(at, &key_id);
+        }
+        self.record_key_sets(at);
+        self.encrypt(at);
+        self.recovered(at);
+        busy
+    }
+
+    /// Does the next task for a multi-Region key. Returns whether there was one that could be done.
     pub(crate) fn step(&mut self, at: usize, key_id: &KeyId) -> bool {
         let site = &self.sites[at];
         let place = Place {
             region: &site.region,
             control: &site.view.state,
             regional: &site.disk.regional,
+            knowledge: self.knowledge(at),
             boxes: &Keyring(&site.region, site.disk.sealing),
             latest: self.latest_time(at),
             day: Self::day(),
@@ -39,30 +54,28 @@ impl World {
         all && self.propose(at, ControlBody::ActivateMaterial(body))
     }
 
-    /// Does what is due for a key. Returns whether anything was.
-    pub(crate) fn do_due(&mut self, at: usize, key_id: &KeyId) -> bool {
-        let site = &self.sites[at];
-        let items = schedule::due(
-            &site.region,
-            &site.disk.regional,
-            &site.view.state,
-            Knowledge::Current,
-            self.earliest(at),
-            usize::MAX,
-        );
+    /// Does what is due for one key, or for all. Returns whether anything was.
+    pub(crate) fn do_due(&mut self, at: usize, only: Option<KeyId>) -> bool {
+        let (site, knowledge, now) = (&self.sites[at], self.knowledge(at), self.earliest(at));
+        let items = schedule::due(&site.region, &site.disk.regional, &site.view.state, knowledge, now, usize::MAX);
+        let is_wanted = |key_id| only.is_none_or(|only| only == key_id);
         let mut done = false;
         for item in items {
             done |= match item {
-                Due::RemoveReplica { key_id: due, added_at } if due == *key_id => {
-                    self.leave(at, key_id, ControlBody::RemoveReplica { key_id: due, added_at })
+                Due::RemoveReplica { key_id, added_at } if is_wanted(key_id) => {
+                    self.leave(at, key_id, ControlBody::RemoveReplica { key_id, added_at })
                 }
-                Due::DeleteKeySet(due) if due == *key_id => {
-                    self.leave(at, key_id, ControlBody::DeleteKeySet { key_id: due })
+                Due::DeleteKeySet(key_id) if is_wanted(key_id) => {
+                    self.leave(at, key_id, ControlBody::DeleteKeySet { key_id })
                 }
-                Due::AwaitReplicaDeletion(due) if due == *key_id => {
-                    self.submit(at, RegionalBody::AwaitReplicaDeletion(due))
+                Due::AwaitReplicaDeletion(key_id) if is_wanted(key_id) => {
+                    self.submit(at, RegionalBody::AwaitReplicaDeletion(key_id))
                 }
-                // `step` destroys replicas, and no key here has a schedule or imported material.
+                Due::DestroyKey(key_id) if is_wanted(key_id) => self.submit(at, RegionalBody::DestroyKey(key_id)),
+                Due::ExpireMaterial { key_id, material_id } if is_wanted(key_id) => {
+                    self.submit(at, RegionalBody::ExpireMaterial { key_id, material_id })
+                }
+                // `step` destroys replicas, and no key here has a rotation schedule.
                 _ => false,
             };
         }
@@ -70,7 +83,20 @@ impl World {
     }
 
     /// Begins a deletion in the Region, and only then proposes it to the others.
-    fn leave(&mut self, at: usize, key_id: &KeyId, body: ControlBody) -> bool {
-        self.submit(at, RegionalBody::BeginDeletion(*key_id)) && self.propose(at, body)
+    fn leave(&mut self, at: usize, key_id: KeyId, body: ControlBody) -> bool {
+        self.submit(at, RegionalBody::BeginDeletion(key_id)) && self.propose(at, body)
+    }
+
+    /// Reports destroyed single-Region keys, and forgets them once the control log has them on record.
+    fn report_destroyed(&mut self, at: usize) -> bool {
+        let site = &self.sites[at];
+        let keys: BTreeSet<KeyId> = site.disk.regional.unreported().copied().collect();
+        if keys.is_empty() || self.knowledge(at) == Knowledge::MayBeBehind {
+            return false;
+        }
+        if keys.iter().all(|key_id| site.view.state.destroyed_keys().any(|it| it.key_id == *key_id)) {
+            return self.submit(at, RegionalBody::ForgetDestroyed(keys));
+        }
+        self.propose(at, ControlBody::ReportDestroyed(ReportDestroyed(keys)))
     }
 }

@@ -4,8 +4,8 @@ use super::changes::{ChangesFile, Signed};
 use crate::cli::restore::file::{BackupFile, Next};
 use crate::exit::{Exit, Failure};
 use crate::node::backup_folder::files::{FolderFile, Generation, Kind, RegionFiles};
-use kms_core::backup_folder::Fold;
-use kms_core::control::{ControlChange, ControlState};
+use kms_core::backup_folder::{Fold, absorb_key_set};
+use kms_core::control::ControlState;
 use kms_core::regional::{RegionalChange, RegionalState};
 use kms_crypto::{BackupIdentity, KeyMaterial};
 use kms_proto::control_codec::change_to_row;
@@ -159,7 +159,7 @@ impl Reader<'_> {
                     self.contents
                         .materials
                         .extend(materials.into_iter().map(|(id, material)| ((key_id, id), material)));
-                    key.set.into_iter().for_each(|set| self.contents.key_sets.absorb(&ControlChange::PutKeySet(set)));
+                    key.set.into_iter().for_each(|set| absorb_key_set(&mut self.contents.key_sets, set));
                     let last_use = key.last_use.map(|used| RegionalChange::PutLastUse(key_id, used.into()));
                     let aliases = key.aliases.into_iter().map(RegionalChange::PutAlias);
                     let grants = key.grants.into_iter().map(RegionalChange::PutGrant);
@@ -186,14 +186,14 @@ impl Reader<'_> {
                 FolderChange::Key(key) | FolderChange::CorrectedKey(key) => {
                     let key_id = key.record.key_id;
                     contents.materials.extend(materials.into_iter().map(|it| ((key_id, it.material_id(&key_id)), it)));
-                    key.set.into_iter().for_each(|set| contents.key_sets.absorb(&ControlChange::PutKeySet(set)));
+                    key.set.into_iter().for_each(|set| absorb_key_set(&mut contents.key_sets, set));
                     match is_correction {
                         true => contents.fold.absorb_correction(&key.record),
                         false => contents.fold.absorb(&RegionalChange::PutKey(key.record)),
                     }
                 }
                 FolderChange::KeySet(key) => {
-                    key.set.into_iter().for_each(|set| contents.key_sets.absorb(&ControlChange::PutKeySet(set)));
+                    key.set.into_iter().for_each(|set| absorb_key_set(&mut contents.key_sets, set));
                 }
                 FolderChange::Regional(change) => contents.fold.absorb(&change),
                 FolderChange::Shared(row) => drop(self.shared.insert(row.key, row.value)),

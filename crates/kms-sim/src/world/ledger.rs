@@ -1,0 +1,108 @@
+//! What clients and operators asked for and were told. The checks compare the cluster with this record, which no fault
+//! damages and which the product's code never sees.
+
+use super::World;
+use super::access::{Withdrawal, Withdrawn};
+use kms_core::regional::RegionalBody;
+use kms_types::{KeyId, KeyMaterialId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A material version of a key.
+pub(crate) type Version = (KeyId, KeyMaterialId);
+/// A key at one site, with its time of creation there.
+pub(super) type Resource = (usize, KeyId, Timestamp);
+
+/// See the module. All times are true times.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Ledger {
+    /// The versions with which acknowledged ciphertexts were encrypted.
+    pub(super) ciphertexts: BTreeSet<Version>,
+    /// Deletions that were requested and not cancelled, by site and key, with the start of their waiting periods.
+    pub(super) deletions: BTreeMap<(usize, KeyId), Timestamp>,
+    /// Resources that may be destroyed: their waiting period is over, or their Region was removed.
+    pub(super) released: BTreeSet<Resource>,
+    /// When imported material was deleted at a site, or expires there.
+    pub(super) import_ends: BTreeMap<(usize, Version), Timestamp>,
+    /// Versions that a site has destroyed on request, or has imported with an expiry.
+    pub(super) destroyed: BTreeSet<(usize, Version)>,
+    /// Multi-Region keys that were deleted on request.
+    pub(super) deleted: BTreeSet<KeyId>,
+    /// Imported keys that got other material after a restore, so that a later restore refuses a backup as one of another key.
+    pub(super) diverged: BTreeSet<KeyId>,
+    /// When a copy of a version last vanished, by a fault or on request.
+    pub(super) harmed: BTreeMap<Version, Timestamp>,
+    /// Versions whose last copy in the cluster has vanished for a valid reason. A backup may have returned them since.
+    pub(super) lost: BTreeSet<Version>,
+    /// Keys whose loss an operator has agreed to by name.
+    pub(super) given_up: BTreeSet<KeyId>,
+    /// Nodes that an operator gave up although they could not list their single-Region keys.
+    pub(super) unlisted: BTreeSet<u64>,
+    /// When the departure of a node was first checked against an operator's consent.
+    pub(super) decided: BTreeMap<u64, Timestamp>,
+    /// The access that clients have withdrawn, by site and key.
+    pub(super) withdrawals: BTreeMap<(usize, KeyId), Vec<Withdrawn>>,
+}
+
+impl World {
+    pub(super) fn ledger(&mut self) -> &mut Ledger {
+        Arc::make_mut(&mut self.ledger)
+    }
+
+    /// Encrypts with every key that a Region offers.
+    pub(crate) fn encrypt(&mut self, at: usize) {
+        let regional = Arc::clone(&self.sites[at].disk.regional);
+        for record in regional.keys_after(None) {
+            let version = self.encrypts_with(at, &record.key_id).map(|material_id| (record.key_id, material_id));
+            if let Some(version) = version.filter(|version| !self.ledger.ciphertexts.contains(version)) {
+                self.ledger().ciphertexts.insert(version);
+            }
+        }
+    }
+
+    /// Submits a client's command about a key, and records it if it is acknowledged.
+    pub(super) fn acknowledge(&mut self, at: usize, key_id: KeyId, body: RegionalBody) -> bool {
+        let before = self.sites[at].disk.regional.key(&key_id).cloned();
+        let was_waiting = before.as_ref().is_some_and(|record| record.lacks_import());
+        if !self.submit(at, body.clone()) {
+            return false;
+        }
+        let now = self.now;
+        match body {
+            RegionalBody::CreateKey(body) => self.withdraw(at, key_id, Withdrawal::Policy(vec![body.policy])),
+            RegionalBody::PutKeyPolicy(_, policy, _) => self.withdraw(at, key_id, Withdrawal::Policy(vec![policy])),
+            RegionalBody::DisableKey(_) => self.withdraw(at, key_id, Withdrawal::Disabled),
+            RegionalBody::DeleteGrant { grant_id, .. } => self.withdraw(at, key_id, Withdrawal::Grant(grant_id)),
+            RegionalBody::EnableKey(_) => {
+                self.allow(at, key_id, |it| matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed));
+            }
+            RegionalBody::ScheduleDeletion(_) => {
+                self.ledger().deletions.insert((at, key_id), now);
+                self.withdraw(at, key_id, Withdrawal::Disabled);
+            }
+            RegionalBody::CancelDeletion(_) => drop(self.ledger().deletions.remove(&(at, key_id))),
+            RegionalBody::DeleteImportedMaterial { material_id: Some(material_id), .. } => {
+                self.ledger().import_ends.insert((at, (key_id, material_id)), now);
+                if before.is_some_and(|record| record.material(&material_id).is_some_and(|it| !it.is_pending())) {
+                    self.withdraw(at, key_id, Withdrawal::Import(material_id));
+                }
+            }
+            RegionalBody::ImportMaterial(body) => {
+                let (material_id, ends) = (body.material.material_id, &mut self.ledger().import_ends);
+                match body.expires_at {
+                    Some(end) => ends.insert((at, (key_id, material_id)), end),
+                    None => ends.remove(&(at, (key_id, material_id))),
+                };
+                self.ledger().destroyed.extend(body.expires_at.map(|_| (at, (key_id, material_id))));
+                if before.as_ref() == self.sites[at].disk.regional.key(&key_id) {
+                    self.note_invisible_change(at, key_id);
+                }
+                // As in AWS, the import that a key waits for enables it.
+                let is_lifted = |it: &Withdrawal| was_waiting && *it == Withdrawal::Disabled;
+                self.allow(at, key_id, |it| *it == Withdrawal::Import(material_id) || is_lifted(it));
+            }
+            _ => {}
+        }
+        true
+    }
+}

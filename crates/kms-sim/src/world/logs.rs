@@ -1,0 +1,134 @@
+//! The two logs. Every command passes the real codecs on its way, and the ledger checks its effect.
+
+use super::{Sent, World};
+use kms_core::LogPosition;
+use kms_core::behind::Property;
+use kms_core::control::{
+    ControlBody, ControlCommand, ControlEffect, ControlOutcome, MemberStanding, MembershipBody, ProposalId,
+    RecoveryBody,
+};
+use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome};
+use kms_proto::{control_codec, regional_codec};
+use std::sync::Arc;
+
+impl World {
+    /// Sends a proposal in the name of a Region. Returns `false` if the Region waits for the outcome of the same one, or
+    /// accepts no new material.
+    pub(crate) fn propose(&mut self, at: usize, body: ControlBody) -> bool {
+        let node_id = self.sites[at].node_id;
+        let same = |sent: &Sent| !sent.forgotten && sent.node_id == node_id && sent.command.body == body;
+        if self.in_flight.iter().any(same) || body.adds_material() && !self.admits(at, &RegionalBody::AdmitMaterial) {
+            return false;
+        }
+        let proposal_id = ProposalId(u128::from(self.draw()).to_be_bytes());
+        let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
+        let command = ControlCommand { proposal_id, region: self.sites[at].region.clone(), at: time, body };
+        if let Err(error) = control_codec::encode_readable(&command) {
+            self.fail(format!("codec: no node can read {:?}: {error}", command.body));
+        }
+        self.in_flight.push(Sent { node_id, command: Arc::new(command), forgotten: false });
+        true
+    }
+
+    /// Submits a command to a Region's own log, which is on the disk before anyone sees its effect. Returns whether it
+    /// was accepted.
+    pub(crate) fn submit(&mut self, at: usize, body: RegionalBody) -> bool {
+        if !self.admits(at, &body) {
+            return false;
+        }
+        let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
+        let command = RegionalCommand { at: time, body };
+        let site = &mut self.sites[at];
+        let before = Arc::clone(&site.disk.regional);
+        let applied = Arc::make_mut(&mut site.disk.regional).apply(&command);
+        site.disk.view = site.view.clone();
+        if site.baseline.is_some() && applied.outcome == RegionalOutcome::Done {
+            site.disk.set_by_callers.extend(Property::set_by(&command.body));
+        }
+        if let Err(error) = regional_codec::readable_rows(&applied.changes) {
+            self.fail(format!("codec: the rows of {:?} cannot be read: {error}", command.body));
+        }
+        if !applied.changes.is_empty() {
+            self.trace(|world| format!("{} applies {:?}", world.sites[at].region, command.body));
+            self.note_waiting_for_import(at, &command.body);
+            self.record(at, &command.body, &applied.changes);
+            if let Err(why) = self.check_destruction(at, &command.body, &before, &applied.changes) {
+                self.fail(format!("loss: {}: {why}", self.sites[at].region));
+            }
+        }
+        self.touched.extend(applied.changes.iter().filter_map(|change| match change {
+            RegionalChange::PutKey(record) => Some(record.key_id),
+            RegionalChange::PutGrant(grant) => Some(grant.key_id),
+            _ => None,
+        }));
+        !matches!(applied.outcome, RegionalOutcome::Refused(_))
+    }
+
+    /// Returns whether a Region accepts a command. It accepts no new material while its backup folder is away, or
+    /// while its store is about to be given up.
+    fn admits(&self, at: usize, body: &RegionalBody) -> bool {
+        let site = &self.sites[at];
+        let is_leaving = site.view.state.member(site.node_id).is_some_and(|it| it.standing != MemberStanding::Present);
+        let is_closed = site.disk.closed.is_some() || is_leaving;
+        match body {
+            RegionalBody::RestoreKey(_) => !is_closed,
+            _ => !(body.adds_material() && (is_closed || site.folder.as_ref().is_some_and(|it| it.is_away))),
+        }
+    }
+
+    /// Commits a command. Returns its outcome, or `None` if the leader accepts no message from the node.
+    ///
+    /// # Errors
+    /// The check that fails.
+    pub(crate) fn commit(&mut self, sent: &Sent) -> Result<Option<ControlOutcome>, String> {
+        let standing = self.latest.state.member(sent.node_id).map(|entry| entry.standing);
+        if !standing.is_some_and(MemberStanding::takes_part) {
+            return Ok(None);
+        }
+        let body = &sent.command.body;
+        let may_lose = matches!(body, ControlBody::Membership(_) | ControlBody::RemoveReplica { .. });
+        let material = may_lose.then(|| self.material_of_the_cluster());
+        let before = Arc::clone(&self.latest.state);
+        self.latest.index += 1;
+        let position = LogPosition { term: 1, index: self.latest.index };
+        let applied = Arc::make_mut(&mut self.latest.state).apply(position, &sent.command);
+        self.trace(|_| format!("{:?}: {body:?} of {}", applied.outcome, sent.command.region));
+        // A repeated proposal gets its first outcome and changes nothing.
+        if applied.outcome != ControlOutcome::Done || applied.changes.is_empty() {
+            return Ok(Some(applied.outcome));
+        }
+        self.touched.extend(applied.effects.iter().map(|effect| match effect {
+            ControlEffect::Reconcile(key_id) | ControlEffect::PrimaryMoved { key_id, .. } => *key_id,
+        }));
+        match body {
+            ControlBody::CreateKeySet(body) => self.keys.push(body.key_id),
+            ControlBody::Recovery(RecoveryBody::ReportUnopened { .. }) => {
+                let at = self.site(&sent.command.region).unwrap();
+                self.sites[at].hurt = true;
+            }
+            ControlBody::DeleteKeySet { key_id } => drop(self.ledger().deleted.insert(*key_id)),
+            _ => {}
+        }
+        self.check_command(&before, sent)?;
+        if let ControlBody::Membership(change) = body {
+            self.start_and_end_nodes(&before, change);
+        }
+        if let Some(material) = material {
+            self.check_consent(&material, body)?;
+        }
+        if let Some(at) = self.site(&sent.command.region).filter(|_| self.is_orphan(sent)) {
+            self.suspend_unknown_withdrawals(at, None);
+        }
+        Ok(Some(applied.outcome))
+    }
+
+    /// Returns whether the proposer has lost its disk since, or has an older copy of it.
+    pub(super) fn is_orphan(&self, sent: &Sent) -> bool {
+        self.site(&sent.command.region).is_some_and(|at| sent.command.proposal_id <= self.sites[at].disk_replaced)
+    }
+
+    /// Proposes a change of the members through any Region that reaches a majority.
+    pub(super) fn change_members(&mut self, body: MembershipBody) -> bool {
+        self.with_majority().is_some_and(|through| self.propose(through, ControlBody::Membership(body)))
+    }
+}

@@ -1,0 +1,115 @@
+//! The runbooks for a cluster without a majority: `meridian recover`, and a new cluster after the loss of all stores.
+
+use super::{Site, View, World};
+use kms_core::control::{ControlBody, ControlOutcome, ControlState, MembershipBody};
+use kms_core::copies::Departure;
+use kms_core::survivors::{self, Answer, EntryId, Finding, Unclear};
+use std::collections::BTreeSet;
+
+/// What an operator has done about a missing majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recovery {
+    /// The survivors continue.
+    Group,
+    /// No store was left, and a new cluster was founded.
+    NewCluster,
+}
+
+fn voters(state: &ControlState) -> BTreeSet<u64> {
+    state.members().filter(|entry| entry.standing.takes_part()).map(|entry| entry.node.node_id).collect()
+}
+
+impl World {
+    /// Follows the runbook if no leader can be elected although all living members run and reach each other.
+    ///
+    /// # Errors
+    /// The check that fails.
+    pub(crate) fn recover(&mut self) -> Result<Option<Recovery>, String> {
+        let living: Vec<usize> = self.members().filter(|at| !self.sites[*at].is_dead).collect();
+        if self.with_majority().is_some() || !living.iter().all(|at| self.reaches(living[0], *at)) {
+            return Ok(None);
+        }
+        // A new node that has not reached its own entry in the log is stopped first.
+        let is_heard = |site: &Site| site.view.index == 0 || voters(&site.view.state).contains(&site.node_id);
+        let living: Vec<usize> = living.into_iter().filter(|at| is_heard(&self.sites[*at])).collect();
+        let reaches: BTreeSet<u64> = living.iter().map(|at| self.sites[*at].node_id).collect();
+        let answer = |site: &Site| Answer {
+            node_id: site.node_id,
+            group_epoch: site.view.state.group_epoch(),
+            last: (site.view.index > 0).then_some(EntryId { term: 1, leader: 1, index: site.view.index }),
+            voters: voters(&site.view.state),
+            reaches: reaches.clone(),
+            in_doubt: !site.votes,
+            leads: false,
+        };
+        let finding = survivors::find(&living.iter().map(|at| answer(&self.sites[*at])).collect::<Vec<_>>());
+        self.trace(|_| format!("recover finds {finding:?}"));
+        let site_of = |node_id: u64| self.sites.iter().position(|site| site.node_id == node_id).unwrap();
+        match finding {
+            Ok(Finding::NoMajority { survivors, lost }) => self.regroup(site_of(survivors[0]), &survivors, lost)?,
+            Ok(Finding::Majority(survivors)) => {
+                let leader = site_of(survivors[0]);
+                if voters(&self.sites[leader].view.state) == voters(&self.latest.state) {
+                    return Err("way back: recover finds a majority, and no leader can be elected".to_owned());
+                }
+                // No survivor has the last change of the members, so they elect a leader among the earlier ones.
+                self.regroup(leader, &survivors, BTreeSet::new())?;
+            }
+            Err(Unclear::NoAnswer | Unclear::AllEmpty) => {
+                self.found_again();
+                return Ok(Some(Recovery::NewCluster));
+            }
+            Err(unclear @ Unclear::Reached { .. }) => return Err(format!("way back: recover refuses: {unclear:?}")),
+        }
+        Ok(Some(Recovery::Group))
+    }
+
+    /// Continues from the log of one survivor. What it does not have is lost.
+    fn regroup(&mut self, leader: usize, survivors: &[u64], lost: BTreeSet<u64>) -> Result<(), String> {
+        let all: Vec<usize> = (0..self.sites.len()).collect();
+        self.in_flight.clear();
+        self.damage(&all, |world| {
+            world.latest = View { index: world.latest.index + 1, state: world.sites[leader].view.state.clone() };
+            for at in all.iter().copied() {
+                if !survivors.contains(&world.sites[at].node_id) {
+                    world.end_node(at);
+                    let member = world.latest.state.member_of(&world.sites[at].region);
+                    (world.sites[at].node_id, world.sites[at].is_dead) = (member.map_or(0, |it| it.node.node_id), true);
+                }
+                // A copy may have entries that the new group lacks.
+                world.sites[at].copy = None;
+                world.suspend_unknown_withdrawals(at, None);
+            }
+        });
+        // The leader fills the others before it serves.
+        let latest = self.latest.clone();
+        for at in all.iter().copied().filter(|at| !self.sites[*at].is_dead).collect::<Vec<_>>() {
+            self.follow(at, &latest);
+        }
+        if lost.is_empty() {
+            return Ok(());
+        }
+        let departing: Vec<usize> = all.into_iter().filter(|at| lost.contains(&self.sites[*at].node_id)).collect();
+        self.plan(&self.survey(leader), &departing, Departure::DiskAndRootKey);
+        self.lost_nodes.extend(&lost);
+        let expected_epoch = self.latest.state.group_epoch();
+        self.propose(leader, ControlBody::Membership(MembershipBody::DeclareLost { nodes: lost, expected_epoch }));
+        let declared = self.in_flight.remove(0);
+        match self.commit(&declared)? {
+            Some(ControlOutcome::Done) => Ok(()),
+            other => Err(format!("way back: the survivors cannot form a group: {other:?}")),
+        }
+    }
+
+    /// Founds a new cluster of all Regions, with new root keys.
+    fn found_again(&mut self) {
+        let all: Vec<usize> = (0..self.sites.len()).collect();
+        self.in_flight.clear();
+        self.damage(&all, |world| {
+            for at in all.iter().copied() {
+                world.sites[at].root = world.draw();
+            }
+            world.found_with(all.len());
+        });
+    }
+}

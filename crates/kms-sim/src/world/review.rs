@@ -1,0 +1,72 @@
+//! The review of a store after a start, in the order of `meridian/src/node/review.rs`, and the operator's decision about
+//! the dates that it holds.
+
+use super::World;
+use super::access::Withdrawal;
+use kms_core::behind::{Baseline, Knowledge};
+use kms_core::regional::{KeyDate, RegionalBody, Resolution};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// After this time, the change that closed a store is committed or never will be.
+pub(crate) const DECIDED_AFTER: Duration = Duration::from_secs(20);
+
+impl World {
+    pub(super) fn begin_review(&mut self, at: usize) {
+        let site = &mut self.sites[at];
+        let interrupted = *site.disk.unreviewed.get_or_insert(site.view.index) != site.view.index;
+        let baseline = Baseline::take(&site.region, &site.disk.regional, &site.view.state, interrupted);
+        site.baseline = Some(Arc::new(baseline));
+    }
+
+    pub(super) fn knowledge(&self, at: usize) -> Knowledge {
+        if self.sites[at].baseline.is_some() { Knowledge::MayBeBehind } else { Knowledge::Current }
+    }
+
+    /// Does the work that waits for a linearisable read: one round of corrections, and opening a store whose departure
+    /// has not happened. Returns whether there was any.
+    pub(crate) fn review(&mut self, at: usize) -> bool {
+        let site = &self.sites[at];
+        let opens = site.disk.closed.is_some_and(|since| self.now.since(since) >= DECIDED_AFTER);
+        if !(opens || site.baseline.is_some()) || !self.is_certain(at) {
+            return false;
+        }
+        let site = &mut self.sites[at];
+        (site.votes, site.has_voted) = (true, true);
+        site.disk.closed.take_if(|_| opens);
+        let Some(baseline) = &mut site.baseline else { return true };
+        Arc::make_mut(baseline).keep(site.disk.set_by_callers.iter().copied());
+        let corrections = baseline.corrections(&site.disk.regional, &site.view.state, site.disk.is_copy);
+        if corrections.is_empty() {
+            (site.baseline, site.disk.unreviewed, site.disk.is_copy) = (None, None, false);
+            site.disk.set_by_callers.clear();
+            site.disk.view = site.view.clone();
+            self.touched.extend(self.keys.iter().copied());
+        }
+        for body in corrections {
+            self.submit(at, body);
+        }
+        true
+    }
+
+    /// `meridian region held-dates`. The operator asks the keys' owners, and applies the dates that are still wanted and
+    /// due. Returns whether any date was held.
+    pub(crate) fn resolve_held_dates(&mut self, at: usize) -> bool {
+        let regional = Arc::clone(&self.sites[at].disk.regional);
+        let dates: Vec<KeyDate> =
+            regional.held_dates(None).copied().filter(|_| self.sites[at].baseline.is_none()).collect();
+        for date in &dates {
+            let is_wanted = match date.material_id {
+                Some(material_id) => self.has_ended(at, (date.key_id, material_id)),
+                None => self.may_delete(at, date.key_id),
+            };
+            if let Some(material_id) = date.material_id.filter(|_| !is_wanted) {
+                self.allow(at, date.key_id, |it| *it == Withdrawal::Import(material_id));
+            }
+            let resolution = if is_wanted { Resolution::Apply } else { Resolution::Discard };
+            self.submit(at, RegionalBody::ResolveDates(BTreeSet::from([*date]), resolution));
+        }
+        !dates.is_empty()
+    }
+}
