@@ -54,3 +54,31 @@ async fn the_data_directory_of_the_first_version_opens_and_stays_usable() {
     assert_eq!(keys::decrypt(&ap, &ciphertext).await, b"from today");
     decrypts(&eu, "second_material").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_backup_and_drill_report_of_format_level_6_stay_usable() {
+    let facts: Value = serde_json::from_slice(&std::fs::read(vectors().join("v3.json")).unwrap()).unwrap();
+    let archive = Some(vectors().join("v3.tar.xz"));
+    let cluster = Cluster::start_with(ClusterOptions { archive, ..Default::default() });
+    let kept = |name: &str| cluster.data_dir().join("kept").join(name).to_str().unwrap().to_owned();
+    let all_decrypt = async || {
+        for ciphertext in facts["ciphertexts"].as_array().unwrap() {
+            let blob = STANDARD.decode(ciphertext["blob"].as_str().unwrap()).unwrap();
+            for region in ciphertext["regions"].as_array().unwrap() {
+                let kms = cluster.direct(region.as_str().unwrap());
+                let context = keys::context(&[("made", "by the released version")]);
+                let plaintext = keys::decrypt_with(&kms, &blob, context).await;
+                assert_eq!(plaintext, ciphertext["plaintext"].as_str().unwrap().as_bytes(), "{region}");
+            }
+        }
+    };
+    all_decrypt().await;
+    drop(cluster.cli_async(&["drill", "verify", &kept("drill")]).await.done());
+
+    cluster.chaos(&["kill", US]).await;
+    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
+    cluster.chaos(&["restart", US]).await;
+    let (backup, identity) = (kept("us-east-1.backup"), kept("backup-keys/identity.key"));
+    drop(cluster.cli_async(&["restore", &backup, "--identity", &identity, "--to", US, "--yes"]).await.done());
+    all_decrypt().await;
+}

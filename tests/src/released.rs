@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Released commits whose data directories this version takes over, and which take over its own until an upgrade is
 /// finished.
-const COMMITS: [&str; 2] = ["716dded", "7c222fe"];
+const COMMITS: [&str; 3] = ["716dded", "7c222fe", "a7a353e"];
 
 /// A released version.
 #[derive(Debug)]
