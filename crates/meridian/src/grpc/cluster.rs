@@ -10,7 +10,7 @@ use crate::node::audit;
 use crate::node::handles::Handles;
 use key_counts::KeyCounts;
 use kms_audit::{Elements, Member};
-use kms_control::ControlError;
+use kms_control::{ControlError, MemberPart};
 use kms_core::control::{FormatLevel, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::KeyRecord;
 use kms_proto::cluster::v1 as pb;
@@ -111,6 +111,7 @@ impl Cluster for ClusterService {
             keys_not_installed: count(missing.not_installed),
             joining: control.joining,
             group_epoch: state.group_epoch(),
+            former_voters: former_voters(handles),
             awaits_trust: state
                 .region(handles.service.region())
                 .is_some_and(|it| handles.registration.is_unconfirmed(it)),
@@ -241,6 +242,12 @@ impl Cluster for ClusterService {
     ) -> Result<Response<pb::ResolveHeldDatesResponse>, Status> {
         held_dates::resolve(&self.handles, request).await
     }
+}
+
+fn former_voters(handles: &Handles) -> u64 {
+    let members = handles.control.members();
+    let others = members.iter().filter(|member| member.entry.node.node_id != handles.node_id);
+    count(others.filter(|member| member.part == MemberPart::Voter && !member.entry.standing.takes_part()).count())
 }
 
 fn summary(record: &KeyRecord, set: Option<&KeySet>, aliases: Vec<String>) -> pb::KeySummary {

@@ -241,6 +241,9 @@ pub struct StatusResponse {
     /// The Region has new keys that an operator must confirm (TrustSealingKey).
     #[prost(bool, tag = "81")]
     pub awaits_trust: bool,
+    /// Nodes that were removed or replaced and still count towards a majority. They are not among the peers.
+    #[prost(uint64, tag = "82")]
+    pub former_voters: u64,
     /// Accounts in the principals file, ascending. Commands about users and roles use it by default if there is only one.
     #[prost(string, repeated, tag = "90")]
     pub accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,

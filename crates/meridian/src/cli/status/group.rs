@@ -51,6 +51,8 @@ impl Group {
             // A Region with an empty disk knows no voters.
             let all = if leader.is_some() || voting().next().is_some() { voting().count() + 1 } else { answers.len() };
             let others = voting().filter(|peer| peer.reachable && !peer.joining).count();
+            // No Region probes a former member, so its vote cannot be counted on.
+            let all = all.saturating_add(usize::try_from(best.former_voters).unwrap_or(usize::MAX));
             Voters { all, living: others + usize::from(!best.joining) }
         });
         let leading = best.filter(|best| leads(best));

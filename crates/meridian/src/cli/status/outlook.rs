@@ -261,6 +261,11 @@ mod tests {
     }
 
     #[test]
+    fn the_vote_of_a_replaced_node_counts_until_it_is_taken_out() {
+        assert_eq!(outlook_of(&answers(|statuses| statuses[0].former_voters = 1)).group.spare(), Some(0));
+    }
+
+    #[test]
     fn a_region_that_waits_for_trust_is_a_problem() {
         let outlook = outlook_of(&answers(|statuses| statuses[2].awaits_trust = true));
         assert!(outlook.problem().unwrap().contains("region trust`: ap-southeast-1"));
