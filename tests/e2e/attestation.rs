@@ -148,5 +148,6 @@ fn an_invalid_root_certificate_prevents_the_start() {
     std::fs::write(&root, "no certificate").unwrap();
     let answer = meridian_tests::cli::run(&["dev", "--attestation-root", root.to_str().unwrap()]);
     assert_eq!(answer.code, 64, "{answer:?}");
-    assert!(answer.stderr.contains("attestation.roots: holds no PEM certificate"), "{}", answer.stderr);
+    let named = format!("attestation.roots: cannot read certificates from {}: it has no PEM section", root.display());
+    assert!(answer.stderr.contains(&named), "{}", answer.stderr);
 }

@@ -117,7 +117,7 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian restore b --identity i.key",
         "meridian restore b --to us-east-1",
         "meridian restore b --identity i.key --verify --yes",
-        "meridian restore b --identity i.key --to us-east-1 --destroyed mrk-1234abcd12ab34cd56ef1234567890ab",
+        "meridian restore b --identity i.key --to us-east-1 --destroyed alias/orders",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host:8720",
     ] {

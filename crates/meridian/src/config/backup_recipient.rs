@@ -1,6 +1,6 @@
 //! The file with the public key of a recipient of backups.
 
-use crate::exit::Failure;
+use super::{ConfigError, Problem};
 use crate::text_file;
 use kms_crypto::BackupRecipient;
 use std::path::Path;
@@ -9,8 +9,8 @@ use std::path::Path;
 ///
 /// # Errors
 /// Fails when the file cannot be read, or has no public key.
-pub(crate) fn read_recipient(path: &Path) -> Result<BackupRecipient, Failure> {
-    let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
+pub(crate) fn read_recipient(path: &Path) -> Result<BackupRecipient, ConfigError> {
+    let wrong = |reason: String| ConfigError::one(path, Problem::new("recipient", reason));
     let text = text_file::read(path).map_err(|fault| wrong(fault.to_string()))?;
     BackupRecipient::parse(&text)
         .map_err(|error| wrong(format!("{error}; use recipient.pub of `meridian backup keygen`")))

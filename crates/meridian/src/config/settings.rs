@@ -194,15 +194,15 @@ mod tests {
     use super::*;
     use crate::config::tests::template;
 
-    fn config(more: &str, base: &Path) -> NodeConfig {
-        NodeConfig::parse(&(template(None, "127.0.0.1:8711", None) + more), base).unwrap()
+    fn config(lease: &str, base: &Path) -> NodeConfig {
+        NodeConfig::parse(&template(None, "127.0.0.1:8711", None).replace("lease = \"90s\"", lease), base).unwrap()
     }
 
     #[test]
     fn a_default_is_equal_to_the_same_value_in_another_unit() {
-        let compared = |more| config(more, Path::new(".")).compared();
-        assert_eq!(compared("[identity]\nlease = '60m'\n"), compared(""));
-        assert_eq!(compared("[identity]\nlease = '90s'\n")["identity.lease"], "90s");
+        let compared = |lease| config(lease, Path::new(".")).compared();
+        assert_eq!(compared("lease = '60m'"), compared(""));
+        assert_eq!(compared("lease = '90000ms'")["identity.lease"], "90s");
     }
 
     #[test]
@@ -216,10 +216,11 @@ mod tests {
     fn exported_settings_have_public_files_and_nothing_of_the_machine() {
         let base = tempfile::tempdir().unwrap();
         std::fs::write(base.path().join("idp.json"), "{}").unwrap();
-        let config = config("[[sts.oidc_issuers]]\nurl = 'https://idp.example'\nkeys = 'idp.json'\n", base.path());
-        let exported = config.settings.export().unwrap();
-        let sections: Vec<&str> = exported.iter().filter_map(|setting| setting.key.split('.').next()).collect();
-        assert_eq!(sections, ["log", "raft", "raft", "raft", "sts"]);
-        assert_eq!((exported[4].value[0]["keys"].as_str(), &exported[4].files[..]), (Some(""), &["{}".to_owned()][..]));
+        let text = "data_dir = 'data'\n[tls]\nkey = 'node-key.pem'\n[log]\nformat = 'json'\n\
+                    [[sts.oidc_issuers]]\nurl = 'https://idp.example'\nkeys = 'idp.json'\n";
+        let exported = Settings::of(&text.parse().unwrap(), base.path()).export().unwrap();
+        let keys: Vec<&str> = exported.iter().map(|setting| setting.key.as_str()).collect();
+        assert_eq!(keys, ["log.format", "sts.oidc_issuers"]);
+        assert_eq!((exported[1].value[0]["keys"].as_str(), &exported[1].files[..]), (Some(""), &["{}".to_owned()][..]));
     }
 }

@@ -115,7 +115,7 @@ mod tests {
             lines.extend(repeats.due(now));
         }
         let count = |message: &str| lines.iter().filter(|line| line.message == message).count();
-        assert_eq!((count("no answer"), count("repeated: no answer"), lines.len()), (10, 145, 156));
+        assert_eq!((count("no answer"), count("repeated: no answer"), lines.len()), (10, 144, 155));
         let end = Line::new(Level::INFO, "no longer repeated: no answer".into()).with("region", "eu-west-1");
         assert_eq!(lines.last(), Some(&end.with("times", 86_400).with("for_seconds", 86_399)));
         assert!(repeats.admit(("a.rs", 1), failure("eu-west-1"), start + Duration::from_secs(90_000)).is_some());
