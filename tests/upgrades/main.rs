@@ -108,7 +108,8 @@ async fn shared_key(clients: &[(&'static str, Kms)]) -> String {
 /// Returns whether every Region reports the same latest format level. An upgrade then has nothing to finish.
 async fn all_read_the_same_format(cluster: &Installed) -> bool {
     let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.json();
-    let levels: Vec<_> = status["regions"].as_array().unwrap().iter().map(|region| region["level"].as_u64()).collect();
+    let levels: Vec<_> =
+        status["regions"].as_array().unwrap().iter().map(|region| region["readable_level"].as_u64()).collect();
     levels.len() == REGIONS.len() && levels.iter().all(|level| level.is_some() && *level == levels[0])
 }
 
