@@ -114,7 +114,16 @@ def metrics_have_the_form_of_prometheus():
 
 
 def main():
-    with Cluster(sys.argv[1]) as cluster:
+    with tempfile.TemporaryDirectory() as folder:
+        # The metrics about identity providers exist only with one.
+        keys = Path(folder) / "keys.json"
+        # Any odd number of 2,048 bits passes for a modulus.
+        keys.write_text(json.dumps({"keys": [{"kty": "RSA", "kid": "one", "n": "_" * 341 + "w", "e": "AQAB"}]}))
+        return check_cluster("--oidc-issuer", f"https://issuer.example.com={keys}")
+
+
+def check_cluster(*options):
+    with Cluster(sys.argv[1], *options) as cluster:
         kms = clients(cluster.endpoint)
         key_id = create(kms[US], MultiRegion=True)
         kms[US].replicate_key(KeyId=key_id, ReplicaRegion=EU)
