@@ -95,7 +95,7 @@ impl Baseline {
     }
 
     /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
-    /// `is_copy` says that there is evidence of a copy outside these states.
+    /// `is_copy` is true if evidence outside these states shows that the store is a copy.
     #[must_use]
     pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
         let destroyed: BTreeSet<KeyId> = self.destroyed(regional, control, is_copy).collect();
