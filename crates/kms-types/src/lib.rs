@@ -6,6 +6,7 @@
 mod algorithm;
 mod alias;
 mod arn;
+mod causes;
 mod cluster_id;
 mod context;
 mod grant;
@@ -29,6 +30,7 @@ pub use algorithm::{
 };
 pub use alias::AliasName;
 pub use arn::{AliasArn, KeyArn, KeyRef, KeyRefError};
+pub use causes::with_causes;
 pub use cluster_id::ClusterId;
 pub use context::EncryptionContext;
 pub use grant::{GrantId, GrantOperation};

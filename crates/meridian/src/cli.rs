@@ -35,10 +35,11 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-use crate::exit::{Exit, Reported, exit_of, with_causes};
+use crate::exit::{Exit, Reported, exit_of};
 use crate::output;
 use clap::{Parser, Subcommand};
 use futures::FutureExt as _;
+use kms_types::with_causes;
 use std::process::ExitCode;
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
@@ -99,7 +100,7 @@ pub(crate) fn main() -> ExitCode {
             if let Some(Reported(exit)) = error.downcast_ref() {
                 return (*exit).into();
             }
-            output::note(format_args!("meridian: {}", with_causes(&error)));
+            output::note(format_args!("meridian: {}", with_causes(error.as_ref())));
             exit_of(&error).into()
         }
     }

@@ -1,13 +1,7 @@
 //! Exit codes: what a script can rely on.
 
-use crate::config::{ConfigError, RootKeyError};
-use crate::tls::TlsError;
-use kms_audit::OpenError;
-use kms_control::ControlError;
-use kms_proto::FormatError;
-use kms_store::StoreError;
+use crate::error::FaultKind;
 use std::fmt;
-use std::io::ErrorKind;
 use std::process::ExitCode;
 
 /// How a command failed. The numbers are part of the interface and do not change.
@@ -34,6 +28,17 @@ impl From<Exit> for ExitCode {
             Exit::Unavailable => 69,
             Exit::Internal => 70,
         })
+    }
+}
+
+impl From<FaultKind> for Exit {
+    fn from(kind: FaultKind) -> Self {
+        match kind {
+            FaultKind::Configuration | FaultKind::Damaged => Self::Configuration,
+            FaultKind::Unavailable => Self::Unavailable,
+            FaultKind::Internal => Self::Internal,
+            FaultKind::Other => Self::Failed,
+        }
     }
 }
 
@@ -122,52 +127,9 @@ pub(crate) fn exit_of(error: &anyhow::Error) -> Exit {
         if let Some(failure) = cause.downcast_ref::<Failure>() {
             return failure.exit;
         }
-        if cause.is::<ConfigError>() || cause.is::<TlsError>() || is_permanent(cause) {
-            return Exit::Configuration;
+        if let Some(kind) = FaultKind::of_cause(cause) {
+            return kind.into();
         }
     }
     Exit::Failed
-}
-
-/// Returns whether a node that does not start for this cause would fail again after every restart, until an operator
-/// corrects a file, restores a backup or installs another version. The systemd unit does not restart it then.
-fn is_permanent(cause: &(dyn std::error::Error + 'static)) -> bool {
-    if let Some(error) = cause.downcast_ref::<ControlError>() {
-        return match error {
-            ControlError::Configuration(_)
-            | ControlError::ForeignStore { .. }
-            | ControlError::NoLongerMember { .. }
-            | ControlError::UnknownCommand { .. }
-            | ControlError::UnknownRow { .. }
-            | ControlError::DamagedLog { .. }
-            | ControlError::DamagedSnapshot(_)
-            | ControlError::Invariant { .. } => true,
-            ControlError::NothingToAccept | ControlError::Storage(_) | ControlError::Raft(_) => false,
-        };
-    }
-    if let Some(error) = cause.downcast_ref::<StoreError>() {
-        return match error {
-            StoreError::UnknownFormat { .. } | StoreError::Corrupt { .. } => true,
-            StoreError::Io { source, .. } => {
-                matches!(source.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem)
-            }
-            _ => false,
-        };
-    }
-    matches!(cause.downcast_ref::<RootKeyError>(), Some(RootKeyError::File { .. }))
-        || matches!(cause.downcast_ref::<OpenError>(), Some(OpenError::Damaged(_)))
-        || cause.is::<FormatError>()
-}
-
-/// Describes an error with its causes, without repetitions.
-pub(crate) fn with_causes(error: &anyhow::Error) -> String {
-    let mut text = error.to_string();
-    for cause in error.chain().skip(1) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text.push_str(": ");
-            text.push_str(&cause);
-        }
-    }
-    text
 }

@@ -8,6 +8,7 @@ mod checkpoint_copy;
 mod cli;
 mod config;
 mod dev;
+mod error;
 mod exit;
 mod files;
 mod grpc;

@@ -46,7 +46,7 @@ mod workers;
 
 use crate::blocking;
 use crate::config::NodeConfig;
-use crate::exit::Failure;
+use crate::error::{FaultKind, NodeError};
 use crate::grpc;
 use crate::listen::{Proxies, turn_away};
 use crate::signatures::RegionSigner;
@@ -99,10 +99,10 @@ const CATCH_UP_ELECTIONS: u32 = 3;
 /// # Errors
 /// Fails when a part cannot start, or when storage or control log have stopped: the process must end then, so that
 /// nothing is answered from a state that may not be durable. Also when this node is no longer a member of its cluster.
-pub(crate) async fn run(config: NodeConfig, reload: Reload, shutdown: CancellationToken) -> anyhow::Result<()> {
-    removal::refuse_removed(&config)?;
+pub(crate) async fn run(config: NodeConfig, reload: Reload, shutdown: CancellationToken) -> Result<(), NodeError> {
+    removal::refuse_removed(&config).map_err(NodeError::of)?;
     let outcome = serve(&config, reload, shutdown).await;
-    removal::after_end(outcome, config).await
+    removal::after_end(outcome, config).await.map_err(NodeError::of)
 }
 
 async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken) -> anyhow::Result<()> {
@@ -177,7 +177,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
         () = shutdown.cancelled() => Ok(()),
         () = failed.cancelled() => Err(anyhow::anyhow!("the store of this Region has failed; see the log")),
         error = handles.control.stopped() => Err(removal::control_log_stopped(error, config, &handles).await),
-        error = deaths.first() => Err(error),
+        error = deaths.first() => Err(error.into()),
     };
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
@@ -525,7 +525,7 @@ fn make_api(
 async fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     TcpListener::bind(address).await.map_err(|error| {
         let message = format!("{setting} {address} cannot be listened on: {error}");
-        Failure::unavailable(message).into()
+        NodeError::new(FaultKind::Unavailable, message).into()
     })
 }
 

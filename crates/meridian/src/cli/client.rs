@@ -68,7 +68,7 @@ impl Client {
     /// # Errors
     /// Fails when the operator's certificate cannot be used.
     pub(super) fn new(cluster: Cluster) -> anyhow::Result<Self> {
-        let wrong = |error: crate::tls::TlsError| Failure::configuration(describe_error(&error));
+        let wrong = |error: crate::tls::TlsError| Failure::configuration(kms_types::with_causes(&error));
         let tls = Credentials::load(&cluster.tls).map_err(wrong)?.client_config().map_err(wrong)?;
         let deadline = cluster.timeout.map(|timeout| Instant::now() + timeout);
         Ok(Self { cluster, tls: Arc::new(ClientTls::new(tls)), channels: Mutex::default(), deadline })
@@ -426,21 +426,7 @@ pub(super) fn failure(region: &RegionName, status: &Status) -> Failure {
 /// Describes a status. One that was created on this machine has its reason in its sources.
 fn describe_status(status: &Status) -> String {
     match std::error::Error::source(status) {
-        Some(source) => describe_error(source),
+        Some(source) => kms_types::with_causes(source),
         None => status.message().to_owned(),
     }
-}
-
-/// Describes an error with all of its causes, because often only the innermost one helps the reader.
-fn describe_error(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let detail = cause.to_string();
-        if !text.contains(&detail) {
-            text = format!("{text}: {detail}");
-        }
-        source = cause.source();
-    }
-    text
 }

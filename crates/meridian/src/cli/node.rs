@@ -2,12 +2,13 @@
 
 use super::signals;
 use crate::config::{LogConfig, LogFormat, NodeConfig, Written};
-use crate::exit::{Reported, exit_of, with_causes};
+use crate::exit::{Reported, exit_of};
 use crate::logging::Log;
 use crate::node::reload::Reload;
 use crate::output;
 use crate::{hardening, listen, node};
 use clap::Args;
+use kms_types::with_causes;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
@@ -60,7 +61,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     let outcome = runtime.block_on(node::run(config, reload, signals.shutdown));
     // The parts of the node may still log while they are dropped.
     drop(runtime);
-    outcome.map_err(|error| logged(&log, &error))
+    outcome.map_err(|error| logged(&log, &error.into()))
 }
 
 /// Reports the mistakes in a node.toml: as a list for people, or as a line of the log if a program reads JSON there.
@@ -76,6 +77,6 @@ fn refuse(written: &Written, error: anyhow::Error) -> anyhow::Error {
 
 /// Logs the error with which the node ends. Returns an error that only carries its exit code.
 fn logged(log: &Log, error: &anyhow::Error) -> anyhow::Error {
-    log.fatal(with_causes(error));
+    log.fatal(with_causes(error.as_ref()));
     Reported(exit_of(error)).into()
 }

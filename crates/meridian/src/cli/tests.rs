@@ -3,7 +3,7 @@
 use super::cluster::ClusterFile;
 use super::*;
 use crate::config::{ConfigError, NodeConfig, Problem, read_root_key};
-use crate::exit::{Exit, Failure, exit_of, with_causes};
+use crate::exit::{Exit, Failure, exit_of};
 use anyhow::Context as _;
 use clap::CommandFactory as _;
 use kms_audit::{Damage, OpenError};
@@ -11,6 +11,7 @@ use kms_control::ControlError;
 use kms_core::control::RegionRole;
 use kms_proto::FormatError;
 use kms_store::{Corruption, StoreError};
+use kms_types::with_causes;
 use std::path::Path;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
@@ -164,9 +165,9 @@ fn an_answer_takes_precedence_over_a_timeout() {
 #[test]
 fn an_error_message_has_each_cause_once() {
     let error = Err::<(), _>(std::io::Error::other("disk full")).context("cannot write a: disk full").unwrap_err();
-    assert_eq!(with_causes(&error), "cannot write a: disk full");
+    assert_eq!(with_causes(error.as_ref()), "cannot write a: disk full");
     let error = Err::<(), _>(std::io::Error::other("disk full")).context("cannot write a").unwrap_err();
-    assert_eq!(with_causes(&error), "cannot write a: disk full");
+    assert_eq!(with_causes(error.as_ref()), "cannot write a: disk full");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! Both rows have a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
 //! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
 
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_core::backup::StoreHistory;
 use kms_core::backup_folder::keys_without_backup;
 use kms_service::PublishedState;
@@ -138,7 +138,7 @@ fn row(times: impl IntoIterator<Item = Timestamp>) -> Vec<u8> {
 fn parse(row: &[u8]) -> anyhow::Result<(Timestamp, Vec<Timestamp>)> {
     let times = row.strip_prefix(&[VERSION]).filter(|times| times.len() % 16 == 8).unwrap_or_default();
     let mut times = times.as_chunks().0.iter().map(|millis| Timestamp::from_millis(u64::from_be_bytes(*millis)));
-    let first = times.next().ok_or_else(|| Failure::damaged("the time of the last backup is damaged"))?;
+    let first = times.next().ok_or_else(|| NodeError::damaged("the time of the last backup is damaged"))?;
     Ok((first, times.collect()))
 }
 

@@ -5,7 +5,8 @@ use super::configured_files::ConfiguredFiles;
 use super::region_keys::{self, RootKeyCheck};
 use super::{audit, issuers, removal};
 use crate::config::{NodeConfig, Principal};
-use crate::exit::{Failure, with_causes};
+use crate::error::NodeError;
+use kms_types::with_causes;
 use rustix::fs::{Access, access};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -23,7 +24,7 @@ pub(crate) struct Checked {
 ///
 /// # Errors
 /// Names each mistake.
-pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<Checked> {
+pub(crate) fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
     let (mut checked, mut mistakes) = (Checked { warnings: Vec::new(), unchecked: None }, Vec::new());
     match ConfiguredFiles::read(config) {
         Ok(files) => {
@@ -36,16 +37,16 @@ pub(crate) fn check(config: &NodeConfig) -> anyhow::Result<Checked> {
                     checked.unchecked =
                         Some("the passphrase was not compared with the store: that needs one start of this version");
                 }
-                Err(error) => mistakes.push(with_causes(&error)),
+                Err(error) => mistakes.push(with_causes(error.as_ref())),
             }
         }
         Err(wrong) => mistakes.extend(wrong),
     }
     let of_issuers = config.oidc_issuers.iter().flat_map(|issuer| issuers::read_files(issuer).1);
-    mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(&error)));
+    mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(error.as_ref())));
     mistakes.extend(unwritable(&config.data_dir));
     mistakes.extend(unusable_addresses(config));
-    if mistakes.is_empty() { Ok(checked) } else { Err(Failure::configuration(mistakes.join("\n")).into()) }
+    if mistakes.is_empty() { Ok(checked) } else { Err(NodeError::configuration(mistakes.join("\n"))) }
 }
 
 /// Names the first part of the data directory that this user cannot write, such as after a start as root.

@@ -6,10 +6,11 @@ use crate::config::{
     NodeConfig, Principal, RootKeyProvider, load_attestation_roots, load_principals, read_passphrase, read_recipient,
     read_root_key,
 };
-use crate::exit::{Failure, with_causes};
+use crate::error::NodeError;
 use crate::tls::{NodeName, NodeTls};
 use kms_crypto::BackupRecipient;
 use kms_service::TrustRoots;
+use kms_types::with_causes;
 use std::sync::Arc;
 
 /// What the files hold without which a node cannot start, except for the root key: a node reads that when it needs it.
@@ -27,7 +28,7 @@ impl ConfiguredFiles {
     /// # Errors
     /// Names each file that cannot be used.
     pub(crate) fn read_for_start(config: &NodeConfig) -> anyhow::Result<Self> {
-        let files = Self::read(config).map_err(|wrong| Failure::configuration(wrong.join("\n")))?;
+        let files = Self::read(config).map_err(|wrong| NodeError::configuration(wrong.join("\n")))?;
         for warning in files.tls.faults().iter().map(String::as_str).chain(files.tls.warning()) {
             tracing::warn!("{warning}");
         }
@@ -60,7 +61,8 @@ impl ConfiguredFiles {
                     root_key.err().map(anyhow::Error::from),
                     recipient.err().map(anyhow::Error::from),
                 ];
-                let mut wrong: Vec<String> = tls.chain(others.into_iter().flatten()).map(|e| with_causes(&e)).collect();
+                let mut wrong: Vec<String> =
+                    tls.chain(others.into_iter().flatten()).map(|e| with_causes(e.as_ref())).collect();
                 // The API and the cluster may use the same certificate.
                 wrong.dedup();
                 Err(wrong)
@@ -73,7 +75,7 @@ impl ConfiguredFiles {
 pub(super) fn start_issuers(config: &NodeConfig, principals: &Arc<kms_aws::Principals>) -> (Arc<Issuers>, Vec<String>) {
     let issuers = Issuers::new(principals, &config.data_dir, config.limits.requests_max);
     let faults = issuers.configure(&config.oidc_issuers);
-    let faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error))).collect();
+    let faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error.as_ref()))).collect();
     for fault in &faults {
         tracing::error!(fault, "a file of an identity provider cannot be used; without keys, its tokens are refused");
     }

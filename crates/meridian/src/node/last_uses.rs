@@ -1,7 +1,7 @@
 //! When keys were last used: saved every few seconds and at the end.
 
 use super::beat;
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_service::{Clock, Service};
 use kms_store::{Keyspace, Store};
 use kms_types::Timestamp;
@@ -42,7 +42,7 @@ pub(super) async fn save(service: &Service) {
 pub(super) fn tracked_since(store: &dyn Store, clock: &dyn Clock) -> anyhow::Result<Timestamp> {
     if let Some(row) = store.get(Keyspace::Regional, TRACKED_SINCE_KEY)? {
         let bytes = row.as_slice().try_into();
-        let bytes = bytes.map_err(|_length| Failure::damaged("the time since when uses are tracked is damaged"))?;
+        let bytes = bytes.map_err(|_length| NodeError::damaged("the time since when uses are tracked is damaged"))?;
         return Ok(Timestamp::from_millis(u64::from_be_bytes(bytes)));
     }
     let now = clock.now();

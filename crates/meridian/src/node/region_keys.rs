@@ -13,7 +13,7 @@ pub(in crate::node) use ownership::tests::config as test_config;
 pub(crate) use summary::{RootKeyCheck, check_root_key};
 
 use crate::config::{self, NodeConfig, RootKeyProvider};
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_crypto::{
     CryptoError, Entropy, KekEpoch, KeptFor, KeptKeys, PassphraseParams, RegionKek, RootKey, SealingKey, SigningKey,
     kept_salt,
@@ -99,7 +99,7 @@ fn check_value(config: &NodeConfig, root: &RootKey) -> [u8; 16] {
 pub(crate) fn began_at(store: &dyn Store, epoch: KekEpoch) -> anyhow::Result<Option<Timestamp>> {
     let Some(stored) = store.get(Keyspace::Node, &row_of(BEGAN_PREFIX, epoch))? else { return Ok(None) };
     let millis: [u8; 8] =
-        stored.try_into().map_err(|_invalid| Failure::damaged("the time at which a Region KEK began is damaged"))?;
+        stored.try_into().map_err(|_invalid| NodeError::damaged("the time at which a Region KEK began is damaged"))?;
     Ok(Some(Timestamp::from_millis(u64::from_be_bytes(millis))))
 }
 
@@ -192,7 +192,7 @@ pub(crate) fn keep_keys(
     let root = reread_root_key(config, store, entropy)?;
     let sealing = open_sealing_key(config, keks, &stored_sealing_key(store)?)?;
     let signing = store.get(Keyspace::Node, SIGNING_KEY)?;
-    let signing = signing.ok_or_else(|| Failure::damaged("the store has no signing key"))?;
+    let signing = signing.ok_or_else(|| NodeError::damaged("the store has no signing key"))?;
     let signing = open_signing_key(config, keks, &signing)?;
     let salt = match &config.root_key {
         RootKeyProvider::File(_) => None,
@@ -244,7 +244,7 @@ fn root_key(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> an
 
 fn salt(store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<[u8; 16]> {
     if let Some(stored) = store.get(Keyspace::Node, SALT_KEY)? {
-        return Ok(stored.try_into().map_err(|_invalid| Failure::damaged("the stored salt is damaged"))?);
+        return Ok(stored.try_into().map_err(|_invalid| NodeError::damaged("the stored salt is damaged"))?);
     }
     let mut salt = [0; 16];
     entropy.fill(&mut salt)?;
@@ -268,8 +268,8 @@ fn open_signing_key(config: &NodeConfig, keks: &Keks, wrapped: &[u8]) -> anyhow:
     Ok(SigningKey::unwrap(wrapped, kek, &config.region).map_err(|error| damaged_key("signing", &error))?)
 }
 
-fn damaged_key(which: &str, error: &CryptoError) -> Failure {
-    Failure::damaged(format!("the Region's {which} key in the store is damaged: {error}"))
+fn damaged_key(which: &str, error: &CryptoError) -> NodeError {
+    NodeError::damaged(format!("the Region's {which} key in the store is damaged: {error}"))
 }
 
 /// Draws the signing key of a store from before Regions signed anything.
@@ -287,7 +287,7 @@ fn add_signing_key(
 
 fn stored_sealing_key(store: &dyn Store) -> anyhow::Result<Vec<u8>> {
     let stored = store.get(Keyspace::Node, SEALING_KEY)?;
-    Ok(stored.ok_or_else(|| Failure::damaged("the store has no sealing key"))?)
+    Ok(stored.ok_or_else(|| NodeError::damaged("the store has no sealing key"))?)
 }
 
 fn open_sealing_key(config: &NodeConfig, keks: &Keks, wrapped: &[u8]) -> anyhow::Result<SealingKey> {
@@ -299,7 +299,7 @@ fn kek_of<'a>(config: &NodeConfig, keks: &'a Keks, epoch: KekEpoch) -> anyhow::R
     let found = keks.get(&epoch).map(AsRef::as_ref);
     Ok(found.ok_or_else(|| {
         let directory = directory(&config.data_dir);
-        Failure::damaged(format!("the Region KEK of epoch {epoch} is missing in {}", directory.display()))
+        NodeError::damaged(format!("the Region KEK of epoch {epoch} is missing in {}", directory.display()))
     })?)
 }
 

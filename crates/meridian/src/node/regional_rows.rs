@@ -1,6 +1,6 @@
 //! Loads the regional state from the store when a node starts.
 
-use crate::exit::Failure;
+use crate::error::NodeError;
 use anyhow::Context as _;
 use kms_core::regional::{RegionalChange, RegionalLoader, RegionalState};
 use kms_proto::regional_codec::{KEY_PREFIX, LAST_USE_PREFIX, STATE_PREFIXES, row_to_change};
@@ -37,7 +37,9 @@ pub(super) fn load(store: &dyn Store) -> anyhow::Result<RegionalState> {
         anyhow::Ok(())
     })?;
     let state = loader.finish();
-    state.check_invariants().map_err(|broken| Failure::damaged(format!("the regional state is damaged: {broken}")))?;
+    state
+        .check_invariants()
+        .map_err(|broken| NodeError::damaged(format!("the regional state is damaged: {broken}")))?;
     Ok(state)
 }
 

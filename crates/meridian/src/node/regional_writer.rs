@@ -11,7 +11,7 @@ use super::backup_folder::BackupFolder;
 use super::backup_folder::recorder::Batch;
 use super::reconciler::PendingKeys;
 use super::regional_rows;
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
 use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
@@ -320,6 +320,6 @@ impl Writer {
 
 fn last_sequence(store: &dyn Store) -> anyhow::Result<u64> {
     let Some(bytes) = store.get(Keyspace::Regional, SEQUENCE_KEY)? else { return Ok(0) };
-    let damaged = |_invalid| Failure::damaged("the sequence number of the regional log is damaged");
+    let damaged = |_invalid| NodeError::damaged("the sequence number of the regional log is damaged");
     Ok(u64::from_be_bytes(bytes.try_into().map_err(damaged)?))
 }

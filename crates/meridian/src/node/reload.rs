@@ -7,9 +7,9 @@
 use super::handles::Handles;
 use crate::blocking;
 use crate::config::{NodeConfig, Written, load_principals};
-use crate::exit::with_causes;
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
+use kms_types::with_causes;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -83,7 +83,7 @@ fn read_again(
         principals.and_then(|principals| Ok(node.identity.replace_file(&principals)?)),
     ];
     faults.extend(results.into_iter().filter_map(Result::err));
-    let mut faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error))).collect();
+    let mut faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error.as_ref()))).collect();
     // The API and the cluster may use the same certificate.
     faults.dedup();
     (config, faults)

@@ -17,12 +17,13 @@ use super::handles::Handles;
 use super::region_keys::{self, KekFiles};
 use crate::blocking;
 use crate::config::NodeConfig;
-use crate::exit::{Failure, with_causes};
+use crate::error::{FaultKind, NodeError};
 use crate::files;
 use anyhow::Context as _;
 use kms_audit::{MembershipChange, ServiceEvent};
 use kms_control::ControlError;
 use kms_core::control::{ControlState, MemberStanding};
+use kms_types::with_causes;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -78,7 +79,7 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
     // Here a restart does not help: another version must read the command.
     if !is_former && !matches!(error, ControlError::UnknownCommand { .. }) {
         // A restart shows whether the fault is permanent.
-        return Failure::failed(with_causes(&error.into())).into();
+        return NodeError::new(FaultKind::Other, with_causes(&error)).into();
     }
     if !is_former || !has_left(&handles.control.state(), config) {
         return error.into();
@@ -114,9 +115,9 @@ fn end(config: &NodeConfig) -> anyhow::Error {
     }
 }
 
-fn farewell(config: &NodeConfig) -> Failure {
+fn farewell(config: &NodeConfig) -> NodeError {
     let NodeConfig { region, node_id, cluster_id, data_dir, .. } = config;
-    Failure::configuration(format!(
+    NodeError::configuration(format!(
         "this node (number {node_id}, Region {region}) is no longer a member of cluster {cluster_id}. The keys that it held \
          are destroyed, and only its audit log is left in {}. `meridian region add` or `replace` gives the Region a new node",
         audit::directory(data_dir).display(),
@@ -184,7 +185,6 @@ fn erase_all(place: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::{Exit, exit_of};
     use crate::node::region_keys::test_config;
     use kms_crypto::KekEpoch;
 
@@ -211,8 +211,8 @@ mod tests {
         assert_eq!(KekFiles::peek(at).unwrap(), Vec::<Vec<u8>>::new());
         // As after a crash: the next start finishes it, and each later one says the same.
         for _start in 0..2 {
-            let refused = refuse_removed(&config).unwrap_err();
-            assert_eq!(exit_of(&refused), Exit::Configuration);
+            let refused = NodeError::of(refuse_removed(&config).unwrap_err());
+            assert_eq!(refused.kind(), FaultKind::Configuration);
             assert!(refused.to_string().contains("is no longer a member of cluster prod"), "{refused}");
         }
         assert!(!at.join("store").exists() && !at.join("region-keks").exists());

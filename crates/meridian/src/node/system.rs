@@ -1,6 +1,6 @@
 //! The time and the randomness of this machine: the only place that asks the operating system for either.
 
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_core::steady_clock::{Mark, MemberClocks, Reading, SteadyClock};
 use kms_crypto::{Entropy, EntropyError};
 use kms_service::Clock;
@@ -109,7 +109,7 @@ fn encode(start: StartId, mark: Mark) -> Vec<u8> {
 }
 
 fn decode(row: &[u8]) -> anyhow::Result<(StartId, Mark)> {
-    let damaged = || Failure::damaged("the steady clock's mark in the store is damaged");
+    let damaged = || NodeError::damaged("the steady clock's mark in the store is damaged");
     let (start, times) = row.split_first_chunk::<16>().ok_or_else(damaged)?;
     let (running, time) = times.split_first_chunk::<8>().ok_or_else(damaged)?;
     let time: [u8; 8] = time.try_into().map_err(|_invalid| damaged())?;

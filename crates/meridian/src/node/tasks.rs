@@ -1,7 +1,7 @@
 //! Supervises background work. A node that has lost a task would still answer, but might never revoke an access key or
 //! install material again. So it ends, and its service manager starts it again.
 
-use crate::exit::{Exit, Failure};
+use crate::error::{FaultKind, NodeError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::cell::OnceCell;
@@ -22,10 +22,10 @@ impl Deaths {
     }
 
     /// Waits for a death, and returns the error with which the node ends.
-    pub(super) async fn first(&self) -> anyhow::Error {
+    pub(super) async fn first(&self) -> NodeError {
         let mut deaths = self.0.subscribe();
         let what = deaths.wait_for(Option::is_some).await.ok().and_then(|first| first.clone()).unwrap_or_default();
-        Failure::new(Exit::Internal, format!("{what}, and the node cannot work without it; see the log")).into()
+        NodeError::new(FaultKind::Internal, format!("{what}, and the node cannot work without it; see the log"))
     }
 
     /// Also watches the work that libraries start: threads, such as the audit log's writer, and the tasks of openraft.
@@ -112,7 +112,6 @@ impl Tasks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::exit_of;
 
     async fn death_after(start: impl FnOnce(&mut Tasks)) -> Option<String> {
         let deaths = Deaths::default();
@@ -121,7 +120,7 @@ mod tests {
         tokio::task::yield_now().await;
         tasks.stop().await;
         let error = deaths.first().now_or_never()?;
-        assert_eq!(exit_of(&error), Exit::Internal);
+        assert_eq!(error.kind(), FaultKind::Internal);
         error.to_string().split(',').next().map(str::to_owned)
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::NodeConfig;
-use crate::exit::with_causes;
+use kms_types::with_causes;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, DnValue, IsCa, Issuer, KeyPair, SanType};
 use std::os::unix::fs::PermissionsExt as _;
@@ -43,13 +43,13 @@ impl Written {
 
     fn renew(&self, regions: &[&str]) -> Result<(), String> {
         let regions: Vec<String> = regions.iter().map(|&region| region.to_owned()).collect();
-        renew(self.0.path(), &regions).map_err(|error| with_causes(&error))
+        renew(self.0.path(), &regions).map_err(|error| with_causes(error.as_ref()))
     }
 
     /// Returns the warnings, or the mistakes.
     fn check(&self, region: &str) -> Result<Vec<String>, String> {
         let config = NodeConfig::load(&self.path(region).join("node.toml")).unwrap();
-        crate::node::check(&config).map(|checked| checked.warnings).map_err(|error| with_causes(&error))
+        crate::node::check(&config).map(|checked| checked.warnings).map_err(|error| error.to_string())
     }
 
     /// Makes the nodes trust these certificates.

@@ -13,7 +13,7 @@ mod shared;
 
 use super::deleted_keys::{DeletedKey, deleted_keys};
 use crate::blocking;
-use crate::exit::Failure;
+use crate::error::NodeError;
 use crate::node::beat;
 use crate::node::handles::Handles;
 use changes::Changes;
@@ -373,7 +373,7 @@ fn keys_to_compare(store: &dyn Store, published: &PublishedState) -> anyhow::Res
 fn since(store: &dyn Store, now: Timestamp) -> anyhow::Result<Timestamp> {
     if let Some(row) = store.get(Keyspace::Node, SINCE_KEY)? {
         let millis =
-            row.try_into().map_err(|_row| Failure::damaged("the time since when events are recorded is damaged"))?;
+            row.try_into().map_err(|_row| NodeError::damaged("the time since when events are recorded is damaged"))?;
         return Ok(Timestamp::from_millis(u64::from_be_bytes(millis)));
     }
     store.put_durably(Keyspace::Node, SINCE_KEY, &now.millis().to_be_bytes())?;

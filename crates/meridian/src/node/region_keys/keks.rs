@@ -2,7 +2,7 @@
 
 use super::kek_files::KekFiles;
 use super::{KEK_PREFIX, SEALING_KEY, SIGNING_KEY};
-use crate::exit::Failure;
+use crate::error::NodeError;
 use anyhow::Context as _;
 use kms_core::regional::RegionalChange;
 use kms_crypto::{KekEpoch, KeyMaterial, RegionKek, RootKey, SealingKey, SigningKey};
@@ -24,7 +24,7 @@ pub(super) fn open(store: &dyn Store, files: &KekFiles, root: &RootKey, region: 
     let mut keks = Keks::new();
     for row in scan_prefix(store, Keyspace::Node, KEK_PREFIX) {
         let kek = RegionKek::unwrap(&row?.1, root, region)
-            .map_err(|error| Failure::damaged(format!("a Region KEK in the store is damaged: {error}")))?;
+            .map_err(|error| NodeError::damaged(format!("a Region KEK in the store is damaged: {error}")))?;
         keks.insert(kek.epoch(), Arc::new(kek));
     }
     let mut doubtful = Vec::new();
@@ -47,7 +47,7 @@ pub(super) fn open(store: &dyn Store, files: &KekFiles, root: &RootKey, region: 
             files.keep(epoch)?;
             keks.insert(epoch, Arc::new(kek));
         } else {
-            return Err(Failure::damaged(format!(
+            return Err(NodeError::damaged(format!(
                 "the Region KEK of epoch {epoch} in {path} is damaged, and keys are still wrapped under it; put this file \
                  back from a backup. Nothing was changed"
             ))

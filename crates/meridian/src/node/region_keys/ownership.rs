@@ -1,7 +1,7 @@
 //! Describes the difference when store and configuration do not match. The data is not changed.
 
 use crate::config::{NodeConfig, RootKeyProvider, read_passphrase};
-use crate::exit::Failure;
+use crate::error::NodeError;
 use kms_control::StoreOwner;
 use kms_crypto::{RegionKek, RootKey};
 use kms_store::Store;
@@ -20,7 +20,7 @@ pub(super) fn check_owner(config: &NodeConfig, store: &dyn Store) -> anyhow::Res
 }
 
 /// Names the keys of node.toml that differ from the store's owner.
-pub(super) fn compare(config: &NodeConfig, owner: &StoreOwner) -> Result<(), Failure> {
+pub(super) fn compare(config: &NodeConfig, owner: &StoreOwner) -> Result<(), NodeError> {
     let differences = [
         (owner.cluster_id != config.cluster_id, "cluster_id"),
         (owner.region != config.region, "region"),
@@ -31,7 +31,7 @@ pub(super) fn compare(config: &NodeConfig, owner: &StoreOwner) -> Result<(), Fai
         return Ok(());
     }
     let StoreOwner { cluster_id, region, node_id } = owner;
-    Err(Failure::configuration(format!(
+    Err(NodeError::configuration(format!(
         "the store belongs to Region {region} of cluster {cluster_id} (node {node_id}), but node.toml has Region {} of \
          cluster {} (node {}); correct {} in node.toml, or the data_dir, which is {}. Nothing was changed",
         config.region,
@@ -49,18 +49,18 @@ pub(super) fn explain_mismatch(
     root: &RootKey,
     wrapped_keks: &[Vec<u8>],
     has_salt: bool,
-) -> Failure {
+) -> NodeError {
     let data_dir = config.data_dir.display();
     let opens = |region: &RegionName| wrapped_keks.iter().any(|kek| RegionKek::unwrap(kek, root, region).is_ok());
     if opens(&config.region) {
-        return Failure::configuration(format!(
+        return NodeError::configuration(format!(
             "the store in {data_dir} belongs to Region {} of another cluster, but node.toml has cluster {}; correct \
              cluster_id in node.toml. Nothing was changed",
             config.region, config.cluster_id,
         ));
     }
     if let Some(owner) = config.peers.iter().map(|peer| &peer.region).find(|region| opens(region)) {
-        return Failure::configuration(format!(
+        return NodeError::configuration(format!(
             "the store in {data_dir} belongs to Region {owner}, but node.toml has Region {}; correct region in \
              node.toml, or the data_dir. Nothing was changed",
             config.region,
@@ -81,7 +81,7 @@ pub(super) fn explain_mismatch(
             },
         ),
     };
-    Failure::configuration(format!(
+    NodeError::configuration(format!(
         "{source} is not the one that opens the store in {data_dir} (Region {} of cluster {}). Give the Region its own \
          root key back{hint}. Keep the data: nothing else can open it, and nothing was changed",
         config.region, config.cluster_id,
@@ -89,8 +89,8 @@ pub(super) fn explain_mismatch(
 }
 
 /// Returns the error for a store whose root key came from a file, while the configuration has a passphrase.
-pub(super) fn provider_changed(config: &NodeConfig) -> Failure {
-    Failure::configuration(format!(
+pub(super) fn provider_changed(config: &NodeConfig) -> NodeError {
+    NodeError::configuration(format!(
         "the store in {} was made with a root key from a file, but node.toml names a passphrase \
          (root_key.passphrase_file); name the file of the root key again (root_key.file). Nothing was changed",
         config.data_dir.display(),
@@ -101,7 +101,7 @@ pub(super) fn provider_changed(config: &NodeConfig) -> Failure {
 pub(in crate::node) mod tests {
     use super::super::{CHECK_KEY, RootKeyCheck, check_root_key, open};
     use crate::config::{NodeConfig, NodeTemplate, Peer, RootKeyPlace, create_root_key, raft_timing_ms};
-    use crate::exit::{Exit, exit_of};
+    use crate::error::{FaultKind, NodeError};
     use crate::node::system::SystemEntropy;
     use kms_store::{Keyspace, MemoryStore, Store as _};
     use kms_types::{Partition, RegionName};
@@ -182,7 +182,7 @@ pub(in crate::node) mod tests {
         let refusal = |config: &NodeConfig| {
             let error = open(config, &store, &SystemEntropy).unwrap_err();
             let text = error.to_string();
-            assert_eq!(exit_of(&error), Exit::Configuration, "{text}");
+            assert_eq!(NodeError::of(error).kind(), FaultKind::Configuration, "{text}");
             assert!(text.contains("othing was changed") && !text.contains("empty"), "{text}");
             text
         };

@@ -5,7 +5,7 @@
 //! remembers what this log was signed with, and the Region does not start on a log that lacks it.
 
 use crate::blocking;
-use crate::exit::Failure;
+use crate::error::NodeError;
 use crate::node::handles::Handles;
 use kms_audit::{Head, RecordHash, ServiceEvent};
 use kms_core::control::{
@@ -71,7 +71,7 @@ impl OwnLog {
     pub(crate) fn open(store: &Arc<dyn Store>, state: &ControlState, region: &RegionName) -> anyhow::Result<Self> {
         let (beginning, signed) = match store.get(Keyspace::Node, SIGNED_KEY)? {
             Some(row) => {
-                decode(&row).ok_or_else(|| Failure::damaged("the record of signed audit log heads is damaged"))?
+                decode(&row).ok_or_else(|| NodeError::damaged("the record of signed audit log heads is damaged"))?
             }
             None => (Beginning::New, state.checkpoints(region).iter().map(AuditCheckpoint::head).collect()),
         };
