@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 18] = [
+const OURS: [(&str, &[&str]); 20] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -18,6 +18,8 @@ const OURS: [(&str, &[&str]); 18] = [
     ("kms-core", &["kms-types"]),
     ("kms-store", &[]),
     ("kms-http", &[]),
+    ("kms-files", &[]),
+    ("kms-tls", &["kms-files", "kms-types"]),
     ("kms-audit", &["kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
@@ -36,11 +38,13 @@ const OURS: [(&str, &[&str]); 18] = [
             "kms-core",
             "kms-crypto",
             "kms-figures",
+            "kms-files",
             "kms-http",
             "kms-policy",
             "kms-proto",
             "kms-service",
             "kms-store",
+            "kms-tls",
             "kms-types",
         ],
     ),
@@ -65,9 +69,9 @@ const OURS_IN_TESTS: [(&str, &[&str]); 5] = [
 const OWNERS: [(&str, &[&str]); 19] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
-    ("rustls", &["meridian", "meridian-tests"]),
-    ("tokio-rustls", &["meridian", "meridian-tests"]),
-    ("rcgen", &["kms-enclave-sim", "meridian"]),
+    ("rustls", &["kms-tls", "meridian", "meridian-tests"]),
+    ("tokio-rustls", &["kms-tls", "meridian", "meridian-tests"]),
+    ("rcgen", &["kms-enclave-sim", "kms-tls", "meridian"]),
     ("rustls-webpki", &["kms-attestation"]),
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
@@ -75,8 +79,8 @@ const OWNERS: [(&str, &[&str]); 19] = [
     ("clap", &["meridian"]),
     ("prometheus", &["meridian"]),
     ("opentelemetry", &["meridian"]),
-    ("toml", &["meridian"]),
-    ("tonic", &["kms-control", "kms-proto", "meridian", "meridian-tests"]),
+    ("toml", &["kms-files", "meridian"]),
+    ("tonic", &["kms-control", "kms-proto", "kms-tls", "meridian", "meridian-tests"]),
     // JSON occurs in AWS's protocol, policy documents, audit records, keys of identity providers and the output of
     // commands.
     ("serde_json", &["kms-audit", "kms-aws", "kms-policy", "kms-web-identity", "meridian", "meridian-tests"]),

@@ -6,12 +6,12 @@
 
 mod breaks;
 
-use crate::files;
 use crate::signatures::RegionKeys;
 use anyhow::Context as _;
 use kms_audit::{DeclaredBreak, LogName, SignedCheckpoint};
 use kms_core::control::{ControlState, JOURNAL_MAX};
 use kms_crypto::SigningPublicKey;
+use kms_files::files;
 use kms_types::{ClusterId, RegionName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -20,10 +20,10 @@ pub(crate) use backup_recipient::read_recipient;
 pub(crate) use environment::runtime_directory;
 pub(crate) use node_toml::{
     ApiTls, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig, LogFormat,
-    NodeConfig, Peer, RootKeyProvider, TelemetryConfig, TlsFiles, is_otlp_endpoint, parse_duration, parse_quota,
+    NodeConfig, Peer, RootKeyProvider, TelemetryConfig, is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub(crate) use principals::{Principal, load_principals};
-pub(crate) use private_file::{read_private_text, too_open};
+pub(crate) use private_file::read_private_text;
 pub(crate) use problems::{ConfigError, Problem};
 pub(crate) use root_key::{RootKeyError, create_root_key, read_passphrase, read_root_key};
 pub(crate) use settings::{Setting, Settings, file_names};

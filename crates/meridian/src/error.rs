@@ -1,11 +1,11 @@
 //! Why a node does not start or has ended, in kinds that tell its supervisor whether a restart can help.
 
 use crate::config::{ConfigError, RootKeyError};
-use crate::tls::TlsError;
 use kms_audit::OpenError;
 use kms_control::ControlError;
 use kms_proto::FormatError;
 use kms_store::StoreError;
+use kms_tls::TlsError;
 use kms_types::with_causes;
 use std::io::ErrorKind;
 

@@ -10,7 +10,6 @@ mod config;
 mod dev;
 mod error;
 mod exit;
-mod files;
 mod grpc;
 mod hardening;
 mod listen;
@@ -19,10 +18,7 @@ mod metric;
 mod node;
 mod output;
 mod partition;
-mod pem_file;
-mod pki;
 mod signatures;
-mod text_file;
 mod tls;
 
 use std::process::ExitCode;

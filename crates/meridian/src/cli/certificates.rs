@@ -3,10 +3,10 @@
 use super::cluster::{Cluster, from_file};
 use crate::exit::Failure;
 use crate::output;
-use crate::pem_file;
-use crate::pki::{self, Authority, Issued, principal_uri};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use kms_tls::pem_file;
+use kms_tls::pki::{self, Authority, Issued, principal_uri};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use x509_parser::extensions::GeneralName;

@@ -3,7 +3,6 @@
 use super::cluster::Cluster;
 use crate::exit::{Exit, Failure};
 use crate::output;
-use crate::tls::{ClientTls, Credentials, patient_channel};
 use futures::future::{Either, select};
 use kms_proto::cluster::v1::access_client::AccessClient;
 use kms_proto::cluster::v1::audit_client::AuditClient;
@@ -21,6 +20,7 @@ use kms_proto::cluster::v1::roles_client::RolesClient;
 use kms_proto::cluster::v1::upgrade_client::UpgradeClient;
 use kms_proto::cluster::v1::{StatusRequest, StatusResponse};
 use kms_proto::kms::v1::kms_client::KmsClient;
+use kms_tls::{ClientTls, Credentials, patient_channel};
 use kms_types::{ClusterId, RegionName};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -68,7 +68,7 @@ impl Client {
     /// # Errors
     /// Fails when the operator's certificate cannot be used.
     pub(super) fn new(cluster: Cluster) -> anyhow::Result<Self> {
-        let wrong = |error: crate::tls::TlsError| Failure::configuration(kms_types::with_causes(&error));
+        let wrong = |error: kms_tls::TlsError| Failure::configuration(kms_types::with_causes(&error));
         let tls = Credentials::load(&cluster.tls).map_err(wrong)?.client_config().map_err(wrong)?;
         let deadline = cluster.timeout.map(|timeout| Instant::now() + timeout);
         Ok(Self { cluster, tls: Arc::new(ClientTls::new(tls)), channels: Mutex::default(), deadline })

@@ -3,9 +3,9 @@
 pub(super) mod systemd;
 
 use crate::config::{self, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
-use crate::files;
-use crate::pki::{self, Authority};
 use clap::Args;
+use kms_files::files;
+use kms_tls::pki::{self, Authority};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;

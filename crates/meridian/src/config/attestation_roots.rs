@@ -1,8 +1,8 @@
 //! The authorities whose attestation documents are accepted: AWS's, and those of the configuration.
 
 use super::{ConfigError, Problem};
-use crate::pem_file;
 use kms_service::TrustRoots;
+use kms_tls::pem_file;
 use std::path::{Path, PathBuf};
 
 /// Reads PEM files with root certificates. AWS's own is always there.

@@ -1,8 +1,8 @@
 //! The file with the public key of a recipient of backups.
 
 use super::{ConfigError, Problem};
-use crate::text_file;
 use kms_crypto::BackupRecipient;
+use kms_files::text_file;
 use std::path::Path;
 
 /// Reads a file that `meridian backup keygen` has written.

@@ -20,9 +20,9 @@ mod tls;
 
 use super::environment::cache_directory;
 use super::{ConfigError, OidcIssuer, Problem, Settings};
-use crate::text_file;
 use audit::AuditConfig;
 use ipnet::IpNet;
+use kms_files::text_file;
 use kms_service::UnknownPrincipals;
 use kms_types::{ClusterId, DayLength, Partition, RegionName};
 use raft::RaftConfig;
@@ -35,13 +35,13 @@ use std::time::Duration;
 pub(crate) use api::{ApiTls, Forward};
 pub(crate) use backup::{BackupFolderConfig, BackupRecipients};
 pub(crate) use identity::IDENTITY_LEASE_MIN;
+use kms_tls::TlsFiles;
 pub(crate) use limits::Limits;
 pub(crate) use log::{LogConfig, LogFormat};
 pub(crate) use peer::Peer;
 pub(crate) use quotas::parse_quota;
 pub(crate) use root_key::RootKeyProvider;
 pub(crate) use telemetry::{TelemetryConfig, is_otlp_endpoint};
-pub(crate) use tls::TlsFiles;
 
 /// Everything a node needs to know before it starts.
 #[derive(Clone, Debug)]

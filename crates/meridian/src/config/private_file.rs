@@ -1,7 +1,8 @@
 //! Reads small files that hold a secret, and refuses those that other accounts may touch.
 
 use super::{Problem, environment};
-use crate::text_file::{self, TextFault};
+use kms_files::files::too_open;
+use kms_files::text_file::{self, TextFault};
 use rustix::process::{getegid, geteuid, getgroups};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -29,15 +30,6 @@ pub(super) fn read_private_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, Probl
         return Err(Problem::new("file", too_open(metadata.mode())));
     }
     text_file::read_bytes(&file, FILE_BYTES_MAX).map_err(unreadable)
-}
-
-/// Describes the mode of a secret's file that other accounts may touch, and the accepted ones.
-pub(crate) fn too_open(mode: u32) -> String {
-    format!(
-        "has mode {:04o}; its owner alone may read it (chmod 0600), or it belongs to root and a group of this process \
-         (mode 0440)",
-        mode & 0o777
-    )
 }
 
 /// Returns whether this process is in the group of a file.

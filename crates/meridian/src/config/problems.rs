@@ -1,6 +1,6 @@
 //! What is wrong with a configuration file: a list, so that one run shows every mistake.
 
-use crate::text_file::TomlFault;
+use kms_files::text_file::TomlFault;
 use std::fmt;
 use std::path::{Path, PathBuf};
 

@@ -37,7 +37,7 @@ pub(crate) fn create_root_key(path: &Path) -> Result<(), RootKeyError> {
     let (digits, newline) = text.split_at_mut(64);
     hex::encode_to_slice(key.as_slice(), digits).map_err(|error| file_error(path, error.to_string()))?;
     newline.copy_from_slice(b"\n");
-    let source = crate::files::create_private(path, text.as_slice());
+    let source = kms_files::files::create_private(path, text.as_slice());
     source.map_err(|source| RootKeyError::Write { path: path.display().to_string(), source })
 }
 

@@ -2,8 +2,8 @@
 //! compares those that should be the same in every Region.
 
 use super::{BackupRecipients, NodeConfig};
-use crate::text_file;
 use anyhow::Context as _;
+use kms_files::text_file;
 use kms_service::UnknownPrincipals;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

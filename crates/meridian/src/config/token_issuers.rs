@@ -1,7 +1,7 @@
 //! The identity providers whose tokens become sessions of roles (`AssumeRoleWithWebIdentity`).
 
 use super::{ConfigError, Problem};
-use crate::text_file;
+use kms_files::text_file;
 use kms_service::{IssuerError, TokenIssuer};
 use std::path::{Path, PathBuf};
 

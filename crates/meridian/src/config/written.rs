@@ -1,7 +1,7 @@
 //! `node.toml` as it is written, before it is checked.
 
 use super::{ConfigError, NodeConfig, Problem};
-use crate::text_file;
+use kms_files::text_file;
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

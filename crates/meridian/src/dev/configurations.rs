@@ -10,8 +10,8 @@ use crate::config::{
     NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots, load_principals,
     raft_timing_ms, with_peers,
 };
-use crate::files;
 use anyhow::Context as _;
+use kms_files::files;
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
 

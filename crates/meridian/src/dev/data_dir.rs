@@ -2,12 +2,12 @@
 
 use super::marker::{self, MARKER, Marker};
 use crate::config::{self, NodeTemplate};
-use crate::files;
 use crate::node::removal::MARKER as REMOVED;
 use crate::partition::partition_for;
-use crate::pki::{self, Authority, Issued, PkiError};
 use anyhow::Context as _;
 use kms_core::control::RegionRole;
+use kms_files::files;
+use kms_tls::pki::{self, Authority, Issued, PkiError};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::fs::File;
 use std::io;

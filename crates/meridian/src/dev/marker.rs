@@ -3,9 +3,9 @@
 
 use super::data_dir::DevMember;
 use crate::config::{ConfigError, Problem};
-use crate::files;
 use anyhow::{Context as _, bail};
 use kms_core::control::RegionRole;
+use kms_files::files;
 use kms_types::{Partition, RegionName};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};

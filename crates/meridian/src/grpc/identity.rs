@@ -3,9 +3,10 @@
 use super::identity_of;
 use crate::node::identities::KnownPrincipals;
 use crate::node::peer_partitions::PeerPartitions;
-use crate::tls::{Peer, PeerIdentity};
+use crate::tls::Peer;
 use kms_control::PeerRegion;
 use kms_service::{Identity, Origin, RequestId};
+use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, Timestamp};
 use std::sync::Arc;
 use tonic::{Request, Status};

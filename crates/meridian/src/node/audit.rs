@@ -10,7 +10,6 @@ pub(super) mod store_trouble;
 mod watched_store;
 
 use crate::config::NodeConfig;
-use crate::files;
 use crate::signatures::RegionSigner;
 use futures::FutureExt as _;
 use kms_audit::{
@@ -18,6 +17,7 @@ use kms_audit::{
     OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, Unrecordable, Uuid,
     WriterOptions, WriterPorts, WriterStatus, derived_id,
 };
+use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -4,10 +4,11 @@
 //! stays closed across restarts, because the change may have been committed while this node was away. It opens again
 //! when the change was refused, or when a majority confirms later that this node is still a member.
 
-use crate::{blocking, files};
+use crate::blocking;
 use kms_control::ControlNode;
 use kms_core::control::MemberStanding;
 use kms_core::regional::{RegionalBody, RegionalOutcome};
+use kms_files::files;
 use kms_service::{ControlLog as _, PortFuture, RegionalLog, RegionalLogError};
 use kms_types::{KeyId, KeyMaterialId};
 use std::path::{Path, PathBuf};

@@ -7,8 +7,9 @@ mod fetch;
 
 use crate::blocking;
 use crate::config::{KeyFetch, OidcIssuer};
-use crate::{files, metric, text_file, tls};
+use crate::metric;
 use kms_aws::{IssuerKeys, Principals};
+use kms_files::{files, text_file};
 use kms_service::{PortFuture, TokenIssuer, TokenIssuers, TokenKey};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounterVec};
@@ -245,7 +246,7 @@ fn with_keys(config: &OidcIssuer, keys: &str) -> Result<TokenIssuer, kms_service
 
 /// Reads the files of an issuer. Returns the JWK set in its file of keys, and the files that cannot be used.
 pub(super) fn read_files(config: &OidcIssuer) -> (Option<String>, Vec<anyhow::Error>) {
-    let authorities = config.fetch.as_ref().and_then(|source| tls::web_client_config(&source.authorities).err());
+    let authorities = config.fetch.as_ref().and_then(|source| kms_tls::web_client_config(&source.authorities).err());
     let mut faults = Vec::from_iter(authorities.map(anyhow::Error::from));
     let keys = config.read_keys().map_err(|error| faults.push(error.into()));
     (keys.unwrap_or_default(), faults)

@@ -3,8 +3,9 @@
 use super::peer_addresses::PeerAddresses;
 use super::peer_partitions::user_agent;
 use crate::config::NodeConfig;
-use crate::tls::{self, AddressLookup, ChannelError, ClientTls, PeerCalls};
+use futures::{FutureExt as _, TryFutureExt as _};
 use kms_control::{Connecting, OpenTunnel};
+use kms_tls::{AddressLookup, ChannelError, ClientTls, PeerCalls};
 use kms_types::RegionName;
 use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
@@ -36,19 +37,22 @@ impl TlsDialer {
 
 impl kms_control::PeerDialer for TlsDialer {
     fn channel(&self, region: &RegionName, address: &str) -> Channel {
-        or_failing(region, tls::channel(self.lookup(region, address), region, &self.calls))
+        or_failing(region, kms_tls::channel(self.lookup(region, address), region, &self.calls))
     }
 
     fn snapshot_channel(&self, region: &RegionName, address: &str) -> Channel {
-        or_failing(region, tls::snapshot_channel(self.lookup(region, address), region, &self.calls))
+        or_failing(region, kms_tls::snapshot_channel(self.lookup(region, address), region, &self.calls))
     }
 
     fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel {
-        or_failing(region, tls::relayed_channel(tunnel, region, &self.calls))
+        let tunnel: kms_tls::Tunnel = Arc::new(move || tunnel().map_ok(|stream| Box::new(stream) as _).boxed());
+        or_failing(region, kms_tls::relayed_channel(tunnel, region, &self.calls))
     }
 
     fn connect(&self, region: &RegionName, address: &str) -> Connecting {
-        Box::pin(tls::connect_for_relay(self.addresses.address_of(region, address)))
+        kms_tls::connect_for_relay(self.addresses.address_of(region, address))
+            .map_ok(|socket| Box::new(socket) as _)
+            .boxed()
     }
 }
 

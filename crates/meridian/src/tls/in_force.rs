@@ -1,10 +1,12 @@
 //! The certificates that a running node uses. Each kind can be read again and replaced; open connections keep theirs.
 
+use super::ServerTls;
 use super::review::Review;
-use super::{ClientTls, Credentials, ServerTls, TlsError, api_server_config, certificates};
-use crate::config::{ApiTls, TlsFiles};
-use crate::pki::server_name;
+use crate::config::ApiTls;
 use arc_swap::ArcSwap;
+use kms_tls::TlsFiles;
+use kms_tls::pki::server_name;
+use kms_tls::{ClientTls, Credentials, TlsError, api_server_config, certificates};
 use kms_types::{ClusterId, RegionName};
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
@@ -147,5 +149,5 @@ fn load_cluster(files: &TlsFiles, name: &NodeName) -> Result<ClusterTls, TlsErro
 }
 
 fn load_api(files: &ApiTls) -> Result<(Arc<ServerConfig>, Review), TlsError> {
-    Ok((api_server_config(files)?, Review::of_api(files, &certificates(&files.cert)?)))
+    Ok((api_server_config(&files.cert, &files.key)?, Review::of_api(files, &certificates(&files.cert)?)))
 }

@@ -1,9 +1,9 @@
 //! Accepting TLS connections for tonic: bounded handshakes with a deadline, then a stream that knows its peer.
 
-use super::PeerIdentity;
 use super::handshake::{ServerTls, TlsDoor};
 use crate::listen::{self, Door, Guarded, Patience, Usage};
 use futures::FutureExt as _;
+use kms_tls::PeerIdentity;
 use kms_types::ClusterId;
 use std::io;
 use std::net::IpAddr;
@@ -125,7 +125,7 @@ impl Reception {
         peer: IpAddr,
         usage: Arc<Usage>,
     ) -> Option<(TlsConnection, oneshot::Receiver<()>)> {
-        if let Err(error) = super::channel::tune(&socket) {
+        if let Err(error) = kms_tls::tune(&socket) {
             tracing::debug!(%error, "a gRPC connection ended before its handshake");
             return None;
         }

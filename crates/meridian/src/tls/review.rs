@@ -1,10 +1,11 @@
 //! What others hold against the certificates of a node. None of it stops a start, because a Region serves cryptography
 //! without the others.
 
-use super::{Credentials, TlsError};
-use crate::config::{ApiTls, too_open};
-use crate::pki::chain::{self, ChainFault, Validity};
-use crate::pki::server_name;
+use crate::config::ApiTls;
+use kms_files::files::too_open;
+use kms_tls::pki::chain::{self, ChainFault, Validity};
+use kms_tls::pki::server_name;
+use kms_tls::{Credentials, TlsError};
 use kms_types::RegionName;
 use rustls::pki_types::CertificateDer;
 use std::os::unix::fs::MetadataExt as _;

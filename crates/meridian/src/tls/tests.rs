@@ -1,14 +1,17 @@
 //! Claims about certificates and mutual TLS, with real sockets.
 
-use super::identity::IdentityError;
 use super::incoming::Incoming;
 use super::*;
-use crate::config::TlsFiles;
-use crate::pki::Authority;
+use crate::config::ApiTls;
 use futures::StreamExt as _;
+use kms_tls::TlsFiles;
+use kms_tls::pki::Authority;
+use kms_tls::{ClientTls, Credentials, IdentityError, PeerCalls, PeerIdentity, certificates, channel};
 use kms_types::{ClusterId, RegionName};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -177,10 +180,7 @@ async fn client_of_another_authority_is_refused() {
     let shutdown = CancellationToken::new();
     let (address, mut incoming) = cluster.listen("us-east-1", &shutdown).await;
     // Trusts the right authority, shows a certificate of the wrong one.
-    let mixed = Credentials {
-        authority: Arc::clone(&cluster.credentials("operator").authority),
-        ..foreign.credentials("operator")
-    };
+    let mixed = Credentials::load(&TlsFiles { ca: cluster.file("ca.pem"), ..foreign.files("operator") }).unwrap();
     exchange(address, mixed.client_config().unwrap(), "us-east-1").await.unwrap_err();
     // And a server of the wrong authority is refused by the client.
     exchange(address, foreign.credentials("operator").client_config().unwrap(), "us-east-1").await.unwrap_err();
@@ -193,12 +193,7 @@ async fn client_without_certificate_and_tls12_are_refused() {
     let cluster = Cluster::new("one");
     let shutdown = CancellationToken::new();
     let (address, mut incoming) = cluster.listen("us-east-1", &shutdown).await;
-    let credentials = cluster.credentials("operator");
-    let anonymous = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(VERSIONS)
-        .unwrap()
-        .with_root_certificates(Arc::clone(&credentials.authority))
-        .with_no_client_auth();
+    let anonymous = kms_tls::api_client_config(&cluster.file("ca.pem")).unwrap();
     exchange(address, Arc::new(anonymous), "us-east-1").await.unwrap_err();
     // Offers no version but TLS 1.2, in a hand-made hello: the library is built without it.
     let mut socket = TcpStream::connect(address).await.unwrap();
@@ -277,10 +272,10 @@ fn private_keys_are_private_and_never_overwritten() {
         assert_eq!(mode & 0o777, 0o600, "{name}");
     }
     let again = cluster.authority.issue_operator().unwrap().write(cluster.directory.path(), "operator");
-    assert!(matches!(again, Err(crate::pki::PkiError::Write { .. })));
+    assert!(matches!(again, Err(kms_tls::pki::PkiError::Write { .. })));
     assert!(matches!(
         Authority::create(&cluster_id("one"), cluster.directory.path()),
-        Err(crate::pki::PkiError::Write { .. })
+        Err(kms_tls::pki::PkiError::Write { .. })
     ));
 }
 

@@ -5,7 +5,7 @@ use super::floor::Floor;
 use super::signature::Signer;
 use crate::config::NodeConfig;
 use crate::grpc;
-use crate::tls::{self, Credentials, ServerTls};
+use crate::tls::{self, ServerTls};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -14,6 +14,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use kms_http::Socket;
 use kms_proto::kms::v1::{self as pb, kms_server};
+use kms_tls::Credentials;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use std::convert::Infallible;
@@ -75,7 +76,12 @@ impl Work {
         // The clients report a server that has ended.
         drop(tokio::spawn(grpc::serve_routes(routes, incoming, never).map(drop).boxed()));
 
-        let tls = config.api_tls.as_ref().map(tls::api_server_config).transpose()?.map(TlsAcceptor::from);
+        let tls = config
+            .api_tls
+            .as_ref()
+            .map(|api| kms_tls::api_server_config(&api.cert, &api.key))
+            .transpose()?
+            .map(TlsAcceptor::from);
         let accept = async move {
             while let Ok((socket, _)) = api.accept().await {
                 drop(tokio::spawn(self.clone().connection(socket, tls.clone(), signer.clone()).map(drop).boxed()));

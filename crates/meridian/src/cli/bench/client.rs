@@ -2,7 +2,6 @@
 
 use super::signature::{Signer, amz_date};
 use crate::exit::Failure;
-use crate::tls::{ClientTls, patient_channel};
 use anyhow::{Context as _, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,6 +15,7 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use kms_http::Socket;
 use kms_proto::kms::v1 as pb;
 use kms_proto::kms::v1::kms_client::KmsClient;
+use kms_tls::{ClientTls, patient_channel};
 use kms_types::{ClusterId, RegionName};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

@@ -2,7 +2,7 @@
 
 use crate::exit::Failure;
 use crate::output;
-use crate::text_file;
+use kms_files::text_file;
 use kms_policy::{DocumentKind, PolicyDocument};
 use std::path::Path;
 

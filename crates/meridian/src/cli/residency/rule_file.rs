@@ -1,7 +1,7 @@
 //! The rule file. Fields that are not known are refused: a misspelt selector would make a rule fit every key.
 
 use crate::exit::Failure;
-use crate::text_file;
+use kms_files::text_file;
 use kms_proto::cluster::v1 as pb;
 use serde::Deserialize;
 use serde_json::{Value, json};

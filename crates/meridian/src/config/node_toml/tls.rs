@@ -1,8 +1,8 @@
 //! `[tls]`: mutual TLS of the gRPC services.
 
 use super::Checker;
+use kms_tls::TlsFiles;
 use serde::Deserialize;
-use std::path::PathBuf;
 
 /// All three are required.
 #[derive(Debug, Deserialize)]
@@ -11,17 +11,6 @@ pub(super) struct RawTls {
     pub(super) ca: Option<String>,
     pub(super) cert: Option<String>,
     pub(super) key: Option<String>,
-}
-
-/// Files for mutual TLS within the cluster.
-#[derive(Clone, Debug)]
-pub(crate) struct TlsFiles {
-    /// PEM file with the certificate of the cluster's authority.
-    pub(crate) ca: PathBuf,
-    /// PEM file with the own certificate.
-    pub(crate) cert: PathBuf,
-    /// PEM file with the own private key.
-    pub(crate) key: PathBuf,
 }
 
 impl Checker {

@@ -1,7 +1,7 @@
 //! The fields of the principals file with their lines. No mistake quotes the file: any part of it may be a secret.
 
 use super::{Problem, SecretAccessKey};
-use crate::text_file::{TomlFault, line_at};
+use kms_files::text_file::{TomlFault, line_at};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use toml::Spanned;

@@ -6,8 +6,8 @@
 //! still be written. A file beside it keeps the open fault for the next run, with its text if it could not be recorded.
 
 use super::RegionAudit;
-use crate::files;
 use kms_audit::ServiceEvent;
+use kms_files::files;
 use kms_store::{SledStore, Store, StoreError, StoreOptions};
 use std::io;
 use std::path::{Path, PathBuf};

@@ -6,7 +6,7 @@
 //! The numbers are big endian and are overwritten in place. The first record has the Region's signature of the bytes
 //! before it. These contain the sealed data key, so the signature covers every record under that key.
 
-use crate::files::NewFile;
+use kms_files::files::NewFile;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};

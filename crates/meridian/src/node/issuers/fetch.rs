@@ -1,8 +1,8 @@
 //! Fetches the JWK set of an identity provider over HTTPS (OpenID Connect Discovery 1.0 §4). Only node.toml and the
 //! provider's own discovery document name addresses; a token never does. Redirects are not followed.
 
+use crate::blocking;
 use crate::config::KeyFetch;
-use crate::{blocking, tls};
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
 use http::header::{ACCEPT, HOST, USER_AGENT};
@@ -35,14 +35,15 @@ struct Discovery {
 pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<String> {
     let fetching = async {
         let authorities = source.authorities.clone();
-        let tls = TlsConnector::from(Arc::new(blocking::spawn(move || tls::web_client_config(&authorities)).await??));
+        let tls =
+            TlsConnector::from(Arc::new(blocking::spawn(move || kms_tls::web_client_config(&authorities)).await??));
         let url = match &source.keys_url {
             Some(url) => url.clone(),
             None => discover(&tls, issuer).await?,
         };
         let body = get(&tls, &url).await.with_context(|| url.clone())?;
         let mut text = String::new();
-        crate::text_file::decode(&body, &mut text).with_context(|| url)?;
+        kms_files::text_file::decode(&body, &mut text).with_context(|| url)?;
         Ok(text)
     };
     tokio::time::timeout(DEADLINE, fetching).await.with_context(|| format!("no answer within {DEADLINE:?}"))?
@@ -67,7 +68,7 @@ async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<Vec<u8>> {
     let authority = url.authority().filter(|_| url.scheme_str() == Some("https")).context("only https is allowed")?;
     let host = authority.host().trim_start_matches('[').trim_end_matches(']');
     let addresses = lookup_host((host, authority.port_u16().unwrap_or(443))).await?;
-    let socket = tls::first_to_answer(addresses, TcpStream::connect).await?;
+    let socket = kms_tls::first_to_answer(addresses, TcpStream::connect).await?;
     let stream = tls.connect(ServerName::try_from(host.to_owned())?, socket).await?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let request = Request::get(url.path_and_query().map_or("/", |path| path.as_str()))

@@ -158,7 +158,7 @@ pub(in crate::node) mod tests {
         let (at, passphrase_file) = (directory.path(), directory.path().join("pass"));
         let root_key = super::RootKeyProvider::Passphrase { passphrase_file: passphrase_file.clone() };
         let config = NodeConfig { root_key, ..config(at, "prod", 1, "unused") };
-        crate::files::create_private(&passphrase_file, b"correct horse battery").unwrap();
+        kms_files::files::create_private(&passphrase_file, b"correct horse battery").unwrap();
         open(&config, &MemoryStore::default(), &SystemEntropy).unwrap();
         assert_eq!(check_root_key(&config).unwrap(), RootKeyCheck::Fits);
         let mistake = |config: &NodeConfig| check_root_key(config).unwrap_err().to_string();
@@ -176,7 +176,7 @@ pub(in crate::node) mod tests {
         for name in ["root.key", "other.key"] {
             create_root_key(&at.join(name)).unwrap();
         }
-        crate::files::create_private(&at.join("pass"), b"correct horse battery").unwrap();
+        kms_files::files::create_private(&at.join("pass"), b"correct horse battery").unwrap();
         let store = MemoryStore::default();
         open(&config(at, "prod", 1, "root.key"), &store, &SystemEntropy).unwrap();
         let refusal = |config: &NodeConfig| {

@@ -3,10 +3,10 @@
 
 use super::{KekFiles, ownership};
 use crate::config::{self, NodeConfig, RootKeyProvider};
-use crate::{files, text_file};
 use anyhow::Context as _;
 use kms_control::StoreOwner;
 use kms_crypto::{PassphraseParams, RegionKek, RootKey};
+use kms_files::{files, text_file};
 use kms_types::{ClusterId, RegionName};
 use serde::{Deserialize, Serialize};
 

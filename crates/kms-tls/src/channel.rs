@@ -3,8 +3,8 @@
 use super::{PeerIdentity, dial};
 use crate::pki;
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use kms_control::{ByteStream, OpenTunnel};
 use kms_types::{ClusterId, RegionName};
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustls::ClientConfig;
@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -45,7 +46,7 @@ const BULK_SEND_BUFFER_BYTES: usize = 128 * 1024;
 const PATIENT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The certificates with which calls are made. Replacing them concerns later connections.
-pub(crate) type ClientTls = ArcSwap<ClientConfig>;
+pub type ClientTls = ArcSwap<ClientConfig>;
 
 /// What a connection carries.
 #[derive(Clone, Copy, Debug)]
@@ -59,25 +60,33 @@ enum Cargo {
 }
 
 /// Returns the `host:port` of a Region. Called for each new connection, because a Region can move.
-pub(crate) type AddressLookup = Arc<dyn Fn() -> String + Send + Sync>;
+pub type AddressLookup = Arc<dyn Fn() -> String + Send + Sync>;
+
+/// A connection that carries bytes in both directions.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// Opens a connection to a Region through a third one.
+pub type Tunnel = Arc<dyn Fn() -> BoxFuture<'static, io::Result<Box<dyn Stream>>> + Send + Sync>;
 
 /// How connections reach a Region.
 #[derive(Clone)]
 enum Route {
     Direct(AddressLookup),
     /// Through a third Region.
-    Relayed(OpenTunnel),
+    Relayed(Tunnel),
 }
 
 /// What a Region's calls to the others have in common.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerCalls {
+pub struct PeerCalls {
     /// The cluster in the certificates of both sides.
-    pub(crate) cluster_id: ClusterId,
+    pub cluster_id: ClusterId,
     /// The certificates with which calls are made.
-    pub(crate) tls: Arc<ClientTls>,
+    pub tls: Arc<ClientTls>,
     /// What the calling program says about itself.
-    pub(crate) user_agent: String,
+    pub user_agent: String,
 }
 
 /// Creates a channel to the gRPC services of Region `expected`. It connects on first use and again after a failure, and
@@ -85,11 +94,7 @@ pub(crate) struct PeerCalls {
 ///
 /// # Errors
 /// [`ChannelError`] when the Region's name cannot be a server name.
-pub(crate) fn channel(
-    address: AddressLookup,
-    expected: &RegionName,
-    calls: &PeerCalls,
-) -> Result<Channel, ChannelError> {
+pub fn channel(address: AddressLookup, expected: &RegionName, calls: &PeerCalls) -> Result<Channel, ChannelError> {
     peer_channel(Cargo::Messages, Route::Direct(address), expected, calls)
 }
 
@@ -97,7 +102,7 @@ pub(crate) fn channel(
 ///
 /// # Errors
 /// As [`channel`].
-pub(crate) fn snapshot_channel(
+pub fn snapshot_channel(
     address: AddressLookup,
     expected: &RegionName,
     calls: &PeerCalls,
@@ -109,16 +114,12 @@ pub(crate) fn snapshot_channel(
 ///
 /// # Errors
 /// As [`channel`].
-pub(crate) fn relayed_channel(
-    tunnel: OpenTunnel,
-    expected: &RegionName,
-    calls: &PeerCalls,
-) -> Result<Channel, ChannelError> {
+pub fn relayed_channel(tunnel: Tunnel, expected: &RegionName, calls: &PeerCalls) -> Result<Channel, ChannelError> {
     peer_channel(Cargo::Messages, Route::Relayed(tunnel), expected, calls)
 }
 
 /// Connects to `host:port` without TLS, to relay the connection of another Region.
-pub(crate) async fn connect_for_relay(address: String) -> io::Result<Box<dyn ByteStream>> {
+pub async fn connect_for_relay(address: String) -> io::Result<TcpStream> {
     let addresses = tokio::net::lookup_host(address).await?;
     dial::first_to_answer(addresses, |address| socket_for(Cargo::Messages, address)).await
 }
@@ -135,7 +136,7 @@ fn peer_channel(cargo: Cargo, route: Route, expected: &RegionName, calls: &PeerC
 ///
 /// # Errors
 /// [`ChannelError`] when the address or the Region's server name cannot be dialled.
-pub(crate) fn patient_channel(
+pub fn patient_channel(
     address: &str,
     expected: &RegionName,
     cluster_id: &ClusterId,
@@ -186,7 +187,7 @@ fn channel_for(
 
 /// Why there can be no channel to an address.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ChannelError {
+pub enum ChannelError {
     /// Not `host:port`.
     #[error("the address cannot be dialled")]
     Address(#[source] tonic::transport::Error),
@@ -196,13 +197,13 @@ pub(crate) enum ChannelError {
 }
 
 /// Settings of every connection within the cluster: small messages are sent immediately, unreachable peers are noticed.
-pub(super) fn tune(socket: &TcpStream) -> io::Result<()> {
+pub fn tune(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     rustix::net::sockopt::set_tcp_user_timeout(socket, TCP_USER_TIMEOUT_MS)?;
     Ok(())
 }
 
-async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<Box<dyn ByteStream>> {
+async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<TcpStream> {
     let socket = TcpStream::connect(address).await?;
     match cargo {
         Cargo::Messages | Cargo::Command => {
@@ -214,10 +215,10 @@ async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<Box<dyn Byt
             set_socket_send_buffer_size(&socket, BULK_SEND_BUFFER_BYTES)?;
         }
     }
-    Ok(Box::new(socket))
+    Ok(socket)
 }
 
-type Connection = TokioIo<TlsStream<Box<dyn ByteStream>>>;
+type Connection = TokioIo<TlsStream<Box<dyn Stream>>>;
 
 #[derive(Clone)]
 struct Connector {
@@ -242,10 +243,10 @@ impl Connector {
 
     /// Connects, and waits for the TLS handshake too, because an address may accept connections without ever answering.
     async fn connect_to(&self, address: SocketAddr) -> io::Result<Connection> {
-        self.handshake(socket_for(self.cargo, address).await?).await
+        self.handshake(Box::new(socket_for(self.cargo, address).await?)).await
     }
 
-    async fn handshake(&self, socket: Box<dyn ByteStream>) -> io::Result<Connection> {
+    async fn handshake(&self, socket: Box<dyn Stream>) -> io::Result<Connection> {
         let stream = TlsConnector::from(self.tls.load_full()).connect(self.server_name.clone(), socket).await?;
         let identity = PeerIdentity::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id)
             .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;

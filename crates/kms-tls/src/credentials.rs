@@ -2,7 +2,6 @@
 
 use super::identity::uri_of;
 use super::{TlsError, VERSIONS, certificates, own_key, provider, roots};
-use crate::config::TlsFiles;
 use crate::pki;
 use crate::pki::chain::{self, ChainFault, Validity};
 use kms_types::{ClusterId, RegionName};
@@ -10,17 +9,31 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Files for mutual TLS within the cluster.
+#[derive(Clone, Debug)]
+pub struct TlsFiles {
+    /// PEM file with the certificate of the cluster's authority.
+    pub ca: PathBuf,
+    /// PEM file with the own certificate.
+    pub cert: PathBuf,
+    /// PEM file with the own private key.
+    pub key: PathBuf,
+}
 
 /// A certificate chain with its key, and the authority that it and its counterparts must come from.
 #[derive(Debug)]
-pub(crate) struct Credentials {
-    pub(super) files: TlsFiles,
-    pub(super) authority: Arc<RootCertStore>,
+pub struct Credentials {
+    /// Where the credentials were read.
+    pub files: TlsFiles,
+    authority: Arc<RootCertStore>,
     /// The authority's certificates as they are.
-    pub(super) authority_chain: Vec<CertificateDer<'static>>,
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: PrivateKeyDer<'static>,
+    pub authority_chain: Vec<CertificateDer<'static>>,
+    /// The own certificate, then the intermediate ones.
+    pub chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
 }
 
 impl Credentials {
@@ -28,7 +41,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError`] names the file.
-    pub(crate) fn load(files: &TlsFiles) -> Result<Self, TlsError> {
+    pub fn load(files: &TlsFiles) -> Result<Self, TlsError> {
         let authority_chain = certificates(&files.ca)?;
         let authority = roots(&authority_chain)?;
         let chain = certificates(&files.cert)?;
@@ -42,7 +55,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError`] names the file and what differs.
-    pub(crate) fn check_region(&self, cluster_id: &ClusterId, region: &RegionName) -> Result<(), TlsError> {
+    pub fn check_region(&self, cluster_id: &ClusterId, region: &RegionName) -> Result<(), TlsError> {
         let expected = pki::region_uri(cluster_id, region);
         let own = self.chain.first().ok_or_else(|| TlsError::NoCertificate(self.files.cert.clone()))?;
         let found = uri_of(own).map_err(|error| TlsError::Nameless { path: self.files.cert.clone(), error })?;
@@ -56,7 +69,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError`] names the file and what it lacks.
-    pub(super) fn verify(&self, server_name: Option<&str>) -> Result<(), TlsError> {
+    pub fn verify(&self, server_name: Option<&str>) -> Result<(), TlsError> {
         let at = self.validity().map_or_else(UnixTime::now, Validity::nearest);
         let path = self.files.cert.clone();
         match chain::verify(&self.chain, &self.authority_chain, server_name, at) {
@@ -70,7 +83,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError`] when certificate and key do not fit together.
-    pub(crate) fn server_config(&self) -> Result<Arc<ServerConfig>, TlsError> {
+    pub fn server_config(&self) -> Result<Arc<ServerConfig>, TlsError> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(VERSIONS)
             .map_err(TlsError::Unusable)?
@@ -85,7 +98,7 @@ impl Credentials {
     ///
     /// # Errors
     /// [`TlsError`] when certificate and key do not fit together.
-    pub(crate) fn client_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
+    pub fn client_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(VERSIONS)
             .map_err(TlsError::Unusable)?
@@ -103,7 +116,7 @@ impl Credentials {
     }
 
     /// Returns the validity of the own chain.
-    pub(super) fn validity(&self) -> Option<Validity> {
+    pub fn validity(&self) -> Option<Validity> {
         Validity::of(&self.chain, &self.authority_chain)
     }
 }

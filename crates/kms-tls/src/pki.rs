@@ -1,14 +1,14 @@
 //! The cluster's certificates: one authority per cluster, one certificate per Region, operator and principal.
 //!
-//! A certificate names its holder by URI (SPIFFE); [`crate::tls::PeerIdentity`] reads it.
+//! A certificate names its holder by URI (SPIFFE); [`crate::PeerIdentity`] reads it.
 
-pub(crate) mod chain;
+pub mod chain;
 mod issuer;
 
-use crate::files;
 use crate::pem_file::{self, Certificates, PemError};
 use chain::ChainFault;
 use issuer::Signer;
+use kms_files::files;
 use kms_types::{ClusterId, RegionName};
 use rcgen::string::Ia5String;
 use rcgen::{
@@ -23,11 +23,13 @@ use zeroize::Zeroizing;
 
 /// Why certificates could not be made.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum PkiError {
+pub enum PkiError {
     /// A name cannot stand in a certificate, or the cryptographic library failed.
     #[error("cannot make a certificate for {subject}")]
     Make {
+        /// Holder of the certificate.
         subject: String,
+        /// The underlying error.
         #[source]
         source: rcgen::Error,
     },
@@ -36,21 +38,35 @@ pub(crate) enum PkiError {
     Read(#[from] PemError),
     /// The authority's files do not fit together, or not for issuing.
     #[error("the authority in {path} cannot issue certificates: {reason}")]
-    Unfit { path: PathBuf, reason: &'static str },
+    Unfit {
+        /// The file concerned.
+        path: PathBuf,
+        /// What is wrong with it.
+        reason: &'static str,
+    },
     /// A new certificate does not verify under an authority.
     #[error("the new certificate for {subject} {fault} (verified with {authority})")]
-    Refused { subject: String, fault: ChainFault, authority: PathBuf },
+    Refused {
+        /// Holder of the certificate.
+        subject: String,
+        /// Why it is refused.
+        fault: ChainFault,
+        /// File of the authority's certificate.
+        authority: PathBuf,
+    },
     /// A file could not be written.
     #[error("cannot write {path}")]
     Write {
+        /// The file concerned.
         path: PathBuf,
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
 }
 
 /// The authority of one cluster, able to issue.
-pub(crate) struct Authority {
+pub struct Authority {
     cluster_id: ClusterId,
     /// The file of its certificates.
     path: PathBuf,
@@ -65,7 +81,7 @@ impl std::fmt::Debug for Authority {
 }
 
 /// A certificate with its private key, both PEM.
-pub(crate) struct Issued {
+pub struct Issued {
     subject: String,
     /// The name that clients ask for, if it is a server's.
     server_name: Option<String>,
@@ -81,22 +97,22 @@ impl std::fmt::Debug for Issued {
 }
 
 /// Returns the DNS name in a Region's certificate by which clients check that they reached that Region.
-pub(crate) fn server_name(region: &RegionName) -> String {
+pub fn server_name(region: &RegionName) -> String {
     format!("{region}.meridian.internal")
 }
 
 /// Returns the URI that names a Region of a cluster.
-pub(crate) fn region_uri(cluster_id: &ClusterId, region: &RegionName) -> String {
+pub fn region_uri(cluster_id: &ClusterId, region: &RegionName) -> String {
     format!("spiffe://{cluster_id}/region/{region}")
 }
 
 /// Returns the URI that names the operators of a cluster.
-pub(crate) fn operator_uri(cluster_id: &ClusterId) -> String {
+pub fn operator_uri(cluster_id: &ClusterId) -> String {
     format!("spiffe://{cluster_id}/operator")
 }
 
 /// Returns the URI that names a principal of a cluster.
-pub(crate) fn principal_uri(cluster_id: &ClusterId, name: &str) -> String {
+pub fn principal_uri(cluster_id: &ClusterId, name: &str) -> String {
     format!("spiffe://{cluster_id}/principal/{name}")
 }
 
@@ -105,7 +121,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError`]; existing files are never overwritten.
-    pub(crate) fn create(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
+    pub fn create(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
         let made = |source| make_error("the cluster's authority", source);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(made)?;
         let certificate_pem = authority_params(cluster_id).self_signed(&key).map_err(made)?.pem();
@@ -119,7 +135,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError`] when the files are missing or not an authority's.
-    pub(crate) fn open(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
+    pub fn open(cluster_id: &ClusterId, directory: &Path) -> Result<Self, PkiError> {
         let path = directory.join(CA_CERTIFICATE);
         let (key, certificates) = (pem_file::private_key(&directory.join(CA_KEY))?, pem_file::certificates(&path)?);
         let unfit = |reason| PkiError::Unfit { path: path.clone(), reason };
@@ -130,7 +146,7 @@ impl Authority {
 
     /// Returns the authority's certificate as PEM.
     #[must_use]
-    pub(crate) fn certificate_pem(&self) -> String {
+    pub fn certificate_pem(&self) -> String {
         self.certificates.pem.concat()
     }
 
@@ -138,7 +154,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError::Unfit`].
-    pub(crate) fn check_dates(&self) -> Result<(), PkiError> {
+    pub fn check_dates(&self) -> Result<(), PkiError> {
         if self.signer.ends_at < jiff::Timestamp::now().as_second() {
             return Err(PkiError::Unfit { path: self.path.clone(), reason: "its certificate has expired" });
         }
@@ -150,7 +166,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError::Make`].
-    pub(crate) fn issue_region(&self, region: &RegionName, hosts: &[String]) -> Result<Issued, PkiError> {
+    pub fn issue_region(&self, region: &RegionName, hosts: &[String]) -> Result<Issued, PkiError> {
         let mut names = vec![
             uri(&region_uri(&self.cluster_id, region))?,
             dns(&server_name(region))?,
@@ -170,7 +186,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError::Make`].
-    pub(crate) fn issue_operator(&self) -> Result<Issued, PkiError> {
+    pub fn issue_operator(&self) -> Result<Issued, PkiError> {
         let names = vec![uri(&operator_uri(&self.cluster_id))?];
         self.issue("operator", names, None)
     }
@@ -179,7 +195,7 @@ impl Authority {
     ///
     /// # Errors
     /// [`PkiError::Make`].
-    pub(crate) fn issue_principal(&self, name: &str) -> Result<Issued, PkiError> {
+    pub fn issue_principal(&self, name: &str) -> Result<Issued, PkiError> {
         let names = vec![uri(&principal_uri(&self.cluster_id, name))?];
         self.issue(&format!("principal {name}"), names, None)
     }
@@ -210,7 +226,7 @@ impl Issued {
     ///
     /// # Errors
     /// [`PkiError::Read`] or [`PkiError::Refused`].
-    pub(crate) fn verify_with(&self, authorities: &Path) -> Result<(), PkiError> {
+    pub fn verify_with(&self, authorities: &Path) -> Result<(), PkiError> {
         self.verify(&pem_file::certificates(authorities)?, authorities)
     }
 
@@ -224,7 +240,7 @@ impl Issued {
     ///
     /// # Errors
     /// [`PkiError::Write`]; existing files are never overwritten.
-    pub(crate) fn write(&self, directory: &Path, name: &str) -> Result<(), PkiError> {
+    pub fn write(&self, directory: &Path, name: &str) -> Result<(), PkiError> {
         write(&directory.join(format!("{name}-key.pem")), self.key_pem.as_bytes())?;
         write(&directory.join(format!("{name}.pem")), self.certificate_pem.as_bytes())
     }
@@ -233,7 +249,7 @@ impl Issued {
     ///
     /// # Errors
     /// [`PkiError::Write`].
-    pub(crate) fn replace(&self, directory: &Path, name: &str) -> Result<(), PkiError> {
+    pub fn replace(&self, directory: &Path, name: &str) -> Result<(), PkiError> {
         let replace = |path: PathBuf, contents: &str| {
             files::replace(&path, contents.as_bytes(), 0o600).map_err(|source| PkiError::Write { path, source })
         };
@@ -243,9 +259,9 @@ impl Issued {
 }
 
 /// File of the authority's certificate.
-pub(crate) const CA_CERTIFICATE: &str = "ca.pem";
+pub const CA_CERTIFICATE: &str = "ca.pem";
 /// File of the authority's private key. Nodes never need it.
-pub(crate) const CA_KEY: &str = "ca-key.pem";
+pub const CA_KEY: &str = "ca-key.pem";
 
 /// Validity of the authority's certificate.
 const CA_YEARS: i32 = 20;

@@ -2,7 +2,7 @@
 //!
 //! The libraries skip what they do not recognise, and with it certificates. Here a file is read whole or refused.
 
-use crate::text_file::{self, TextFault};
+use kms_files::text_file::{self, TextFault};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fs::File;
@@ -18,7 +18,7 @@ const DASHES: &str = "-----";
 /// Why a PEM file cannot be used. The text never quotes a key.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot read {what} from {path}: {fault}")]
-pub(crate) struct PemError {
+pub struct PemError {
     what: &'static str,
     path: PathBuf,
     fault: PemFault,
@@ -49,17 +49,18 @@ struct Section {
 
 /// The certificates of a file, in its order. There is at least one.
 #[derive(Clone, Debug)]
-pub(crate) struct Certificates {
-    pub(crate) der: Vec<CertificateDer<'static>>,
+pub struct Certificates {
+    /// Each of them as DER.
+    pub der: Vec<CertificateDer<'static>>,
     /// Each of them as plain PEM.
-    pub(crate) pem: Vec<String>,
+    pub pem: Vec<String>,
 }
 
 /// Reads all certificates of a file. Keys and revocation lists beside them are ignored.
 ///
 /// # Errors
 /// [`PemError`] with the line of a section that cannot be read.
-pub(crate) fn certificates(path: &Path) -> Result<Certificates, PemError> {
+pub fn certificates(path: &Path) -> Result<Certificates, PemError> {
     let found = read(path).and_then(|text| certificates_in(&text));
     found.map_err(|fault| PemError { what: "certificates", path: path.to_owned(), fault })
 }
@@ -68,7 +69,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Certificates, PemError> {
 ///
 /// # Errors
 /// [`PemError`], also for an encrypted key.
-pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
     let found = read(path).and_then(|text| private_key_in(&text));
     found.map_err(|fault| PemError { what: "a private key", path: path.to_owned(), fault })
 }

@@ -18,7 +18,7 @@ const NEXT_ADDRESS: Duration = Duration::from_millis(125);
 ///
 /// # Errors
 /// The error of the first attempt that failed, when all have.
-pub(crate) async fn first_to_answer<T, F: Future<Output = io::Result<T>>>(
+pub async fn first_to_answer<T, F: Future<Output = io::Result<T>>>(
     addresses: impl Iterator<Item = SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T> {

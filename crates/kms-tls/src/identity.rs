@@ -7,7 +7,7 @@ use x509_parser::extensions::GeneralName;
 
 /// The holder of a verified certificate of this cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PeerIdentity {
+pub enum PeerIdentity {
     /// The node of a Region; it may act for that Region only.
     Region(RegionName),
     /// An operator of the cluster.
@@ -18,7 +18,7 @@ pub(crate) enum PeerIdentity {
 
 /// Why a verified certificate has no holder in this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum IdentityError {
+pub enum IdentityError {
     /// The connection carries no certificate.
     #[error("the peer showed no certificate")]
     Missing,
@@ -56,10 +56,7 @@ impl PeerIdentity {
     ///
     /// # Errors
     /// [`IdentityError`] when it does not name exactly one holder in this cluster.
-    pub(crate) fn from_chain(
-        chain: Option<&[CertificateDer<'_>]>,
-        cluster_id: &ClusterId,
-    ) -> Result<Self, IdentityError> {
+    pub fn from_chain(chain: Option<&[CertificateDer<'_>]>, cluster_id: &ClusterId) -> Result<Self, IdentityError> {
         let certificate = chain.and_then(<[_]>::first).ok_or(IdentityError::Missing)?;
         Self::from_certificate(certificate, cluster_id)
     }
@@ -68,7 +65,7 @@ impl PeerIdentity {
     ///
     /// # Errors
     /// [`IdentityError`] when it does not name exactly one holder in this cluster.
-    pub(crate) fn from_certificate(der: &[u8], cluster_id: &ClusterId) -> Result<Self, IdentityError> {
+    pub fn from_certificate(der: &[u8], cluster_id: &ClusterId) -> Result<Self, IdentityError> {
         Self::from_uri(&uri_of(der)?, cluster_id).ok_or(IdentityError::Foreign)
     }
 

@@ -11,17 +11,23 @@ use x509_parser::certificate::X509Certificate;
 
 /// Why the other end of a connection refuses a certificate. The text follows "the certificate".
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ChainFault {
+pub enum ChainFault {
+    /// Its validity has ended.
     #[error("has expired")]
     Expired,
+    /// Its validity has not begun.
     #[error("is not valid yet; compare the clocks")]
     NotYetValid,
+    /// It lacks the name that clients ask for.
     #[error("lacks the DNS name {0}")]
     Name(String),
+    /// It is not meant for this side of a connection.
     #[error("lacks the extended key usage {0}")]
     Usage(&'static str),
+    /// Its chain does not lead to a trusted authority.
     #[error("was not issued by the authority")]
     Issuer,
+    /// Any other refusal of the TLS library.
     #[error("is refused by TLS: {0}")]
     Other(String),
 }
@@ -30,7 +36,7 @@ pub(crate) enum ChainFault {
 ///
 /// # Errors
 /// The first [`ChainFault`].
-pub(crate) fn verify(
+pub fn verify(
     chain: &[CertificateDer<'_>],
     authorities: &[CertificateDer<'_>],
     server_name: Option<&str>,
@@ -67,7 +73,7 @@ fn fault_of(error: &rustls::Error, usage: &'static str, name: &str) -> ChainFaul
 }
 
 /// Parses the certificates that can be parsed. TLS refuses the others.
-pub(crate) fn parsed<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = X509Certificate<'a>> {
+pub fn parsed<'a>(certificates: &'a [CertificateDer<'_>]) -> impl Iterator<Item = X509Certificate<'a>> {
     certificates.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok().map(|(_, read)| read))
 }
 
@@ -78,15 +84,17 @@ pub(super) fn is_root(certificate: &X509Certificate<'_>) -> bool {
 
 /// The time in which a certificate and the intermediate ones that it needs are all valid, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Validity {
-    pub(crate) from: i64,
-    pub(crate) until: i64,
+pub struct Validity {
+    /// First valid second.
+    pub from: i64,
+    /// Last valid second.
+    pub until: i64,
 }
 
 impl Validity {
     /// Follows the issuers from the first certificate of a chain up to a root or one of `authorities`. Spare certificates
     /// do not count, and of two for one issuer only the one that lasts longer.
-    pub(crate) fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<Self> {
+    pub fn of(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<Self> {
         let mut rest: Vec<_> = parsed(chain.get(1..)?).filter(|certificate| !is_root(certificate)).collect();
         rest.sort_by_key(|certificate| certificate.validity().not_after.timestamp());
         let (mut next, mut validity) = (parsed(chain).next()?, Self { from: i64::MIN, until: i64::MAX });
@@ -104,7 +112,7 @@ impl Validity {
     }
 
     /// Returns the time in it that is nearest to now, at which a chain shows its faults other than its dates.
-    pub(crate) fn nearest(self) -> UnixTime {
+    pub fn nearest(self) -> UnixTime {
         let seconds = jiff::Timestamp::now().as_second().min(self.until).max(self.from);
         UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(seconds).unwrap_or_default()))
     }
@@ -112,7 +120,7 @@ impl Validity {
 
 /// Returns until when an authority that has issued a chain is valid, in seconds since the Unix epoch. Other authorities in
 /// the list do not count.
-pub(crate) fn authority_end(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<i64> {
+pub fn authority_end(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<i64> {
     let end = |authority: &[CertificateDer<'_>]| {
         verify(chain, authority, None, Validity::of(chain, authority)?.nearest()).ok()?;
         Some(parsed(authority).next()?.validity().not_after.timestamp())

@@ -12,13 +12,18 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 
 /// Why a text file cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TextFault {
+pub enum TextFault {
     /// The operating system does not give its bytes.
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// It is longer than any file that belongs here.
     #[error("has {size} bytes or more, and the limit is {limit} bytes")]
-    TooLong { size: u64, limit: usize },
+    TooLong {
+        /// Bytes found.
+        size: u64,
+        /// Bytes allowed.
+        limit: usize,
+    },
     /// It has bytes of another encoding, from this line on.
     #[error("line {0} is not UTF-8 text; save the file as UTF-8")]
     Encoding(usize),
@@ -28,7 +33,7 @@ pub(crate) enum TextFault {
 ///
 /// # Errors
 /// [`TextFault`], without the file's name.
-pub(crate) fn read(path: &Path) -> Result<String, TextFault> {
+pub fn read(path: &Path) -> Result<String, TextFault> {
     let mut text = String::new();
     decode(&read_bytes(&File::open(path)?, FILE_BYTES_MAX)?, &mut text)?;
     Ok(text)
@@ -38,7 +43,7 @@ pub(crate) fn read(path: &Path) -> Result<String, TextFault> {
 ///
 /// # Errors
 /// [`TextFault::Io`] or [`TextFault::TooLong`].
-pub(crate) fn read_bytes(file: &File, limit: usize) -> Result<Zeroizing<Vec<u8>>, TextFault> {
+pub fn read_bytes(file: &File, limit: usize) -> Result<Zeroizing<Vec<u8>>, TextFault> {
     let (size, most) = (file.metadata()?.len(), u64::try_from(limit).unwrap_or(u64::MAX));
     if size > most {
         return Err(TextFault::TooLong { size, limit });
@@ -55,7 +60,7 @@ pub(crate) fn read_bytes(file: &File, limit: usize) -> Result<Zeroizing<Vec<u8>>
 ///
 /// # Errors
 /// [`TextFault::Encoding`].
-pub(crate) fn decode(bytes: &[u8], text: &mut String) -> Result<(), TextFault> {
+pub fn decode(bytes: &[u8], text: &mut String) -> Result<(), TextFault> {
     let from_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16, text: &mut String| {
         // Two bytes become three at most.
         text.reserve_exact(bytes.len() / 2 * 3);
@@ -87,7 +92,7 @@ pub(crate) fn decode(bytes: &[u8], text: &mut String) -> Result<(), TextFault> {
 }
 
 /// Returns the line of a byte in a text, from one.
-pub(crate) fn line_at(text: &str, place: usize) -> usize {
+pub fn line_at(text: &str, place: usize) -> usize {
     text.get(..place).map_or(1, line_at_end)
 }
 
@@ -97,16 +102,16 @@ fn line_at_end(text: &str) -> usize {
 
 /// Why a text is not the TOML that is expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TomlFault {
+pub struct TomlFault {
     /// The line, where it is known.
-    pub(crate) line: Option<usize>,
+    pub line: Option<usize>,
     /// What is wrong. May quote the text.
-    pub(crate) message: String,
+    pub message: String,
 }
 
 impl TomlFault {
     /// Converts an error of the TOML parser.
-    pub(crate) fn of(error: &toml::de::Error, text: &str) -> Self {
+    pub fn of(error: &toml::de::Error, text: &str) -> Self {
         let line = error.span().map(|span| line_at(text, span.start));
         Self { line, message: error.message().to_owned() }
     }
@@ -125,7 +130,7 @@ impl std::fmt::Display for TomlFault {
 ///
 /// # Errors
 /// [`TomlFault`] for the first mistake.
-pub(crate) fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, TomlFault> {
+pub fn from_toml<T: DeserializeOwned>(text: &str) -> Result<T, TomlFault> {
     toml::from_str(text).map_err(|error| TomlFault::of(&error, text))
 }
 

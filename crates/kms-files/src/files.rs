@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Writes a new file with mode 0600 and syncs it and its directory. Never overwrites.
-pub(crate) fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
+pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
     file.write_all(contents)?;
     file.sync_all()?;
@@ -14,7 +14,7 @@ pub(crate) fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
 }
 
 /// Writes or replaces a file with the given mode: a new file is written, synced, and renamed over the old one.
-pub(crate) fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
+pub fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".new-{}", std::process::id()));
     let temporary = path.with_file_name(name);
@@ -27,7 +27,7 @@ pub(crate) fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()>
 
 /// A new file that appears under its name only when it is complete.
 #[derive(Debug)]
-pub(crate) struct NewFile {
+pub struct NewFile {
     file: File,
     temporary: PathBuf,
     path: PathBuf,
@@ -35,7 +35,7 @@ pub(crate) struct NewFile {
 
 impl NewFile {
     /// Begins a file with mode 0600. Fails if the path exists.
-    pub(crate) fn create(path: &Path) -> io::Result<Self> {
+    pub fn create(path: &Path) -> io::Result<Self> {
         if path.try_exists()? {
             return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the file exists already"));
         }
@@ -46,12 +46,13 @@ impl NewFile {
         Ok(Self { file, temporary, path: path.to_owned() })
     }
 
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+    /// Appends bytes.
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.write_all(bytes)
     }
 
     /// Syncs the file and gives it its name.
-    pub(crate) fn finish(self) -> io::Result<()> {
+    pub fn finish(self) -> io::Result<()> {
         self.file.sync_all()?;
         std::fs::rename(&self.temporary, &self.path)?;
         sync_parent(&self.path)
@@ -66,8 +67,17 @@ impl Drop for NewFile {
 }
 
 /// Creates a directory and its parents; those created are open to their owner alone.
-pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path)
+}
+
+/// Describes the mode of a secret's file that other accounts may touch, and the accepted ones.
+pub fn too_open(mode: u32) -> String {
+    format!(
+        "has mode {:04o}; its owner alone may read it (chmod 0600), or it belongs to root and a group of this process \
+         (mode 0440)",
+        mode & 0o777
+    )
 }
 
 fn sync_parent(path: &Path) -> io::Result<()> {
