@@ -3,7 +3,6 @@
 // `json!` recurses for each member, and the status of a Region has many.
 #![recursion_limit = "256"]
 
-mod blocking;
 mod checkpoint_copy;
 mod cli;
 mod config;

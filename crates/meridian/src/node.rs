@@ -44,7 +44,6 @@ pub(crate) mod traces;
 mod unacknowledged;
 mod workers;
 
-use crate::blocking;
 use crate::config::NodeConfig;
 use crate::error::{FaultKind, NodeError};
 use crate::grpc;
@@ -86,6 +85,7 @@ use stop::Running;
 use system::{SystemClock, SystemEntropy};
 use tasks::{Deaths, Tasks};
 use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use traces::{TracedLog, Traces};
 use unacknowledged::Unacknowledged;
@@ -190,7 +190,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     }
     handles.control.shutdown().await;
     if let Some(traces) = handles.traces.clone() {
-        blocking::spawn(move || traces.stop()).await?;
+        spawn_blocking(move || traces.stop()).await?;
     }
     outcome
 }

@@ -5,7 +5,6 @@ mod messages;
 mod restoring;
 
 use super::recording::Call;
-use crate::blocking;
 use crate::config::BackupRecipients;
 use crate::node::handles::Handles;
 use futures::FutureExt as _;
@@ -19,6 +18,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
+use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
@@ -90,7 +90,7 @@ impl Backup for BackupService {
     ) -> Result<Response<pb::ConfirmBackupResponse>, Status> {
         let handles = Arc::clone(&self.handles);
         let confirm = async |request: pb::ConfirmBackupRequest| {
-            let confirmed = blocking::spawn(move || handles.backups.confirm(&request.confirmation)).await;
+            let confirmed = spawn_blocking(move || handles.backups.confirm(&request.confirmation)).await;
             match confirmed {
                 Ok(Ok(true)) => Ok(pb::ConfirmBackupResponse {}),
                 Ok(Ok(false)) => Err(Status::failed_precondition("this is not the last backup that was sent")),

@@ -1,7 +1,6 @@
 //! `meridian.cluster.v1.BackupFolder`: the steps of a restore from the backup folder that a backup file does not have.
 
 use super::recording::Call;
-use crate::blocking;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
@@ -15,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
 /// Most amendments or signatures in one call.
@@ -41,7 +41,7 @@ impl BackupFolderService {
         let silent = || Status::unavailable("the backup folder does not respond");
         let place = Arc::clone(&self.confirming).try_acquire_owned().map_err(|_taken| silent())?;
         let handles = Arc::clone(&self.handles);
-        let confirming = blocking::spawn(move || (folder.confirm_restore(&handles, &generations), drop(place)));
+        let confirming = spawn_blocking(move || (folder.confirm_restore(&handles, &generations), drop(place)));
         match tokio::time::timeout(CONFIRM_DEADLINE, confirming).await {
             Ok(Ok((Ok(()), ()))) => Ok(pb::ConfirmRestoreResponse {}),
             Ok(Ok((Err(error), ()))) => Err(Status::failed_precondition(format!("{error:#}"))),

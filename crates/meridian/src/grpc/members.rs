@@ -157,7 +157,7 @@ impl Members for MembersService {
         _: Request<pb::ListSettingsRequest>,
     ) -> Result<Response<pb::ListSettingsResponse>, Status> {
         let config = Arc::clone(&self.handles.config.lock());
-        let exported = crate::blocking::spawn(move || config.settings.export()).await;
+        let exported = tokio::task::spawn_blocking(move || config.settings.export()).await;
         let exported = exported.map_err(|error| Status::internal(error.to_string()))?;
         let settings = exported.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.into_iter();
         let settings = settings.map(|it| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files });

@@ -4,7 +4,6 @@
 use super::beat;
 use super::handles::Handles;
 use super::system::SystemClock;
-use crate::blocking;
 use kms_audit::ServiceEvent;
 use kms_control::{ControlStatus, PeerProbe};
 use kms_core::steady_clock::MemberClocks;
@@ -12,6 +11,7 @@ use kms_store::Store;
 use kms_types::RegionName;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -52,7 +52,7 @@ pub(crate) async fn run(
         }
         if clock.needs_saving() {
             let (saved, to) = (Arc::clone(&clock), Arc::clone(&store));
-            let saving = blocking::spawn(move || saved.save(to.as_ref()));
+            let saving = spawn_blocking(move || saved.save(to.as_ref()));
             if let Ok(Err(error)) = saving.await {
                 tracing::debug!(%error, "the steady clock's mark could not be written");
             }

@@ -4,7 +4,6 @@
 //! stays closed across restarts, because the change may have been committed while this node was away. It opens again
 //! when the change was refused, or when a majority confirms later that this node is still a member.
 
-use crate::blocking;
 use kms_control::ControlNode;
 use kms_core::control::MemberStanding;
 use kms_core::regional::{RegionalBody, RegionalOutcome};
@@ -15,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::RwLock;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 /// File in the data directory of a closed store.
@@ -58,7 +58,7 @@ impl Closure {
     async fn store(&self, closed: bool) {
         let marker = self.marker.clone();
         let write = move || if closed { files::replace(&marker, b"", 0o600) } else { remove(&marker) };
-        if let Ok(Err(error)) = blocking::spawn(write).await {
+        if let Ok(Err(error)) = spawn_blocking(write).await {
             tracing::warn!(%error, closed, "the store could not record whether it accepts new key material");
         }
     }

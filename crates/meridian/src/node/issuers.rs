@@ -5,7 +5,6 @@
 
 mod fetch;
 
-use crate::blocking;
 use crate::config::{KeyFetch, OidcIssuer};
 use crate::metric;
 use kms_aws::{IssuerKeys, Principals};
@@ -18,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -175,7 +175,7 @@ impl Issuers {
             }
             files::create_private_directory(&directory).and_then(|()| files::replace(&copy, keys.as_bytes(), 0o600))
         };
-        if let Err(error) = blocking::spawn(store).await? {
+        if let Err(error) = spawn_blocking(store).await? {
             tracing::warn!(issuer = url, %error, "the fetched keys of an issuer cannot be stored for the next start");
         }
         Ok(())

@@ -12,7 +12,6 @@
 
 use super::region_keys::{self, KekFiles};
 use super::regional_writer::RegionalWriter;
-use crate::blocking;
 use crate::config::NodeConfig;
 use crate::signatures::RegionSigner;
 use anyhow::Context as _;
@@ -27,6 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// Materials in one command of the regional log; bounds the batch, whose rows are up to some kilobytes each.
@@ -140,7 +140,7 @@ impl KekRotation {
     pub(crate) async fn begin(self: &Arc<Self>, at_once: bool) -> anyhow::Result<KekEpoch> {
         let _one_at_a_time = self.beginning.lock().await;
         let rotation = Arc::clone(self);
-        let kek = blocking::spawn(move || rotation.draw()).await??;
+        let kek = spawn_blocking(move || rotation.draw()).await??;
         let epoch = kek.epoch();
         self.unfinished.store(true, Ordering::Release);
         if at_once {
@@ -224,7 +224,7 @@ impl KekRotation {
         // before they are applied.
         self.submit(Vec::new()).await?;
         let rotation = Arc::clone(self);
-        blocking::spawn(move || {
+        spawn_blocking(move || {
             let _writing = rotation.own_keys.lock();
             let keks = rotation.keyring.keks();
             region_keys::rewrap_own_keys(&rotation.config, rotation.store.as_ref(), &keks, rotation.entropy.as_ref())
@@ -248,7 +248,7 @@ impl KekRotation {
         let (mut start, mut found) = (vec![MATERIAL_PREFIX], 0);
         while !shutdown.is_cancelled() {
             let rotation = Arc::clone(self);
-            let (rewrapped, next) = blocking::spawn(move || rotation.page(&start)).await??;
+            let (rewrapped, next) = spawn_blocking(move || rotation.page(&start)).await??;
             for chunk in rewrapped.chunks(MATERIALS_PER_COMMAND) {
                 self.submit(chunk.to_vec()).await?;
                 let count = u64::try_from(chunk.len()).unwrap_or(u64::MAX);

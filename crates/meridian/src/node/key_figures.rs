@@ -3,7 +3,6 @@
 
 use super::audit::RegionAudit;
 use super::beat;
-use crate::blocking;
 use crate::config::NodeConfig;
 use kms_audit::{Cursor, Day, ReadTo, key_requests};
 use kms_aws::{FiguresFault, KeyFigures, KnownMetrics};
@@ -16,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// Time between two readings of the log.
@@ -113,7 +113,7 @@ impl CountedRequests {
     async fn count(&self) -> io::Result<bool> {
         let figures = Arc::clone(&self.figures).lock_owned().await;
         let this = self.clone();
-        let counted = blocking::spawn(move || this.count_next(figures).map(|(_, is_all)| is_all));
+        let counted = spawn_blocking(move || this.count_next(figures).map(|(_, is_all)| is_all));
         counted.await.map_err(io::Error::other)?
     }
 
@@ -165,7 +165,7 @@ impl CountedRequests {
         let figures = Arc::clone(&self.figures).lock_owned().await;
         let path = self.path.clone();
         // Encoding many figures would delay the requests of an async thread.
-        let written = blocking::spawn(move || {
+        let written = spawn_blocking(move || {
             let bytes = figures.to_bytes();
             drop(figures);
             files::replace(&path, &bytes, 0o600)
@@ -184,7 +184,7 @@ impl CountedRequests {
         let figures = tokio::time::timeout(self.patience, Arc::clone(&self.figures).lock_owned());
         let mut figures = figures.await.map_err(|_elapsed| FiguresFault::Busy)?;
         let this = self.clone();
-        let answered = blocking::spawn(move || -> io::Result<Option<A>> {
+        let answered = spawn_blocking(move || -> io::Result<Option<A>> {
             loop {
                 let (counted, is_all) = this.count_next(figures)?;
                 if is_all {

@@ -4,7 +4,6 @@ mod row;
 
 use super::handles::Handles;
 use super::system::{StartId, start_id};
-use crate::blocking;
 use http::StatusCode;
 use kms_control::ControlNode;
 use kms_core::lease::LeaseState;
@@ -12,6 +11,7 @@ use kms_service::{ControlLog as _, Lease};
 use kms_store::{Keyspace, Store};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// Row of [`Keyspace::Node`].
@@ -70,7 +70,7 @@ impl StoredLease {
     /// The sync also covers the control state that the confirmation is about.
     async fn save(self: &Arc<Self>) -> anyhow::Result<()> {
         let this = Arc::clone(self);
-        let saved = blocking::spawn(move || {
+        let saved = spawn_blocking(move || {
             let _one_at_a_time = this.saving.lock();
             this.store.put_durably(Keyspace::Node, LEASE_KEY, &row::encode(this.start, &this.lease.to_store()))
         });

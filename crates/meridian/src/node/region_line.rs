@@ -13,7 +13,6 @@ use super::kek_rotation::KekRotation;
 use super::reconciler;
 use super::region_keys;
 use super::registration::fingerprint_of;
-use crate::blocking;
 use crate::config::NodeConfig;
 use kms_core::control::{
     ControlBody, ControlOutcome, FormatLevel, RecoveryBody, RegionEntry, RegionRole, RegisterRegion,
@@ -23,6 +22,7 @@ use kms_service::{ControlLog as _, FormerKeys};
 use kms_store::Store;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// Pause after a step, so that what fails at once is not repeated at once.
@@ -154,7 +154,7 @@ impl RegionLine {
             return Ok(false);
         }
         let (config, bytes) = (self.config.clone(), kept.clone());
-        let opened = blocking::spawn(move || region_keys::open_kept_keys(&config, &bytes)).await??;
+        let opened = spawn_blocking(move || region_keys::open_kept_keys(&config, &bytes)).await??;
         // A witness has no sealing key in its line.
         let is_sealing_key =
             |key: &SealingKey| line.role == RegionRole::Witness || key.public().as_bytes() == line.sealing_public_key;
@@ -175,7 +175,7 @@ impl RegionLine {
         // Before the keys are used: after a crash, nothing here shows that the store was lost.
         self.report_loss(line).await;
         let (keks, signer) = (Arc::clone(&self.handles.keks), Arc::clone(&self.handles.signer));
-        blocking::spawn(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
+        spawn_blocking(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
         tracing::warn!(
             "this Region came with an empty store and has its own keys back: its multi-Region keys return; its \
              single-Region keys, aliases, grants and imported key material are gone unless there is a backup"
@@ -193,7 +193,7 @@ impl RegionLine {
                 continue;
             }
             let (config, bytes) = (self.config.clone(), kept.clone());
-            if let Some(keys) = blocking::spawn(move || region_keys::open_kept_keys(&config, &bytes)).await?? {
+            if let Some(keys) = spawn_blocking(move || region_keys::open_kept_keys(&config, &bytes)).await?? {
                 opened.add(keys.sealing);
             }
             tried.push(kept.clone());
@@ -222,7 +222,7 @@ impl RegionLine {
         let (config, store, entropy) = (self.config.clone(), Arc::clone(&self.store), Arc::clone(&self.entropy));
         let (keks, old) = (self.handles.registration.keyring.keks(), present.clone());
         let renewed = move || region_keys::keep_keys(&config, store.as_ref(), &keks, &old, entropy.as_ref());
-        let Some(wrapped) = blocking::spawn(renewed).await?? else {
+        let Some(wrapped) = spawn_blocking(renewed).await?? else {
             self.kept = Some(present);
             return Ok(SETTLED_PAUSE);
         };

@@ -5,13 +5,13 @@
 //! shown in the Region's status until a later reload succeeds.
 
 use super::handles::Handles;
-use crate::blocking;
 use crate::config::{NodeConfig, Written, load_principals};
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
 use kms_types::with_causes;
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// These files, as the records name them.
@@ -38,7 +38,7 @@ pub(crate) async fn run(reload: Reload, config: NodeConfig, handles: Arc<Handles
             request = requests.recv() => if request.is_none() { return },
         }
         let (former, source, node) = (config.clone(), Arc::clone(&source), Arc::clone(&handles));
-        let read = blocking::spawn(move || read_again(&source.0, &source.1, former, &node));
+        let read = spawn_blocking(move || read_again(&source.0, &source.1, former, &node));
         let faults = match read.await {
             Ok((read, faults)) => {
                 config = read;

@@ -15,7 +15,6 @@ use super::audit;
 use super::audit::store_trouble::store_directory;
 use super::handles::Handles;
 use super::region_keys::{self, KekFiles};
-use crate::blocking;
 use crate::config::NodeConfig;
 use crate::error::{FaultKind, NodeError};
 use anyhow::Context as _;
@@ -28,6 +27,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
+use tokio::task::spawn_blocking;
 
 /// File in the data directory of a node that is no longer a member. Holds the node's number.
 pub(crate) const MARKER: &str = "removed";
@@ -102,7 +102,7 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
 /// `outcome`, or why the node does not start again.
 pub(super) async fn after_end(outcome: anyhow::Result<()>, config: NodeConfig) -> anyhow::Result<()> {
     if outcome.is_err() && config.data_dir.join(MARKER).exists() {
-        return Err(blocking::spawn(move || end(&config)).await?);
+        return Err(spawn_blocking(move || end(&config)).await?);
     }
     outcome
 }

@@ -7,7 +7,6 @@ pub(super) mod changed;
 
 use super::handles::Handles;
 use super::{beat, reconciler};
-use crate::blocking;
 use kms_control::Doubt;
 use kms_core::behind::{Baseline, Knowledge};
 use kms_core::control::AuditHead;
@@ -16,6 +15,7 @@ use kms_store::{Keyspace, Store, WriteBatch};
 use parking_lot::Mutex;
 use std::sync::{Arc, Once};
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 
 /// Row of [`Keyspace::Node`] from a start until its review: the applied index at that start, 8 bytes, big endian.
 const UNREVIEWED: &[u8] = b"review/pending";
@@ -78,7 +78,7 @@ impl Review {
         let control = &handles.control;
         control.asked().await;
         let store = Arc::clone(&self.store);
-        let set_by_callers = blocking::spawn(move || changed::read(store.as_ref())).await??;
+        let set_by_callers = spawn_blocking(move || changed::read(store.as_ref())).await??;
         let baseline = self.baseline.lock().as_mut().map(|baseline| {
             Arc::make_mut(baseline).keep(set_by_callers);
             Arc::clone(baseline)
@@ -108,7 +108,7 @@ impl Review {
         let (store, mut batch) = (Arc::clone(&self.store), WriteBatch::new());
         batch.remove(UNREVIEWED);
         let removed = move || changed::remove(store.as_ref()).and_then(|()| store.write_durably(Keyspace::Node, batch));
-        Ok(blocking::spawn(removed).await??)
+        Ok(spawn_blocking(removed).await??)
     }
 
     /// Completes the review as soon as a majority answers, and begins another one at later evidence. Never returns.

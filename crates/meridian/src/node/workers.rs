@@ -1,12 +1,12 @@
 //! Threads for work that takes long, such as drawing RSA keys: few, so that the data path keeps processors to itself,
 //! and with a short queue, so that no work waits longer than its client.
 
-use crate::blocking;
 use kms_service::{NotBegun, PortFuture, Work, WorkKind, Workers};
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 /// How much work may wait for each thread. The longest, an RSA key of 4096 bits, takes a second or a few.
 const WAITING_PER_THREAD_MAX: usize = 8;
@@ -55,7 +55,7 @@ impl Queue {
         let thread = tokio::time::timeout(self.patience, Arc::clone(&self.threads).acquire_owned()).await;
         let Ok(Ok(thread)) = thread else { return Err(NotBegun::Late) };
         // The work continues if its caller disconnects, and occupies its thread until it ends.
-        let done = blocking::spawn(move || {
+        let done = spawn_blocking(move || {
             let _thread = thread;
             work();
         });

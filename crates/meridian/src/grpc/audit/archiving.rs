@@ -1,6 +1,5 @@
 //! Moving closed days of the log to a directory of this machine.
 
-use crate::blocking;
 use crate::grpc::recording::Recording;
 use crate::node::audit::RegionAudit;
 use kms_audit::{ArchiveError, Day, Elements, Member, SignedArchiveNote};
@@ -8,6 +7,7 @@ use kms_proto::cluster::v1 as pb;
 use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::mpsc::Sender;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -45,7 +45,7 @@ impl Move {
         shutdown: CancellationToken,
     ) {
         let progress = messages.clone();
-        let moved = blocking::spawn(move || {
+        let moved = spawn_blocking(move || {
             let continues = || !progress.is_closed() && !shutdown.is_cancelled();
             let copied = |day: Day| {
                 let message = pb::ArchiveAuditProgress { copied_day: day.to_string(), archived: None };

@@ -1,6 +1,5 @@
 //! One read of the audit log: from files to pages, off the async threads.
 
-use crate::blocking;
 use crate::node::audit::RegionAudit;
 use kms_audit::{Cursor, Filter, Found, Page, PageBounds, Search, tail_while};
 use kms_proto::cluster::v1 as pb;
@@ -8,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -191,5 +191,5 @@ async fn read(mut search: Search, bounds: PageBounds) -> io::Result<(Search, Pag
 }
 
 async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
-    blocking::spawn(work).await.map_err(io::Error::other)?
+    spawn_blocking(work).await.map_err(io::Error::other)?
 }

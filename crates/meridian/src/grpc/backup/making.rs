@@ -1,6 +1,5 @@
 //! Sends a backup to an operator while it is written.
 
-use crate::blocking;
 use crate::grpc::recording::Recording;
 use crate::grpc::status;
 use crate::node::backup_file::{BackupError, Snapshot};
@@ -13,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ pub(super) async fn run(
     let (node, sender) = (Arc::clone(&handles), parts.clone());
     // Off the async threads: unwrapping and encrypting all keys takes seconds.
     let runtime = Handle::current();
-    let making = blocking::spawn(move || {
+    let making = spawn_blocking(move || {
         runtime.block_on(async {
             let mut file = File { handles: &node, parts: &sender, shutdown, data: Vec::new(), keys: 0, total: 0 };
             file.write(&recipient).await

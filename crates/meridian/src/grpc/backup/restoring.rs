@@ -1,7 +1,6 @@
 //! Keys, users, roles and residency rules that return from a backup.
 
 use super::messages::{self, Content};
-use crate::blocking;
 use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
@@ -14,6 +13,7 @@ use kms_types::KeyId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 use tonic::Status;
 
 /// Longest wait for the newest control state.
@@ -40,7 +40,7 @@ pub(super) async fn restore(
 ) -> Result<pb::RestoreKeysResponse, Status> {
     // Off the async threads: opening the material of all keys takes a while.
     let runtime = Handle::current();
-    let restoring = blocking::spawn(move || {
+    let restoring = spawn_blocking(move || {
         runtime.block_on(async {
             let restore = handles.service.restore_from(terms(&handles, &request).await?);
             let restored = restore_content(&restore, &request, &Content::of(&request)?, &details).await;

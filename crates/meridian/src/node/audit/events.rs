@@ -12,7 +12,6 @@ mod rotations;
 mod shared;
 
 use super::deleted_keys::{DeletedKey, deleted_keys};
-use crate::blocking;
 use crate::error::NodeError;
 use crate::node::beat;
 use crate::node::handles::Handles;
@@ -28,6 +27,7 @@ use shared::Shared;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use changes::RecordedTo;
@@ -82,7 +82,7 @@ impl Events {
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let changes = Changes::new(self.store.as_ref(), self.recorded_to.clone());
         let (store, service) = (Arc::clone(&self.store), Arc::clone(&self.handles.service));
-        let keys = blocking::spawn(move || keys_to_compare(store.as_ref(), service.published())).await;
+        let keys = spawn_blocking(move || keys_to_compare(store.as_ref(), service.published())).await;
         let (mut waiting, mut changes) =
             match keys.map_err(anyhow::Error::from).flatten().and_then(|keys| Ok((keys, changes?))) {
                 Ok(both) => both,
@@ -148,7 +148,7 @@ impl Events {
             return;
         }
         let store = Arc::clone(&self.store);
-        let kept = blocking::spawn(move || {
+        let kept = spawn_blocking(move || {
             batches.into_iter().try_for_each(|(keyspace, batch)| store.write(keyspace, batch))?;
             store.barrier()
         });
@@ -344,7 +344,7 @@ impl Events {
             }
             Ok(false)
         };
-        blocking::spawn(search).await?
+        spawn_blocking(search).await?
     }
 }
 

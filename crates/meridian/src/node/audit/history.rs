@@ -1,7 +1,6 @@
 //! Looks up recorded events for CloudTrail's `LookupEvents`, off the async threads.
 
 use super::RegionAudit;
-use crate::blocking;
 use kms_audit::{HistoryPage, HistoryQuery, look_up};
 use kms_aws::{EventHistory, HistoryFault};
 use kms_service::PortFuture;
@@ -11,6 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::task::spawn_blocking;
 
 /// Look-ups at one time. Requests wait for the disk that they read.
 const LOOKUPS_MAX: usize = 4;
@@ -66,7 +66,7 @@ impl EventHistory for RecordedEvents {
             let place = tokio::time::timeout(self.patience, self.places.take(query.account)).await;
             let Ok(Some(place)) = place else { return Err(HistoryFault::Busy) };
             let (log, deadline) = (Arc::clone(&self.log), Instant::now() + self.patience);
-            let found = blocking::spawn(move || {
+            let found = spawn_blocking(move || {
                 let page = look_up(&log.files()?, &query, &|| Instant::now() < deadline);
                 drop(place);
                 page

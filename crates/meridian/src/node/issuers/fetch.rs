@@ -1,7 +1,6 @@
 //! Fetches the JWK set of an identity provider over HTTPS (OpenID Connect Discovery 1.0 §4). Only node.toml and the
 //! provider's own discovery document name addresses; a token never does. Redirects are not followed.
 
-use crate::blocking;
 use crate::config::KeyFetch;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
+use tokio::task::spawn_blocking;
 use tokio_rustls::TlsConnector;
 
 /// Longest answer, in bytes. A key with its certificate has about 2 KiB.
@@ -36,7 +36,7 @@ pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<S
     let fetching = async {
         let authorities = source.authorities.clone();
         let tls =
-            TlsConnector::from(Arc::new(blocking::spawn(move || kms_tls::web_client_config(&authorities)).await??));
+            TlsConnector::from(Arc::new(spawn_blocking(move || kms_tls::web_client_config(&authorities)).await??));
         let url = match &source.keys_url {
             Some(url) => url.clone(),
             None => discover(&tls, issuer).await?,

@@ -1,6 +1,5 @@
 //! The part of `drill restore` that returns the Region's single-Region keys from its backup folder.
 
-use crate::blocking;
 use crate::cli::bench::node::Node;
 use crate::cli::client::within;
 use crate::cli::cluster::ClusterArgs;
@@ -15,6 +14,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use tokio::task::spawn_blocking;
 
 /// Most keys with which the drill tries to encrypt. It compares the state and material of all.
 const SAMPLES_MAX: usize = 20;
@@ -69,7 +69,7 @@ impl Folder {
     async fn run(&self, arguments: Vec<OsString>) -> Result<(), String> {
         let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
         command.arg("restore").arg(&self.directory).arg("--identity").arg(&self.identity).args(arguments);
-        let ended = blocking::spawn(move || command.stdin(Stdio::null()).output()).await;
+        let ended = spawn_blocking(move || command.stdin(Stdio::null()).output()).await;
         let ended = ended.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
         let errors = String::from_utf8_lossy(&ended.stderr);
         let reason = errors.lines().next_back().unwrap_or_default().trim_start_matches("meridian: ");

@@ -4,7 +4,6 @@
 //! signs the present log from there on. A log that was changed while the store stayed is another matter: the store
 //! remembers what this log was signed with, and the Region does not start on a log that lacks it.
 
-use crate::blocking;
 use crate::error::NodeError;
 use crate::node::handles::Handles;
 use kms_audit::{Head, RecordHash, ServiceEvent};
@@ -16,6 +15,7 @@ use kms_service::ControlLog as _;
 use kms_store::{Keyspace, Store};
 use kms_types::RegionName;
 use std::sync::Arc;
+use tokio::task::spawn_blocking;
 
 /// Row of [`Keyspace::Node`]: how the log began (1 byte), then sequence and hash (40 bytes) of each record that it was
 /// signed at.
@@ -121,7 +121,7 @@ impl OwnLog {
             self.signed.remove(oldest);
         }
         let (store, row) = (Arc::clone(&self.store), encode(self.beginning, &self.signed));
-        blocking::spawn(move || write(store.as_ref(), &row)).await?
+        spawn_blocking(move || write(store.as_ref(), &row)).await?
     }
 
     /// Declares that the log which the control log has checkpoints of is gone, if it is. What fails is tried again at
@@ -171,7 +171,7 @@ impl OwnLog {
 
     async fn is_in_log(&self, handles: &Handles, wanted: AuditHead) -> anyhow::Result<bool> {
         let files = handles.audit.files()?;
-        let found = blocking::spawn(move || files.record(wanted.sequence)).await??;
+        let found = spawn_blocking(move || files.record(wanted.sequence)).await??;
         Ok(found.is_some_and(|found| *found.hash.as_bytes() == wanted.hash))
     }
 

@@ -5,7 +5,6 @@
 //! that it names.
 
 use super::Events;
-use crate::blocking;
 use futures::future::join_all;
 use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Search, ServiceEvent};
 use kms_core::control::JournalEntry;
@@ -13,6 +12,7 @@ use kms_store::{Keyspace, Store};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::task::spawn_blocking;
 
 /// Row with the index of the last recorded change of this Region, 8 bytes, big endian.
 const RECORDED_KEY: &[u8] = b"audited/control";
@@ -96,12 +96,12 @@ impl Events {
         let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
         let files = self.handles.audit.files()?;
         let search = move || Search::new(files, filter).map(|found| Ok(found?.event.event_id)).collect();
-        blocking::spawn(search).await?
+        spawn_blocking(search).await?
     }
 
     async fn note(&self, index: u64) -> anyhow::Result<()> {
         let store = Arc::clone(&self.store);
-        let noted = blocking::spawn(move || store.put_durably(Keyspace::Node, RECORDED_KEY, &index.to_be_bytes()));
+        let noted = spawn_blocking(move || store.put_durably(Keyspace::Node, RECORDED_KEY, &index.to_be_bytes()));
         Ok(noted.await??)
     }
 }
