@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 20] = [
+const OURS: [(&str, &[&str]); 21] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -30,7 +30,7 @@ const OURS: [(&str, &[&str]); 20] = [
     ("kms-aws", &["kms-audit", "kms-figures", "kms-service", "kms-types"]),
     ("kms-control", &["kms-core", "kms-proto", "kms-service", "kms-store", "kms-types"]),
     (
-        "meridian",
+        "kms-node",
         &[
             "kms-audit",
             "kms-aws",
@@ -40,6 +40,25 @@ const OURS: [(&str, &[&str]); 20] = [
             "kms-figures",
             "kms-files",
             "kms-http",
+            "kms-policy",
+            "kms-proto",
+            "kms-service",
+            "kms-store",
+            "kms-tls",
+            "kms-types",
+        ],
+    ),
+    (
+        "meridian",
+        &[
+            "kms-audit",
+            "kms-aws",
+            "kms-control",
+            "kms-core",
+            "kms-crypto",
+            "kms-files",
+            "kms-http",
+            "kms-node",
             "kms-policy",
             "kms-proto",
             "kms-service",
@@ -69,25 +88,28 @@ const OURS_IN_TESTS: [(&str, &[&str]); 5] = [
 const OWNERS: [(&str, &[&str]); 19] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
-    ("rustls", &["kms-tls", "meridian", "meridian-tests"]),
-    ("tokio-rustls", &["kms-tls", "meridian", "meridian-tests"]),
+    ("rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("tokio-rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
     ("rcgen", &["kms-enclave-sim", "kms-tls", "meridian"]),
     ("rustls-webpki", &["kms-attestation"]),
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
-    ("hyper", &["kms-http", "meridian", "meridian-tests"]),
+    ("hyper", &["kms-http", "kms-node", "meridian", "meridian-tests"]),
     ("clap", &["meridian"]),
-    ("prometheus", &["meridian"]),
-    ("opentelemetry", &["meridian"]),
-    ("toml", &["kms-files", "meridian"]),
-    ("tonic", &["kms-control", "kms-proto", "kms-tls", "meridian", "meridian-tests"]),
+    ("prometheus", &["kms-node"]),
+    ("opentelemetry", &["kms-node"]),
+    ("toml", &["kms-files", "kms-node", "meridian"]),
+    ("tonic", &["kms-control", "kms-proto", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
     // JSON occurs in AWS's protocol, policy documents, audit records, keys of identity providers and the output of
     // commands.
-    ("serde_json", &["kms-audit", "kms-aws", "kms-policy", "kms-web-identity", "meridian", "meridian-tests"]),
+    (
+        "serde_json",
+        &["kms-audit", "kms-aws", "kms-policy", "kms-web-identity", "kms-node", "meridian", "meridian-tests"],
+    ),
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
-    ("anyhow", &["meridian", "meridian-tests"]),
+    ("anyhow", &["kms-node", "meridian", "meridian-tests"]),
 ];
 
 /// Libraries that a crate must not import, not even through a feature: those that log, serialise, wait or read a clock.
@@ -213,7 +235,7 @@ fn names(after: &str) -> Vec<&str> {
     names
 }
 
-/// Returns the parts of the binary that a source file names. `node.rs` assembles a node from the files in `node/` and
+/// Returns the parts of the node that a source file names. `node.rs` assembles a node from the files in `node/` and
 /// from `grpc`, which work with each other's parts but not with the whole; so it is a part of its own.
 fn parts_named_in(text: &str, source: &Path) -> BTreeSet<String> {
     let identifier = |name: &str| name.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
@@ -233,8 +255,8 @@ fn parts_named_in(text: &str, source: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_parts_of_the_binary_form_no_circle() {
-    let source = root().join("crates/meridian/src");
+fn the_parts_of_the_node_form_no_circle() {
+    let source = root().join("crates/kms-node/src");
     let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (path, text) in sources() {
         let Ok(path) = path.strip_prefix(&source) else { continue };

@@ -23,12 +23,12 @@ mod supervisor;
 #[cfg(test)]
 mod tests;
 
-use crate::config::OidcIssuer;
 use crate::exit::Failure;
 use crate::output;
 use chaos_socket::{Call, ChaosReply, ChaosRequest};
 use configurations::Configurations;
 use data_dir::DataDir;
+use kms_node::config::OidcIssuer;
 use kms_types::RegionName;
 use links::Links;
 use ports::Reservation;

@@ -1,6 +1,6 @@
 //! Exit codes: what a script can rely on.
 
-use crate::error::FaultKind;
+use kms_node::error::FaultKind;
 use std::fmt;
 use std::process::ExitCode;
 

@@ -1,4 +1,4 @@
-//! The review of a store after a start, in the order of `meridian/src/node/review.rs`, and the operator's decision about
+//! The review of a store after a start, in the order of `kms-node/src/node/review.rs`, and the operator's decision about
 //! the dates that it holds.
 
 use super::World;

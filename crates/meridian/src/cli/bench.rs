@@ -10,16 +10,16 @@ mod signature;
 
 use super::cluster::{length_of_time, none_running, principal_files};
 use super::signals;
-use crate::config::NodeConfig;
 use crate::dev::ports::DEFAULT_BASE;
 use crate::dev::runtime_file::{self, RuntimeFile};
 use crate::exit::Failure;
-use crate::hardening;
 use crate::output::{self, Format};
 use baseline::Baselines;
 use clap::{Args, value_parser};
 use client::{Call, Operation, Protocol};
 use futures::FutureExt as _;
+use kms_node::config::NodeConfig;
+use kms_node::hardening;
 use kms_tls::{ClientTls, Credentials};
 use load::{Load, Pace, Tally};
 use node::Node;

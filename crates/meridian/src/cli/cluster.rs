@@ -1,6 +1,5 @@
 //! Finding the cluster that a command is about: a development cluster by its port, or any other by its cluster file.
 
-use crate::config::parse_duration;
 use crate::dev::ports::DEFAULT_BASE;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
@@ -8,6 +7,7 @@ use anyhow::Context as _;
 use clap::Args;
 use kms_files::files;
 use kms_files::text_file;
+use kms_node::config::parse_duration;
 use kms_tls::TlsFiles;
 use kms_types::{ClusterId, RegionName};
 use serde::{Deserialize, Serialize};

@@ -2,16 +2,16 @@
 
 use super::region::accept_copied_cluster;
 use super::signals;
-use crate::config::{
-    IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, load_principals, parse_duration,
-    parse_quota,
-};
 use crate::dev::ports::{DEFAULT_BASE, REGIONS_MAX};
 use crate::dev::{self, DevOptions, Requests, runtime_file};
 use crate::exit::Failure;
-use crate::logging;
 use crate::output;
 use clap::{Args, Subcommand};
+use kms_node::config::{
+    IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, load_principals, parse_duration,
+    parse_quota,
+};
+use kms_node::logging;
 use kms_types::{DayLength, RegionName};
 use std::path::PathBuf;
 use tokio::time::Instant;

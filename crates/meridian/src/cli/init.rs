@@ -2,7 +2,6 @@
 
 use super::cluster::{ClusterEndpoint, ClusterFile};
 use super::node_directory::{NodeDirectories, NodeSettings, region_and_host, systemd};
-use crate::config::{Peer, quote};
 use crate::exit::Failure;
 use crate::output;
 use crate::partition::partition_for;
@@ -11,6 +10,7 @@ use base64::Engine as _;
 use clap::Args;
 use kms_core::control::RegionRole;
 use kms_files::files;
+use kms_node::config::{Peer, quote};
 use kms_tls::pki::{self, Authority};
 use kms_types::{AccountId, ClusterId, Partition, RegionName};
 use std::path::{Path, PathBuf};

@@ -1,13 +1,13 @@
 //! `meridian node`: runs one Region in this process.
 
 use super::signals;
-use crate::config::{LogConfig, LogFormat, NodeConfig, Written};
 use crate::exit::{Reported, exit_of};
-use crate::logging::Log;
-use crate::node::reload::Reload;
 use crate::output;
-use crate::{hardening, listen, node};
 use clap::Args;
+use kms_node::config::{LogConfig, LogFormat, NodeConfig, Written};
+use kms_node::logging::Log;
+use kms_node::node::reload::Reload;
+use kms_node::{hardening, listen, node};
 use kms_types::with_causes;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;

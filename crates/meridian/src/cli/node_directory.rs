@@ -2,9 +2,9 @@
 
 pub(super) mod systemd;
 
-use crate::config::{self, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
 use clap::Args;
 use kms_files::files;
+use kms_node::config::{self, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
 use kms_tls::pki::{self, Authority};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};

@@ -1,11 +1,11 @@
 //! Statements that Regions sign, as saved reports hold them, and the public keys that verify them.
 
 use super::client::{Client, within};
-use crate::signatures::RegionKeys;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kms_audit::{Signature, SigningKeyId};
 use kms_crypto::SigningPublicKey;
+use kms_node::signatures::RegionKeys;
 use kms_proto::cluster::v1::ListSigningKeysRequest;
 use kms_types::RegionName;
 use serde::{Deserialize, Serialize};

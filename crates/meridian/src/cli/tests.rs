@@ -2,13 +2,13 @@
 
 use super::cluster::ClusterFile;
 use super::*;
-use crate::config::{ConfigError, NodeConfig, Problem, read_root_key};
 use crate::exit::{Exit, Failure, exit_of};
 use anyhow::Context as _;
 use clap::CommandFactory as _;
 use kms_audit::{Damage, OpenError};
 use kms_control::ControlError;
 use kms_core::control::RegionRole;
+use kms_node::config::{ConfigError, NodeConfig, Problem, read_root_key};
 use kms_proto::FormatError;
 use kms_store::{Corruption, StoreError};
 use kms_types::with_causes;
@@ -187,7 +187,7 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
         let roles: Vec<RegionRole> = config.peers.iter().map(|peer| peer.role).collect();
         assert_eq!(roles, [RegionRole::Full, RegionRole::Full, RegionRole::Witness]);
         assert_eq!(config.peers.last().map(|peer| peer.address.as_str()), Some("[::1]:8720"));
-        assert_eq!(crate::node::check(&config).unwrap().warnings, [""; 0]);
+        assert_eq!(kms_node::node::check(&config).unwrap().warnings, [""; 0]);
         assert!(!out.join(region).join("ca-key.pem").exists(), "the authority's key stays where it was made");
     }
     let keys: Vec<_> = ["us-east-1", "eu-west-1"].map(|r| read_root_key(&out.join(r).join("root.key")).unwrap()).into();

@@ -2,9 +2,9 @@
 //!
 //! They are beside the Regions' directories, so that they outlive a lost disk and a replaced node.
 
-use crate::node::system::SystemEntropy;
 use kms_crypto::BackupIdentity;
 use kms_files::files;
+use kms_node::node::system::SystemEntropy;
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
 

@@ -1,8 +1,8 @@
 //! What `meridian dev` prints when the cluster is ready.
 
 use super::runtime_file::RuntimeFile;
-use crate::config::load_principals;
 use crate::output;
+use kms_node::config::load_principals;
 use std::time::Duration;
 
 /// Prints endpoints, credentials, and what to try.

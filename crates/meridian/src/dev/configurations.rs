@@ -6,12 +6,12 @@ use super::links::Links;
 use super::ports::{self, RegionPorts};
 use super::runtime_file::{self, RegionEndpoints, RuntimeFile};
 use super::supervisor::Plan;
-use crate::config::{
+use anyhow::Context as _;
+use kms_files::files;
+use kms_node::config::{
     NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots, load_principals,
     raft_timing_ms, with_peers,
 };
-use anyhow::Context as _;
-use kms_files::files;
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
 

@@ -1,12 +1,12 @@
 //! The directory of a development cluster: marker, certificates, root keys, principals; kept and reused, or temporary.
 
 use super::marker::{self, MARKER, Marker};
-use crate::config::{self, NodeTemplate};
-use crate::node::removal::MARKER as REMOVED;
 use crate::partition::partition_for;
 use anyhow::Context as _;
 use kms_core::control::RegionRole;
 use kms_files::files;
+use kms_node::config::{self, NodeTemplate};
+use kms_node::node::removal::MARKER as REMOVED;
 use kms_tls::pki::{self, Authority, Issued, PkiError};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::fs::File;

@@ -7,7 +7,6 @@
 
 use super::scope;
 use super::supervisor::{ProcessState, Route};
-use crate::listen::{self, Door, Guarded, Patience};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::header::{HOST, HeaderValue};
@@ -20,6 +19,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kms_aws::WireError;
 use kms_http::HeaderNames;
+use kms_node::listen::{self, Door, Guarded, Patience};
 use kms_service::RequestId;
 use std::net::SocketAddr;
 use std::sync::Arc;

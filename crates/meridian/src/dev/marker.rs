@@ -2,10 +2,10 @@
 //! lock keeps two `meridian dev` from running there.
 
 use super::data_dir::DevMember;
-use crate::config::{ConfigError, Problem};
 use anyhow::{Context as _, bail};
 use kms_core::control::RegionRole;
 use kms_files::files;
+use kms_node::config::{ConfigError, Problem};
 use kms_types::{Partition, RegionName};
 use rustix::fs::FlockOperation;
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,8 @@
 //! How other commands find a running development cluster: a small file per base port, and the control socket beside.
 
-use crate::config::runtime_directory;
 use anyhow::{Context as _, bail, ensure};
 use kms_files::files;
+use kms_node::config::runtime_directory;
 use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};

@@ -3,9 +3,9 @@
 use super::chaos_socket::RegionStatus;
 use super::data_dir::DataDir;
 use super::ports::RegionPorts;
-use crate::node::removal::MARKER as REMOVED;
 use crate::output;
 use anyhow::{Context as _, bail};
+use kms_node::node::removal::MARKER as REMOVED;
 use kms_types::RegionName;
 use rustix::fd::OwnedFd;
 use rustix::process::{Pid, PidfdFlags, Signal};

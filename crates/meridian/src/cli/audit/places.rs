@@ -1,6 +1,5 @@
 //! Finds the logs, and the evidence about them besides their files.
 
-use crate::checkpoint_copy::CheckpointCopy;
 use crate::cli::cluster::none_running;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
@@ -10,6 +9,7 @@ use kms_audit::{
     Day, DeclaredBreak, DiskVolume, Filter, LogFiles, LogName, SignedArchiveNote, SignedCheckpoint, Start,
     archive_notes, ended_by, tail,
 };
+use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_types::{ClusterId, RegionName};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -216,7 +216,7 @@ fn no_copy(directory: &Path) -> Failure {
     Failure::unavailable(format!(
         "{} has no {}, which names the cluster and its keys; copy it from a Region, or give --cluster-id",
         directory.display(),
-        crate::checkpoint_copy::FILE
+        kms_node::checkpoint_copy::FILE
     ))
 }
 

@@ -3,14 +3,14 @@
 use super::places::Logs;
 use super::records;
 use super::verify;
-use crate::checkpoint_copy::Journal;
 use crate::exit::Failure;
 use crate::output::{self, Format};
-use crate::signatures::RegionKeys;
 use kms_audit::{
     APPLY_CONTROL_CHANGE, Checkpoint, ClusterEvidence, ControlFacts, KeyUses, Obligation, RegionLog, SignedCheckpoint,
     reconcile,
 };
+use kms_node::checkpoint_copy::Journal;
+use kms_node::signatures::RegionKeys;
 use kms_types::{KeyId, KeyRef, RegionName};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};

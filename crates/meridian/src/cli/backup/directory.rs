@@ -62,9 +62,9 @@ fn is_backup_of(region: &RegionName, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::system::SystemEntropy;
     use kms_core::backup::BackupOrigin;
     use kms_crypto::{BackupIdentity, BackupSealer};
+    use kms_node::node::system::SystemEntropy;
     use kms_proto::backup_codec::{BackupHeader, encode_header};
     use kms_types::ClusterId;
 

@@ -1,10 +1,10 @@
 //! `meridian backup keygen`.
 
-use crate::node::system::SystemEntropy;
 use crate::output;
 use anyhow::Context as _;
 use kms_crypto::BackupIdentity;
 use kms_files::files;
+use kms_node::node::system::SystemEntropy;
 use std::path::Path;
 
 /// File of the private key.

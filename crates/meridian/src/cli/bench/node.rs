@@ -2,7 +2,6 @@
 
 use super::client::{AwsClient, Call, Http, PATIENCE, Protocol, Server, within};
 use super::signature::Signer;
-use crate::config::{NodeConfig, load_principals};
 use crate::exit::Failure;
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -10,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::Request;
+use kms_node::config::{NodeConfig, load_principals};
 use kms_tls::{ClientTls, api_client_config};
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Renewal and `node --check` with the cluster's own authority and with a company's.
 
 use super::*;
-use crate::config::NodeConfig;
+use kms_node::config::NodeConfig;
 use kms_types::with_causes;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, DnValue, IsCa, Issuer, KeyPair, SanType};
@@ -49,7 +49,7 @@ impl Written {
     /// Returns the warnings, or the mistakes.
     fn check(&self, region: &str) -> Result<Vec<String>, String> {
         let config = NodeConfig::load(&self.path(region).join("node.toml")).unwrap();
-        crate::node::check(&config).map(|checked| checked.warnings).map_err(|error| error.to_string())
+        kms_node::node::check(&config).map(|checked| checked.warnings).map_err(|error| error.to_string())
     }
 
     /// Makes the nodes trust these certificates.

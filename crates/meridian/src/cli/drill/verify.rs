@@ -1,13 +1,13 @@
 //! `drill verify`: checks the signature of a saved report, without a running Region.
 
 use super::report::{PAGE, REPORT, SIGNATURE, SavedSignature};
-use crate::checkpoint_copy::CheckpointCopy;
 use crate::cli::cluster::{ClusterArgs, none_running};
 use crate::cli::describe::time;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::Verifier as _;
+use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_proto::control_codec::{DRILL_LABEL, DrillStatement, decode_drill_statement};
 use serde::Deserialize;
 use serde_json::json;
@@ -119,7 +119,7 @@ fn public_keys(directory: &Path) -> anyhow::Result<CheckpointCopy> {
             None => found = Some(copy),
         }
     }
-    let file = crate::checkpoint_copy::FILE;
+    let file = kms_node::checkpoint_copy::FILE;
     found.ok_or_else(|| {
         let directory = directory.display();
         Failure::unavailable(format!("there is no {file} in {directory}, which has the Regions' public keys")).into()

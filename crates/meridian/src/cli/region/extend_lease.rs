@@ -2,10 +2,10 @@
 
 use crate::cli::client::{Client, within};
 use crate::cli::describe::time;
-use crate::config::parse_duration;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_core::lease::EXTENSION_MAX;
+use kms_node::config::parse_duration;
 use kms_proto::cluster::v1::ExtendLeaseRequest;
 use serde_json::json;
 

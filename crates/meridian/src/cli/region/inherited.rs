@@ -5,10 +5,10 @@
 
 use super::node_file::NodeFile;
 use crate::cli::client::{Client, failure};
-use crate::config::Setting;
 use crate::exit::Failure;
 use crate::output;
 use futures::future::join_all;
+use kms_node::config::Setting;
 use kms_proto::cluster::v1::{ListMembersResponse, ListSettingsRequest, MemberStatus, NodeSetting};
 use kms_types::RegionName;
 use std::collections::BTreeSet;

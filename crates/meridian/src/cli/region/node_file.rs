@@ -2,12 +2,12 @@
 
 use super::inherited::Inherited;
 use crate::cli::node_directory::{NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
-use crate::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
 use crate::exit::Failure;
 use anyhow::Context as _;
 use clap::Args;
 use kms_core::orders::host_and_port;
 use kms_files::{files, text_file};
+use kms_node::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};

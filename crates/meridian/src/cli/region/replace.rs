@@ -10,11 +10,11 @@ use crate::cli::confirm::confirm;
 use crate::cli::describe::time;
 use crate::cli::fault_tolerance::{Change, MayLose};
 use crate::cli::loss::PlannedLoss;
-use crate::config::Peer;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_core::control::FormatLevel;
 use kms_core::orders::{self, Asked, Obstacle, Order};
+use kms_node::config::Peer;
 use kms_proto::cluster::v1::{
     AddMemberRequest, Departure, ListMembersResponse, MemberStatus, ReplaceMemberRequest, StatusRequest,
 };

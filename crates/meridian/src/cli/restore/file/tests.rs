@@ -1,10 +1,10 @@
 //! Claims about damaged backup files: each message names the damage and its place.
 
 use super::*;
-use crate::node::system::SystemEntropy;
 use kms_core::backup::BackupOrigin;
 use kms_core::regional::{KeyRecord, Lifecycle, LocalMaterial};
 use kms_crypto::BackupSealer;
+use kms_node::node::system::SystemEntropy;
 use kms_proto::backup_codec::{encode_end, encode_header, encode_key};
 use kms_types::{AccountId, ClusterId, KeyId, KeySpec, KeyUsage, NameEpoch, Origin, RegionName, Timestamp};
 use std::sync::Arc;

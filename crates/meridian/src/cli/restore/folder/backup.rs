@@ -3,11 +3,11 @@
 use super::contents::{Contents, GenerationEnd};
 use crate::cli::restore::survey::Survey;
 use crate::exit::Failure;
-use crate::node::system::SystemEntropy;
 use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::backup_folder::missing_in;
 use kms_core::regional::RegionalState;
 use kms_crypto::{BackupIdentity, BackupSealer, KeyMaterial};
+use kms_node::node::system::SystemEntropy;
 use kms_proto::backup_codec::{BackupEnd, encode_end, encode_header, encode_key, encode_shared};
 use kms_proto::control_codec::row_to_change;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 
 use crate::cli::restore::file::BackupFile;
 use crate::exit::Failure;
-use crate::node::backup_folder::changes_file::Position;
 use kms_crypto::{BackupIdentity, BackupOpener, BackupRecord, KeyMaterial};
+use kms_node::node::backup_folder::changes_file::Position;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, decode_end};
 use kms_proto::folder_codec::{FolderChange, decode_change};
 use kms_types::Timestamp;
@@ -89,9 +89,9 @@ impl<R: Read> ChangesFile<R> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::system::SystemEntropy;
     use kms_core::backup::BackupOrigin;
     use kms_crypto::BackupSealer;
+    use kms_node::node::system::SystemEntropy;
     use kms_proto::backup_codec::{encode_end, encode_header};
     use kms_proto::folder_codec::encode_change;
     use kms_types::{ClusterId, RegionName};

@@ -3,11 +3,11 @@
 use super::changes::{ChangesFile, Signed};
 use crate::cli::restore::file::{BackupFile, Next};
 use crate::exit::{Exit, Failure};
-use crate::node::backup_folder::files::{FolderFile, Generation, Kind, RegionFiles};
 use kms_core::backup_folder::{Fold, absorb_key_set};
 use kms_core::control::ControlState;
 use kms_core::regional::{RegionalChange, RegionalState};
 use kms_crypto::{BackupIdentity, KeyMaterial};
+use kms_node::node::backup_folder::files::{FolderFile, Generation, Kind, RegionFiles};
 use kms_proto::control_codec::change_to_row;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};

@@ -1,0 +1,291 @@
+//! `witnesses.jsonl` beside a Region's audit log: everything needed to check the logs of all Regions offline. It has
+//! the cluster's name, the public signing keys, the checkpoints that this Region knows, and which Region made which
+//! change of the control log. Each Region keeps such a copy, so that none can rewrite its log together with all copies
+//! of its checkpoints. Version 3 adds declared breaks of logs and is written only when there are some; version 1 had no
+//! changes.
+
+mod breaks;
+
+use crate::signatures::RegionKeys;
+use anyhow::Context as _;
+use kms_audit::{DeclaredBreak, LogName, SignedCheckpoint};
+use kms_core::control::{ControlState, JOURNAL_MAX};
+use kms_crypto::SigningPublicKey;
+use kms_files::files;
+use kms_types::{ClusterId, RegionName};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// Name of the file. Released versions read and write it, so it stays.
+pub const FILE: &str = "witnesses.jsonl";
+const VERSION: u64 = 3;
+const VERSION_WITHOUT_BREAKS: u64 = 2;
+const VERSION_WITHOUT_CHANGES: u64 = 1;
+/// Longest file that is read, in bytes: 64 Regions with all their keys and checkpoints fit many times over.
+const BYTES_MAX: u64 = 16 << 20;
+
+/// The contents of the file.
+#[derive(Clone, Debug)]
+pub struct CheckpointCopy {
+    /// The cluster whose checkpoints these are.
+    pub cluster_id: ClusterId,
+    /// Public signing keys, former ones included.
+    pub keys: Vec<(RegionName, SigningPublicKey)>,
+    /// Checkpoints of all Regions' logs.
+    pub checkpoints: Vec<SignedCheckpoint>,
+    /// Declared breaks of all Regions' logs.
+    pub breaks: Vec<DeclaredBreak>,
+    /// Breaks that another copy lacks although it has later changes. They are not accepted.
+    pub disputed_breaks: Vec<DeclaredBreak>,
+    /// The changes of the control log.
+    pub journal: Journal,
+}
+
+/// Changes of a part of the control log.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Journal {
+    /// All changes from this index on are here.
+    pub from: u64,
+    /// And up to this one.
+    pub to: u64,
+    /// Index and Region.
+    pub changes: BTreeSet<(u64, RegionName)>,
+}
+
+impl Journal {
+    /// Creates the journal of a control state with all entries up to `applied`.
+    pub(crate) fn of(state: &ControlState, applied: u64) -> Self {
+        let changes: BTreeSet<_> = state.journal().map(|entry| (entry.index, entry.region.clone())).collect();
+        let is_full = changes.len() >= JOURNAL_MAX;
+        let from = changes.first().filter(|_| is_full).map_or(0, |(index, _)| *index);
+        Self { from, to: applied, changes }
+    }
+
+    /// Adds the changes of another copy. The result begins where both copies are complete.
+    fn merge(&mut self, other: Self) {
+        let from = self.from.max(other.from);
+        let to = self.to.max(other.to);
+        self.changes.extend(other.changes);
+        self.changes.retain(|(index, _)| *index >= from);
+        (self.from, self.to) = (from, to);
+    }
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct Head {
+    version: u64,
+    cluster: String,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Key {
+    signing_key_of: String,
+    public_key: String,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Part {
+    changes_from: u64,
+    changes_to: u64,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Change {
+    change: u64,
+    made_by: String,
+}
+
+impl CheckpointCopy {
+    /// Creates an empty copy.
+    pub fn new(cluster_id: ClusterId) -> Self {
+        let (keys, checkpoints, journal) = Default::default();
+        Self { cluster_id, keys, checkpoints, breaks: Vec::new(), disputed_breaks: Vec::new(), journal }
+    }
+
+    /// Writes the file, whole or not at all.
+    ///
+    /// # Errors
+    /// Fails when the disk does.
+    pub fn write(&self, directory: &Path) -> anyhow::Result<()> {
+        let version = if self.breaks.is_empty() { VERSION_WITHOUT_BREAKS } else { VERSION };
+        let mut text = serde_json::to_string(&Head { version, cluster: self.cluster_id.to_string() })?;
+        text.push('\n');
+        for (region, key) in &self.keys {
+            let line = Key { signing_key_of: region.to_string(), public_key: hex::encode(key.as_bytes()) };
+            text.push_str(&serde_json::to_string(&line)?);
+            text.push('\n');
+        }
+        for checkpoint in &self.checkpoints {
+            text.push_str(&checkpoint.to_line());
+            text.push('\n');
+        }
+        for declared in &self.breaks {
+            text.push_str(&breaks::to_line(declared)?);
+            text.push('\n');
+        }
+        let part = Part { changes_from: self.journal.from, changes_to: self.journal.to };
+        text.push_str(&serde_json::to_string(&part)?);
+        text.push('\n');
+        for (index, region) in &self.journal.changes {
+            text.push_str(&serde_json::to_string(&Change { change: *index, made_by: region.to_string() })?);
+            text.push('\n');
+        }
+        Ok(files::replace(&directory.join(FILE), text.as_bytes(), 0o600)?)
+    }
+
+    /// Reads the file of a directory; `None` when there is none.
+    ///
+    /// # Errors
+    /// Fails when it is not such a file.
+    pub fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
+        let path = directory.join(FILE);
+        match std::fs::metadata(&path) {
+            Ok(metadata) if metadata.len() > BYTES_MAX => anyhow::bail!("{} is too long", path.display()),
+            Ok(_) => {}
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(error).with_context(|| path.display().to_string()),
+        }
+        let text = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+        Self::parse(&text).with_context(|| format!("{} is damaged", path.display())).map(Some)
+    }
+
+    /// Adds what another copy has and this one has not.
+    pub fn merge(&mut self, other: Self) {
+        self.merge_breaks(&other);
+        self.journal.merge(other.journal);
+        self.keys.extend(other.keys.into_iter().filter(|key| !self.keys.contains(key)).collect::<Vec<_>>());
+        let news = other.checkpoints.into_iter().filter(|checkpoint| !self.checkpoints.contains(checkpoint));
+        self.checkpoints.extend(news.collect::<Vec<_>>());
+    }
+
+    /// Returns the declared breaks of one log, oldest first.
+    pub fn breaks_of(&self, log: &LogName) -> Vec<DeclaredBreak> {
+        let mut own: Vec<DeclaredBreak> = self.breaks.iter().filter(|declared| declared.log == *log).cloned().collect();
+        own.sort_by_key(|declared| declared.index);
+        own
+    }
+
+    /// Returns the keys for checking signatures.
+    pub fn verifier(&self) -> RegionKeys {
+        let mut keys = RegionKeys::default();
+        self.keys.iter().for_each(|(region, key)| keys.add(region.clone(), key.clone()));
+        keys
+    }
+
+    fn parse(text: &str) -> anyhow::Result<Self> {
+        let mut lines = text.lines();
+        let head: Head = serde_json::from_str(lines.next().unwrap_or_default())?;
+        let is_known = matches!(head.version, VERSION_WITHOUT_CHANGES | VERSION_WITHOUT_BREAKS | VERSION);
+        anyhow::ensure!(is_known, "version {} is not known here", head.version);
+        let mut read = Self::new(ClusterId::parse(&head.cluster)?);
+        for line in lines {
+            if let Ok(key) = serde_json::from_str::<Key>(line) {
+                let public = SigningPublicKey::from_bytes(&hex::decode(&key.public_key)?)?;
+                read.keys.push((RegionName::parse(&key.signing_key_of)?, public));
+            } else if let Ok(part) = serde_json::from_str::<Part>(line) {
+                (read.journal.from, read.journal.to) = (part.changes_from, part.changes_to);
+            } else if let Ok(change) = serde_json::from_str::<Change>(line) {
+                read.journal.changes.insert((change.change, RegionName::parse(&change.made_by)?));
+            } else if let Some(declared) = breaks::parse_line(&read.cluster_id, line)? {
+                read.breaks.push(declared);
+            } else {
+                read.checkpoints.push(SignedCheckpoint::parse_line(line)?);
+            }
+        }
+        Ok(read)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::signatures::RegionSigner;
+    use kms_audit::{Checkpoint, Head, LogName, RecordHash};
+    use kms_crypto::{Entropy, EntropyError, SigningKey};
+    use kms_types::Timestamp;
+    use std::sync::Arc;
+
+    #[derive(Debug)]
+    struct Same;
+
+    impl Entropy for Same {
+        fn fill(&self, dest: &mut [u8]) -> Result<(), EntropyError> {
+            dest.fill(7);
+            Ok(())
+        }
+    }
+
+    fn sample() -> CheckpointCopy {
+        let region = RegionName::parse("eu-west-1").unwrap();
+        let signer = RegionSigner::new(Arc::new(SigningKey::generate(&Same).unwrap()));
+        let checkpoint = Checkpoint {
+            log: LogName::new(ClusterId::parse("c").unwrap(), region.clone()),
+            head: Head { sequence: 3, hash: RecordHash::from_bytes([5; 32]) },
+            time: Timestamp::from_millis(9),
+            control_log_index: 4,
+        };
+        let checkpoints = vec![checkpoint.sign(&signer).unwrap()];
+        let journal = Journal { from: 2, to: 9, changes: BTreeSet::from([(4, region.clone())]) };
+        let keys = vec![(region, signer.public())];
+        CheckpointCopy { keys, checkpoints, journal, ..CheckpointCopy::new(ClusterId::parse("c").unwrap()) }
+    }
+
+    #[test]
+    fn a_copy_comes_back_from_its_file_and_its_signatures_hold() {
+        let directory = tempfile::tempdir().unwrap();
+        assert!(CheckpointCopy::read(directory.path()).unwrap().is_none());
+        let sample = sample();
+        sample.write(directory.path()).unwrap();
+        let read = CheckpointCopy::read(directory.path()).unwrap().unwrap();
+        assert_eq!((&read.keys, &read.checkpoints), (&sample.keys, &sample.checkpoints));
+        assert_eq!(read.journal, sample.journal);
+        assert_eq!(read.checkpoints[0].check(&read.verifier()), Ok(Vec::new()));
+        let mut merged = read.clone();
+        merged.merge(sample);
+        assert_eq!((merged.keys.len(), merged.checkpoints.len()), (1, 1));
+    }
+
+    #[test]
+    fn a_copy_of_the_first_version_is_read_and_has_no_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        sample().write(directory.path()).unwrap();
+        let path = directory.path().join(FILE);
+        let text = std::fs::read_to_string(&path).unwrap().replace("\"version\":2", "\"version\":1");
+        let lines: Vec<&str> = text.lines().filter(|line| !line.contains("\"change")).collect();
+        std::fs::write(&path, lines.join("\n")).unwrap();
+        let read = CheckpointCopy::read(directory.path()).unwrap().unwrap();
+        assert_eq!((read.keys.len(), read.checkpoints.len(), read.journal), (1, 1, Journal::default()));
+    }
+
+    #[test]
+    fn copies_of_the_journal_are_joined_from_where_all_of_them_are_complete() {
+        let region = RegionName::parse("eu-west-1").unwrap();
+        let of = |from, to, indices: &[u64]| Journal {
+            from,
+            to,
+            changes: indices.iter().map(|index| (*index, region.clone())).collect(),
+        };
+        let mut joined = of(0, 5, &[1, 3, 5]);
+        joined.merge(of(3, 8, &[3, 7]));
+        assert_eq!(joined, of(3, 8, &[3, 5, 7]));
+    }
+
+    #[test]
+    fn a_damaged_copy_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        sample().write(directory.path()).unwrap();
+        let path = directory.path().join(FILE);
+        let text = std::fs::read_to_string(&path).unwrap();
+        for damaged in
+            [text.replace("\"version\":2", "\"version\":4"), text.replace("sequence", "sequins"), String::new()]
+        {
+            std::fs::write(&path, damaged).unwrap();
+            CheckpointCopy::read(directory.path()).unwrap_err();
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Configuration of one node: `node.toml`, read once, turned into parsed types, all mistakes reported together.
+//!
+//! Secrets are named by file path, never by value. This is also the one place that reads the process environment.
+
+mod attestation_roots;
+mod backup_recipient;
+mod environment;
+mod node_toml;
+mod principals;
+mod private_file;
+mod problems;
+mod root_key;
+mod settings;
+mod template;
+mod token_issuers;
+mod written;
+
+pub use attestation_roots::load_attestation_roots;
+pub use backup_recipient::read_recipient;
+pub use environment::runtime_directory;
+pub use node_toml::{
+    ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
+    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, is_otlp_endpoint, parse_duration,
+    parse_quota,
+};
+pub use principals::{Principal, load_principals};
+pub use private_file::read_private_text;
+pub use problems::{ConfigError, Problem};
+pub(crate) use root_key::read_passphrase;
+pub use root_key::{RootKeyError, create_root_key, read_root_key};
+pub use settings::{Setting, Settings, file_names};
+pub use template::{NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
+pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
+pub use written::Written;
+
+#[cfg(test)]
+mod manual;
+#[cfg(test)]
+mod tests;

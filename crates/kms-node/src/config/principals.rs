@@ -1,0 +1,218 @@
+//! The principals file: access keys, certificates and the identities that they authenticate.
+
+mod fields;
+
+use super::private_file::read_private_text;
+use super::{ConfigError, Problem};
+use fields::{Field, Section};
+use kms_crypto::SecretAccessKey;
+use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
+use kms_types::{AccountId, Partition};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+/// One principal and its credentials.
+#[derive(Clone, Debug)]
+pub struct Principal {
+    /// Access key ID: 3 to 128 characters of `A-Z a-z 0-9 _ -`.
+    pub access_key: String,
+    /// The secret with which requests are signed.
+    pub secret_key: SecretAccessKey,
+    /// ARN of the user or role, for key policies and the audit log.
+    pub arn: String,
+    /// The cluster's partition. Released versions accepted ARNs of others in a cluster of the default partition.
+    pub partition: Partition,
+    /// Twelve-digit account number.
+    pub account: AccountId,
+    /// Whether it has the identity policy `AdministratorAccess`, which allows everything that the account leaves to it.
+    pub administrator: bool,
+    /// Further identity policies, in the order of the file.
+    pub policies: Vec<NamedPolicy>,
+    /// The permissions boundary, which limits what the policies allow.
+    pub boundary: Option<NamedPolicy>,
+    /// Tags, for `aws:PrincipalTag`.
+    pub tags: BTreeMap<String, String>,
+    /// SPIFFE URI of the client certificate that identifies this principal on gRPC.
+    pub certificate: Option<String>,
+}
+
+impl Principal {
+    /// Returns the identity of the principal, with the access key if it signs requests, without one if it has a
+    /// certificate.
+    pub fn identity(&self, access_key_id: Option<&str>) -> kms_service::Identity {
+        let &Self { partition, ref arn, account, administrator, .. } = self;
+        let bootstrap = kms_service::Identity::bootstrap(partition, arn, account, administrator, access_key_id);
+        let mut policies = bootstrap.policies;
+        policies.extend(self.policies.iter().cloned());
+        kms_service::Identity { policies, boundary: self.boundary.clone(), tags: self.tags.clone(), ..bootstrap }
+    }
+
+    /// Names the parts of the principal's policies that do not do what they seem to do.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for policy in self.policies.iter().chain(&self.boundary) {
+            let of_policy = policy.document.warnings().iter();
+            warnings.extend(of_policy.map(|warning| format!("{}, {}: {warning}", self.arn, policy.name)));
+        }
+        warnings
+    }
+}
+
+/// Reads the principals file. `partition` is that of the cluster, or `None` for a file that was checked before.
+///
+/// # Errors
+/// [`ConfigError`] with every mistake; a file that its group or others may read is refused.
+pub fn load_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
+    let text = read_private_text(path).map_err(|problem| ConfigError::one(path, problem))?;
+    let mut problems = Vec::new();
+    let sections = fields::read(&text, &mut problems);
+    if !problems.is_empty() {
+        return Err(ConfigError::new(path, problems));
+    }
+    let mut principals: Vec<Principal> = Vec::with_capacity(sections.len());
+    if sections.is_empty() {
+        problems.push(Problem::new("principal", "at least one [[principal]] section is needed"));
+    }
+    for (index, section) in sections.into_iter().enumerate() {
+        let key = format!("principal[{index}]");
+        let line = section.line;
+        let Some(principal) = Checker { partition, key: &key, problems: &mut problems }.principal(section) else {
+            continue;
+        };
+        if principals.iter().any(|other| other.access_key == principal.access_key) {
+            problems.push(Problem::new(format!("{key}.access_key"), "is given twice").at(line));
+        }
+        if principal.certificate.is_some() && principals.iter().any(|o| o.certificate == principal.certificate) {
+            problems.push(Problem::new(format!("{key}.certificate"), "is given twice").at(line));
+        }
+        principals.push(principal);
+    }
+    if problems.is_empty() { Ok(principals) } else { Err(ConfigError::new(path, problems)) }
+}
+
+/// Checks the fields of one section. Continues after a mistake, to report all of them.
+struct Checker<'a> {
+    partition: Option<Partition>,
+    key: &'a str,
+    problems: &'a mut Vec<Problem>,
+}
+
+impl Checker<'_> {
+    fn principal(&mut self, section: Section) -> Option<Principal> {
+        let line = section.line;
+        let policies: Vec<Option<NamedPolicy>> = section
+            .policies
+            .into_iter()
+            .enumerate()
+            .map(|(index, text)| self.policy(&format!("policies[{index}]"), text))
+            .collect();
+        let boundary = section.boundary.map(|text| self.policy("boundary", text));
+        let tags = self.tags(section.tags);
+        let key = "3 to 128 characters of A-Z a-z 0-9 _ -";
+        let access_key = self.required("access_key", line, section.access_key, is_access_key, key);
+        // In a cluster of the default partition, principals of every one are accepted: such files exist.
+        let partition = self.partition.filter(|partition| *partition != Partition::default());
+        let arn = format!("an ARN such as arn:{}:iam::111122223333:user/name", partition.unwrap_or_default());
+        let is_arn =
+            |value: &str| is_identity_arn(value) && partition.is_none_or(|own| Partition::of_arn(value) == Some(own));
+        let arn = self.required("arn", line, section.arn, is_arn, &arn);
+        let account = self.required("account", line, section.account, |v| AccountId::parse(v).is_ok(), "12 digits");
+        let certificate = section.certificate.map(|uri| {
+            let is_uri = |uri: &str| uri.starts_with("spiffe://");
+            self.required("certificate", line, Some(uri), is_uri, "a URI that starts with spiffe://")
+        });
+        let secret_key = match section.secret_key {
+            Some(Field { value, .. }) if value.expose().len() >= SECRET_BYTES_MIN => Some(value),
+            Some(Field { line, .. }) => {
+                self.problem("secret_key", line, format!("must have at least {SECRET_BYTES_MIN} characters"))
+            }
+            None => self.problem("secret_key", line, "is missing"),
+        };
+        Some(Principal {
+            access_key: access_key?,
+            secret_key: secret_key?,
+            arn: arn?,
+            partition: self.partition.unwrap_or_default(),
+            account: AccountId::parse(&account?).ok()?,
+            administrator: section.administrator,
+            policies: policies.into_iter().collect::<Option<_>>()?,
+            boundary: boundary.map_or(Some(None), |checked| checked.map(Some))?,
+            tags: tags?,
+            certificate: certificate.map_or(Some(None), |checked| checked.map(Some))?,
+        })
+    }
+
+    fn problem<T>(&mut self, name: &str, line: usize, message: impl Into<String>) -> Option<T> {
+        self.problems.push(Problem::new(format!("{}.{name}", self.key), message).at(line));
+        None
+    }
+
+    /// `line` is that of the section.
+    fn required(
+        &mut self,
+        name: &str,
+        line: usize,
+        field: Option<Field<String>>,
+        is_valid: impl Fn(&str) -> bool,
+        expected: &str,
+    ) -> Option<String> {
+        match field {
+            Some(Field { value, .. }) if is_valid(&value) => Some(value),
+            Some(Field { line, .. }) => self.problem(name, line, format!("must be {expected}")),
+            None => self.problem(name, line, "is missing"),
+        }
+    }
+
+    /// Compiles a policy. The file may be older than the rules for new documents.
+    fn policy(&mut self, name: &str, Field { line, value }: Field<String>) -> Option<NamedPolicy> {
+        match PolicyDocument::parse_stored(&value, DocumentKind::Identity) {
+            Ok(document) => {
+                for warning in document.warnings() {
+                    let (principal, warning) = (self.key, warning.to_string());
+                    tracing::warn!(
+                        principal,
+                        policy = name,
+                        warning,
+                        "a policy of the principals file has a doubtful part"
+                    );
+                }
+                Some(NamedPolicy { name: name.into(), document: Arc::new(document) })
+            }
+            Err(error) => self.problem(name, line, format!("is not a policy: {error}")),
+        }
+    }
+
+    fn tags(&mut self, field: Option<Field<BTreeMap<String, String>>>) -> Option<BTreeMap<String, String>> {
+        let Some(Field { line, value: tags }) = field else { return Some(BTreeMap::new()) };
+        let fits = |text: &str, max: usize| text.chars().count() <= max;
+        let is_tag =
+            |(key, value): (&String, &String)| !key.is_empty() && fits(key, TAG_KEY_MAX) && fits(value, TAG_VALUE_MAX);
+        if tags.len() <= TAGS_MAX && tags.iter().all(is_tag) {
+            return Some(tags);
+        }
+        let expected = format!(
+            "must be at most {TAGS_MAX} tags with keys of 1 to {TAG_KEY_MAX} and values of at most {TAG_VALUE_MAX} \
+             characters"
+        );
+        self.problem("tags", line, expected)
+    }
+}
+
+/// Most tags of a principal, and the longest keys and values (IAM User Guide, "IAM and AWS STS quotas").
+const TAGS_MAX: usize = 50;
+const TAG_KEY_MAX: usize = 128;
+const TAG_VALUE_MAX: usize = 256;
+
+/// Shortest secret access key. The development secret `meridian-dev` has twelve.
+const SECRET_BYTES_MIN: usize = 8;
+
+fn is_access_key(value: &str) -> bool {
+    (3..=128).contains(&value.len()) && value.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-'))
+}
+
+fn is_identity_arn(value: &str) -> bool {
+    let parts: Vec<&str> = value.splitn(6, ':').collect();
+    let [arn, _partition, service, _region, account, resource] = parts.as_slice() else { return false };
+    *arn == "arn" && matches!(*service, "iam" | "sts") && AccountId::parse(account).is_ok() && !resource.is_empty()
+}

@@ -1,0 +1,216 @@
+//! Writing a `node.toml`: for development clusters and for `meridian init`.
+
+use super::{OidcIssuer, Peer};
+use kms_core::control::RegionRole;
+use kms_types::{Partition, RegionName};
+use std::net::SocketAddr;
+
+/// Values of a generated `node.toml`; all other keys keep their defaults.
+#[derive(Debug)]
+pub struct NodeTemplate<'a> {
+    /// Region of the node.
+    pub region: &'a RegionName,
+    /// The partition that the cluster's ARNs name.
+    pub partition: Partition,
+    /// Name of the cluster.
+    pub cluster_id: &'a str,
+    /// Number of the node.
+    pub node_id: u64,
+    /// Whether this node founds the cluster.
+    pub bootstrap: bool,
+    /// Whether it does so without listening for an existing cluster. Safe only if `peers` is kept up to date.
+    pub founds_at_once: bool,
+    /// Directory of the store.
+    pub data_dir: &'a str,
+    /// Address of the AWS KMS API.
+    pub api_listen: SocketAddr,
+    /// Certificate and key files of the AWS KMS API.
+    pub api_tls: Option<(&'a str, &'a str)>,
+    /// Address of the gRPC services.
+    pub grpc_listen: SocketAddr,
+    /// Address of metrics and health.
+    pub ops_listen: SocketAddr,
+    /// Files of authority, certificate and key.
+    pub tls: [&'a str; 3],
+    /// Where the root key is.
+    pub root_key: RootKeyPlace<'a>,
+    /// File of the principals.
+    pub principals_file: &'a str,
+    /// Files of authorities whose attestation documents are accepted besides AWS's.
+    pub attestation_roots: &'a [String],
+    /// Identity providers whose tokens become sessions of roles.
+    pub oidc_issuers: &'a [OidcIssuer],
+    /// Length of a day as written, for example `1s`; absent for real days.
+    pub day_length: Option<&'a str>,
+    /// Lease on the directory of principals as written, for example `10s`; absent for the default.
+    pub identity_lease: Option<&'a str>,
+    /// Quotas that differ from AWS's defaults, by name.
+    pub quotas: &'a [(&'static str, u64)],
+    /// How often the audit log is signed, as written; absent for the default.
+    pub checkpoint_interval: Option<&'a str>,
+    /// For development: the backup folder and the file of its recipient. Backups may then be made for every recipient.
+    pub development_backups: Option<[String; 2]>,
+    /// Where traces go, as written; absent for nowhere.
+    pub otlp_endpoint: Option<&'a str>,
+    /// Heartbeat, shortest and longest election timeout in milliseconds.
+    pub raft_ms: [u64; 3],
+    /// `json` or `text`.
+    pub log_format: &'a str,
+    /// The other Regions.
+    pub peers: &'a [Peer],
+}
+
+/// Where a generated `node.toml` has its root key.
+#[derive(Clone, Copy, Debug)]
+pub enum RootKeyPlace<'a> {
+    /// A file at this path.
+    File(&'a str),
+    /// In the systemd credential of this name.
+    Credential(&'a str),
+}
+
+impl NodeTemplate<'_> {
+    /// Returns the text of the `node.toml`.
+    #[must_use]
+    pub fn render(&self) -> String {
+        let mut text = String::from("# One Region's node. Relative paths start at this file's directory.\n");
+        let mut line = |key: &str, value: String| text.extend([key, " = ", &value, "\n"]);
+        line("region", quote(self.region.as_str()));
+        if self.partition != Partition::default() {
+            line("partition", quote(self.partition.as_str()));
+        }
+        line("cluster_id", quote(self.cluster_id));
+        line("node_id", self.node_id.to_string());
+        line("bootstrap", self.bootstrap.to_string());
+        line("data_dir", quote(self.data_dir));
+        line("principals_file", quote(self.principals_file));
+        if let Some(length) = self.day_length {
+            line("day_length", quote(length));
+        }
+        if let Some(lease) = self.identity_lease {
+            line("\n[identity]\nlease", quote(lease));
+        }
+        if !self.attestation_roots.is_empty() {
+            let roots: Vec<String> = self.attestation_roots.iter().map(|file| quote(file)).collect();
+            line("\n[attestation]\nroots", format!("[{}]", roots.join(", ")));
+        }
+        for OidcIssuer { url, keys, audiences, .. } in self.oidc_issuers {
+            line("\n[[sts.oidc_issuers]]\nurl", quote(url));
+            keys.iter().for_each(|keys| line("keys", quote(&keys.display().to_string())));
+            let audiences: Vec<String> = audiences.iter().map(|audience| quote(audience)).collect();
+            line("audiences", format!("[{}]", audiences.join(", ")));
+        }
+        line("\n[api]\nlisten", quote(&self.api_listen.to_string()));
+        if let Some((cert, key)) = self.api_tls {
+            line("cert", quote(cert));
+            line("key", quote(key));
+        }
+        line("\n[grpc]\nlisten", quote(&self.grpc_listen.to_string()));
+        line("\n[ops]\nlisten", quote(&self.ops_listen.to_string()));
+        let [ca, cert, key] = self.tls;
+        line("\n[tls]\nca", quote(ca));
+        line("cert", quote(cert));
+        line("key", quote(key));
+        match self.root_key {
+            RootKeyPlace::File(file) => line("\n[root_key]\nfile", quote(file)),
+            RootKeyPlace::Credential(name) => line("\n[root_key]\ncredential", quote(name)),
+        }
+        let [heartbeat, min, max] = self.raft_ms;
+        line("\n[raft]\nheartbeat_ms", heartbeat.to_string());
+        line("election_timeout_min_ms", min.to_string());
+        line("election_timeout_max_ms", max.to_string());
+        if self.founds_at_once {
+            line("founding_wait_ms", "0".to_owned());
+        }
+        if let Some(interval) = self.checkpoint_interval {
+            line("\n[audit]\ncheckpoint_interval", quote(interval));
+        }
+        if let Some([directory, recipient]) = &self.development_backups {
+            line("\n[backup]\nrecipients", "[\"any\"]".to_owned());
+            line("directory", quote(directory));
+            line("recipient", quote(recipient));
+        }
+        if let Some(endpoint) = self.otlp_endpoint {
+            line("\n[telemetry]\notlp_endpoint", quote(endpoint));
+        }
+        line("\n[log]\nformat", quote(self.log_format));
+        for (index, (name, value)) in self.quotas.iter().enumerate() {
+            let name = if index == 0 { format!("\n[quotas]\n{name}") } else { (*name).to_owned() };
+            line(&name, value.to_string());
+        }
+        text + &peer_sections(self.peers)
+    }
+}
+
+fn peer_sections(peers: &[Peer]) -> String {
+    let section = |Peer { region, node_id, address, role }: &Peer| {
+        let role = match role {
+            RegionRole::Full => "region",
+            RegionRole::Witness => "witness",
+        };
+        format!(
+            "\n[[peer]]\nregion = {}\nnode_id = {node_id}\naddress = {}\nrole = {}\n",
+            quote(region.as_str()),
+            quote(address),
+            quote(role)
+        )
+    };
+    peers.iter().map(section).collect()
+}
+
+/// Replaces the `[[peer]]` sections of a `node.toml` and keeps everything else, such as changes by its owner.
+#[must_use]
+pub fn with_peers(text: &str, peers: &[Peer]) -> String {
+    let mut is_peer = false;
+    let mut others = String::new();
+    for line in text.lines() {
+        if line.trim_start().starts_with('[') {
+            is_peer = line.trim() == "[[peer]]";
+        }
+        if !is_peer {
+            others.extend([line, "\n"]);
+        }
+    }
+    format!("{}\n{}", others.trim_end(), peer_sections(peers))
+}
+
+/// Returns heartbeat, shortest and longest election timeout in milliseconds for a one-way latency between Regions. A
+/// heartbeat is longer than the round trip with a sync of the disks. An election begins after four to five missing
+/// heartbeats, so that a failed leader is replaced in about a second if the round trip takes 100 ms. The longest time
+/// leaves calls between Regions enough time for a busy disk.
+#[must_use]
+pub fn raft_timing_ms(one_way_ms: u64) -> [u64; 3] {
+    let round_trip = one_way_ms.saturating_mul(2).min(2_000);
+    let heartbeat = (round_trip + DISK_SYNC_MS).max(150);
+    [heartbeat, heartbeat * 4, heartbeat * 7]
+}
+
+/// Time for a sync of a disk that others use too.
+const DISK_SYNC_MS: u64 = 50;
+
+/// Returns a value as a TOML string.
+pub fn quote(value: &str) -> String {
+    toml::Value::String(value.to_owned()).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_peers_leave_the_rest_of_the_file_as_it_is() {
+        let peer = |name: &str, node_id| Peer {
+            region: RegionName::parse(name).unwrap(),
+            node_id,
+            address: format!("h:{node_id}"),
+            role: RegionRole::Full,
+        };
+        let (one, two) = (peer("us-east-1", 1), peer("eu-west-1", 2));
+        let head = "region = \"us-east-1\"\n\n[raft]\nheartbeat_ms = 7\n";
+        let text = format!("{head}{}\n[limits]\ngrpc_connections_max = 9\n", peer_sections(std::slice::from_ref(&one)));
+        let both = [one, two];
+        let expected = format!("{head}\n[limits]\ngrpc_connections_max = 9\n{}", peer_sections(&both));
+        assert_eq!(with_peers(&text, &both), expected);
+        assert_eq!(with_peers(&expected, &both), expected);
+    }
+}

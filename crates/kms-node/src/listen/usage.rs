@@ -1,0 +1,174 @@
+//! Tracks whether a connection is in use. Its deadline, and the choice of connections to close, depend on this.
+
+use futures::task::AtomicWaker;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::task::Waker;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a connection can be without a request.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience {
+    /// From accepting the connection to the head of its first request, including a TLS handshake.
+    pub first: Duration,
+    /// From the end of one request to the head of the next.
+    pub idle: Duration,
+}
+
+/// The use of a connection. Its socket, its requests and its listener share it.
+#[derive(Debug)]
+pub struct Usage {
+    patience: Patience,
+    opened: Instant,
+    /// Milliseconds from `opened` to the end of the latest request.
+    quiet_since: AtomicU64,
+    requests: AtomicUsize,
+    /// Requests in progress that wait for the rest of their body.
+    waiting: AtomicUsize,
+    had_request: AtomicBool,
+    trusted: AtomicBool,
+    permanent: AtomicBool,
+    /// Milliseconds from `opened` to the time before which no further request begins.
+    paused_until: AtomicU64,
+    ended: AtomicBool,
+    reader: AtomicWaker,
+}
+
+impl Usage {
+    /// Creates the usage of a new connection.
+    pub(crate) fn new(patience: Patience) -> Arc<Self> {
+        Arc::new(Self {
+            patience,
+            opened: Instant::now(),
+            quiet_since: AtomicU64::new(0),
+            requests: AtomicUsize::new(0),
+            waiting: AtomicUsize::new(0),
+            had_request: AtomicBool::new(false),
+            trusted: AtomicBool::new(false),
+            permanent: AtomicBool::new(false),
+            paused_until: AtomicU64::new(0),
+            ended: AtomicBool::new(false),
+            reader: AtomicWaker::new(),
+        })
+    }
+
+    /// Counts a request as in progress until the returned value is dropped.
+    pub fn begin(self: &Arc<Self>) -> InUse {
+        self.requests.fetch_add(1, Ordering::AcqRel);
+        self.had_request.store(true, Ordering::Release);
+        InUse(Arc::clone(self))
+    }
+
+    /// Counts a request in progress as one that waits for the rest of its body, until the returned value is dropped.
+    pub(crate) fn wait(&self) -> Waiting<'_> {
+        self.waiting.fetch_add(1, Ordering::AcqRel);
+        Waiting(self)
+    }
+
+    /// Delays the next request because one was refused.
+    pub(crate) fn pause(&self, until: Instant) {
+        let until = until.duration_since(self.opened);
+        self.paused_until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Waits for the end of the pause after a refusal, if there was one.
+    pub(crate) async fn resumed(&self) {
+        let until = self.paused_until.load(Ordering::Relaxed);
+        if until > 0 && self.opened.elapsed().as_millis() < until.into() {
+            tokio::time::sleep_until(self.opened + Duration::from_millis(until)).await;
+        }
+    }
+
+    /// Records that the client is authenticated. Its connection is closed only after those of strangers.
+    pub fn trust(&self) {
+        if !self.trusted.load(Ordering::Relaxed) {
+            self.trusted.store(true, Ordering::Release);
+        }
+    }
+
+    /// Removes the deadline, and keeps the connection even if the limit is reached. For other Regions and operators.
+    pub(crate) fn keep(&self) {
+        self.trust();
+        self.permanent.store(true, Ordering::Release);
+    }
+
+    /// Closes the connection immediately.
+    pub(crate) fn end(&self) {
+        self.ended.store(true, Ordering::Release);
+        self.reader.wake();
+    }
+
+    /// Returns whether the connection must end: closed by the server, or without a request for too long.
+    pub(crate) fn is_over(&self) -> bool {
+        self.ended.load(Ordering::Acquire) || self.deadline().is_some_and(|deadline| deadline <= Instant::now())
+    }
+
+    /// Registers the reader to be woken by [`Self::end`]. Returns whether it was called already.
+    pub(super) fn watch(&self, reader: &Waker) -> bool {
+        self.reader.register(reader);
+        self.ended.load(Ordering::Acquire)
+    }
+
+    /// Returns the time at which the connection is closed unless a request begins; `None` during a request.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if self.permanent.load(Ordering::Acquire) || self.requests.load(Ordering::Acquire) > 0 {
+            return None;
+        }
+        let known = self.had_request.load(Ordering::Acquire) || self.is_trusted();
+        Some(self.quiet_since() + if known { self.patience.idle } else { self.patience.first })
+    }
+
+    /// Returns the time for the next check of the deadline, which every request changes.
+    pub(super) fn next_check(&self) -> Instant {
+        let soon = Instant::now() + self.patience.idle;
+        self.deadline().map_or(soon, |deadline| deadline.min(soon))
+    }
+
+    /// Returns the position of the connection in the order of closing when the limit is reached. Strangers come before
+    /// authenticated clients, then the longest time without a request decides. `None` for a connection that must stay
+    /// open: a response is being prepared, or an authenticated client is sending a request.
+    pub(super) fn rank(&self) -> Option<(bool, Instant)> {
+        let (requests, waiting) = (self.requests.load(Ordering::Acquire), self.waiting.load(Ordering::Acquire));
+        let trusted = self.is_trusted();
+        let needed = requests > waiting || (trusted && requests > 0) || self.permanent.load(Ordering::Acquire);
+        (!needed).then(|| (trusted, self.quiet_since()))
+    }
+
+    /// Returns whether the client has not sent its first request yet, or its latest one ended within `lately`.
+    pub(super) fn expects_request(&self, lately: Duration) -> bool {
+        !self.had_request.load(Ordering::Acquire) || self.quiet_since().elapsed() < lately
+    }
+
+    /// Returns whether the client is authenticated.
+    pub(super) fn is_trusted(&self) -> bool {
+        self.trusted.load(Ordering::Acquire)
+    }
+
+    /// Returns the end of the latest request, or the opening of the connection if there was none.
+    pub(super) fn quiet_since(&self) -> Instant {
+        self.opened + Duration::from_millis(self.quiet_since.load(Ordering::Acquire))
+    }
+}
+
+/// A request in progress.
+#[derive(Debug)]
+pub struct InUse(Arc<Usage>);
+
+impl Drop for InUse {
+    fn drop(&mut self) {
+        let quiet_since = u64::try_from(self.0.opened.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.0.quiet_since.store(quiet_since, Ordering::Release);
+        self.0.requests.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+/// A request that waits for the rest of its body.
+#[derive(Debug)]
+pub(crate) struct Waiting<'a>(&'a Usage);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.waiting.fetch_sub(1, Ordering::AcqRel);
+    }
+}

@@ -1,0 +1,534 @@
+//! One Region's node: builds every part in order and runs until shutdown.
+
+pub(crate) mod api;
+pub(crate) mod audit;
+pub(crate) mod backup_file;
+pub mod backup_folder;
+pub(crate) mod backups;
+mod beat;
+mod catch_up;
+mod check;
+mod clock_watch;
+mod closure;
+mod configured_files;
+mod destroyed_keys;
+pub(crate) mod forwarding;
+pub(crate) mod handles;
+pub(crate) mod identities;
+mod issuers;
+mod kek_rotation;
+mod key_figures;
+mod last_uses;
+mod lease;
+mod local_replicas;
+mod metrics;
+mod missing_material;
+mod ops;
+pub(crate) mod peer_addresses;
+mod peer_dialer;
+pub(crate) mod peer_partitions;
+mod reconciler;
+mod region_keys;
+mod region_line;
+mod regional_rows;
+mod regional_writer;
+pub(crate) mod registration;
+pub mod reload;
+pub mod removal;
+mod review;
+mod schedules;
+mod stop;
+pub mod system;
+mod tasks;
+pub(crate) mod traces;
+mod unacknowledged;
+mod workers;
+
+use crate::config::NodeConfig;
+use crate::error::{FaultKind, NodeError};
+use crate::grpc;
+use crate::listen::{Proxies, turn_away};
+use crate::signatures::RegionSigner;
+use audit::RegionAudit;
+use audit::checkpoints::{Checkpoints, OwnLog};
+use audit::events::{Events, RecordedTo};
+use audit::faults::Faults;
+use audit::history::RecordedEvents;
+use audit::store_trouble::StoreTrouble;
+use backup_folder::following::{self, RecordedLog};
+use backup_folder::{BackupFolder, keeper};
+use backups::Backups;
+use catch_up::CaughtUp;
+pub use check::{Checked, check};
+use closure::ClosableLog;
+use configured_files::ConfiguredFiles;
+use handles::Handles;
+use kek_rotation::{KekRotation, KekRotationParts};
+use key_figures::CountedRequests;
+use kms_control::{ControlConfig, ControlNode, Member};
+use kms_core::control::{ProposalId, RegionRole};
+use kms_service::{AttestationVerifier, CallLog, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
+use kms_store::Store;
+use kms_types::Partition;
+use peer_addresses::PeerAddresses;
+use peer_partitions::PeerPartitions;
+use reconciler::{Observer, PendingKeys};
+use region_line::RegionLine;
+use regional_writer::RegionalWriter;
+use registration::Registration;
+use reload::Reload;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+use stop::Running;
+use system::{SystemClock, SystemEntropy};
+use tasks::{Deaths, Tasks};
+use tokio::net::TcpListener;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use traces::{TracedLog, Traces};
+use unacknowledged::Unacknowledged;
+use workers::WorkerThreads;
+
+/// A Region that starts waits this many of its longest election timeouts for a leader before it is ready without one.
+const CATCH_UP_ELECTIONS: u32 = 3;
+
+/// Runs a node until `shutdown` is cancelled or a part fails permanently.
+///
+/// # Errors
+/// Fails when a part cannot start, or when storage or control log have stopped: the process must end then, so that
+/// nothing is answered from a state that may not be durable. Also when this node is no longer a member of its cluster.
+pub async fn run(config: NodeConfig, reload: Reload, shutdown: CancellationToken) -> Result<(), NodeError> {
+    removal::refuse_removed(&config).map_err(NodeError::of)?;
+    let outcome = serve(&config, reload, shutdown).await;
+    removal::after_end(outcome, config).await.map_err(NodeError::of)
+}
+
+async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken) -> anyhow::Result<()> {
+    let started = Instant::now();
+    // Listeners first: an address in use is reported before anything is written.
+    let api_listener = bind("api_listen", config.api_listen).await?;
+    let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
+    let ops_listener = bind("ops_listen", config.ops_listen).await?;
+    let (failed, deaths) = (CancellationToken::new(), Deaths::default());
+    deaths.watch_libraries();
+    let parts = build(config, started, &failed).await?;
+    let handles = Arc::new(parts.handles);
+
+    let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
+    let stop = tasks.stop_token();
+    let reconciler = reconciler::run(
+        Arc::clone(&handles.service),
+        Arc::clone(&handles.pending),
+        Arc::clone(&handles.missing),
+        stop.clone(),
+    );
+    tasks.spawn("reconciler", reconciler);
+    tasks.spawn("schedules", schedules::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn("Region KEK rotation", Arc::clone(&handles.keks).run(stop.clone()));
+    tasks.spawn("last uses", last_uses::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
+    let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
+    tasks.spawn("list of Regions", line.run(stop.clone()));
+    if let Some(folder) = &handles.backup_folder {
+        let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), Arc::clone(&parts.store), stop.clone())?;
+        tasks.spawn("full backups", keeper);
+        tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(&parts.regional), stop.clone()));
+    }
+    let audit_directory = audit::directory(&config.data_dir);
+    let (recorded_to, signed) = (RecordedTo::default(), parts.own_log.signed());
+    let interval = config.audit.checkpoint_interval;
+    let checkpoints =
+        Checkpoints::new(Arc::clone(&handles), audit_directory, interval, recorded_to.clone(), parts.own_log);
+    tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
+    let events = Events::new(Arc::clone(&handles), Arc::clone(&parts.store), recorded_to)?;
+    tasks.spawn("audit events", events.run(stop.clone()));
+    tasks.spawn("audit faults", Faults::new(Arc::clone(&handles)).run(stop.clone()));
+    tasks.spawn(
+        "clock watch",
+        clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()),
+    );
+    tasks.spawn_finite(
+        "store trouble",
+        Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()),
+    );
+    if parts.role == RegionRole::Full {
+        tasks.spawn("identity lease", Arc::clone(&handles.lease).confirm(handles.control.clone(), stop.clone()));
+        tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
+    }
+    let patience = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
+    tasks.spawn_finite("catching up", catch_up::run(Arc::clone(&handles), signed, patience, stop.clone()));
+    tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
+    // A witness only votes: it has no API for keys.
+    if parts.role == RegionRole::Full {
+        tasks.spawn("key metrics", parts.counted.clone().run(stop.clone()));
+        tasks.spawn("issuer keys", Arc::clone(&handles.issuers).run(stop.clone()));
+        serve_api(&mut api, config, api_listener, &handles, &parts.api);
+    }
+    tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
+    let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
+    grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
+    tracing::info!(region = %config.region, elapsed_ms = millis(started.elapsed()), "node started");
+
+    let outcome = tokio::select! {
+        // A task may end because the store or the control log has, whose error is more useful.
+        biased;
+        () = shutdown.cancelled() => Ok(()),
+        () = failed.cancelled() => Err(anyhow::anyhow!("the store of this Region has failed; see the log")),
+        error = handles.control.stopped() => Err(removal::control_log_stopped(error, config, &handles).await),
+        error = deaths.first() => Err(error.into()),
+    };
+    // While records can still be written: this fault may be why the node ends.
+    handles.store_trouble.record(&handles.audit).await;
+    tracing::info!(region = %config.region, "node stops");
+    Running { api, background: tasks, grpc }.stop(&handles, &config.limits, outcome.is_err()).await;
+    // After the last request.
+    last_uses::save(&handles.service).await;
+    if parts.role == RegionRole::Full {
+        parts.counted.finish().await;
+    }
+    handles.control.shutdown().await;
+    if let Some(traces) = handles.traces.clone() {
+        spawn_blocking(move || traces.stop()).await?;
+    }
+    outcome
+}
+
+struct Parts {
+    store: Arc<dyn Store>,
+    regional: Arc<dyn kms_service::RegionalLog>,
+    entropy: Arc<dyn kms_crypto::Entropy>,
+    clock: Arc<SystemClock>,
+    role: RegionRole,
+    handles: Handles,
+    own_log: OwnLog,
+    api: Arc<api::Front>,
+    counted: CountedRequests,
+}
+
+/// Opens the API once the Region has caught up with the control log. Connections wait until then, but not for longer
+/// than a request may take: catching up can take hours, and a client whose connection is closed can try another Region.
+fn serve_api(
+    tasks: &mut Tasks,
+    config: &NodeConfig,
+    listener: TcpListener,
+    handles: &Arc<Handles>,
+    api: &Arc<api::Front>,
+) {
+    let (handles, api, stop) = (Arc::clone(handles), Arc::clone(api), tasks.stop_token());
+    let (proxies, limits) = (Proxies::new(config.api_proxies.clone()), config.limits);
+    tasks.spawn("AWS API", async move {
+        tokio::select! {
+            () = handles.caught_up.done() => {}
+            () = turn_away(&listener, limits.api_request_timeout) => return,
+            () = stop.cancelled() => return,
+        }
+        api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
+    });
+}
+
+/// Builds the parts in the order in which they need each other.
+async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken) -> anyhow::Result<Parts> {
+    let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
+    let ConfiguredFiles { tls, principals, attestation_roots, backup_recipient } =
+        ConfiguredFiles::read_for_start(config)?;
+    let tls = Arc::new(tls);
+
+    let store_trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
+    let store = store_trouble.open(&config.data_dir, config.limits.store_cache_bytes)?;
+    // Before anything is written: a store without rows is new.
+    let system_clock = Arc::new(SystemClock::open(store.as_ref(), config.peers.len(), config.day_length)?);
+    let clock = Arc::clone(&system_clock) as Arc<dyn kms_service::Clock>;
+    let region_keys = region_keys::open(config, store.as_ref(), entropy.as_ref())?;
+    let role = own_role(config);
+    let signer = Arc::new(RegionSigner::new(Arc::clone(&region_keys.signing)));
+
+    let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
+    let pending = Arc::new(PendingKeys::default());
+    let backup_folder = BackupFolder::configured(config, backup_recipient.filter(|_| role == RegionRole::Full));
+    let RegionalParts { regional, keyring, keks } = start_regional(
+        config,
+        region_keys,
+        SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) },
+        &published,
+        &pending,
+        backup_folder.clone(),
+        failed,
+    )?;
+    let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
+    let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
+    let identity =
+        Arc::new(identities::KnownPrincipals::new(config.partition, &published, &keyring, lease, &principals)?);
+    let (issuers, reload_faults) = configured_files::start_issuers(config, &identity.principals);
+    let unacknowledged = Arc::new(Unacknowledged::new(Arc::clone(&clock)));
+    let missing = Arc::new(missing_material::MissingMaterial::new(&published));
+    let addresses = Arc::new(PeerAddresses::new(&config.peers));
+    let review = Arc::new(review::Review::new(Arc::clone(&store), Arc::clone(&published)));
+    let observer = Observer {
+        published: Arc::clone(&published),
+        pending: Arc::clone(&pending),
+        identity: Arc::clone(&identity),
+        unacknowledged: Arc::clone(&unacknowledged),
+        missing: Arc::clone(&missing),
+        addresses: Arc::clone(&addresses),
+        review: Arc::clone(&review),
+        folder: backup_folder.clone(),
+    };
+    let local = local_replicas::LocalReplicas::new(config, &published, &missing);
+    let closure = Arc::clone(&local.closure);
+    OwnLog::mark_new(store.as_ref())?;
+    let dialer = peer_dialer::TlsDialer::new(config, tls.client(), Arc::clone(&addresses));
+    let control = start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock).await?;
+    pending.add(reconciler::all_multi_region_keys(&published));
+    // Before anything is served: a request that cannot be recorded is refused.
+    let (own_log, audit) = open_audit(config, &store, &control, &signer, &clock)?;
+    let traces = start_traces(config)?;
+    let regional: Arc<dyn kms_service::RegionalLog> = regional;
+    let proposed = RecordedLog::around(proposals(&control, traces.as_ref()), backup_folder.is_some(), &regional);
+    let closable =
+        ClosableLog { log: Arc::clone(&regional), closure, control: control.clone(), node_id: config.node_id };
+    let ports = ports(config, proposed, closable, &clock, &entropy);
+    let settings = settings(config, store.as_ref(), clock.as_ref(), attestation_roots)?;
+    let service = Arc::new(Service::new(settings, published, keyring, ports));
+    let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
+    let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
+    let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
+    let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
+    let handles = Handles {
+        lease: lease::StoredLease::open(identity.identities.lease(), &store, &control)?,
+        cluster_id: config.cluster_id.clone(),
+        node_id: config.node_id,
+        config: Arc::new(config.clone()).into(),
+        started,
+        backups: Backups::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?,
+        call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),
+        service,
+        control,
+        pending,
+        clock,
+        registration,
+        signer,
+        audit,
+        admission: Arc::clone(&api.admission),
+        stopping: Arc::clone(&api.stopping),
+        keks,
+        keks_destroyed: CancellationToken::new(),
+        backup_folder,
+        identity,
+        issuers,
+        caught_up: CaughtUp::default(),
+        review,
+        audit_settled: AtomicBool::new(false),
+        traces,
+        store_trouble,
+        unacknowledged,
+        missing,
+        addresses,
+        partitions: Arc::new(PeerPartitions::new(config.partition)),
+        tls,
+        reload_faults: reload_faults.into(),
+        calls: metrics::CallMetrics::of_grpc(),
+    };
+    Ok(Parts { store, regional, entropy, clock: system_clock, role, handles, own_log, api, counted })
+}
+
+fn ports(
+    config: &NodeConfig,
+    control: Arc<dyn kms_service::ControlLog>,
+    regional: ClosableLog,
+    clock: &Arc<dyn kms_service::Clock>,
+    entropy: &Arc<dyn kms_crypto::Entropy>,
+) -> Ports {
+    Ports {
+        control,
+        peers: Arc::new(regional.control.clone()),
+        regional: Arc::new(regional),
+        clock: Arc::clone(clock),
+        entropy: Arc::clone(entropy),
+        workers: Arc::new(WorkerThreads::new(config.limits.api_request_timeout / 2)),
+    }
+}
+
+fn own_role(config: &NodeConfig) -> RegionRole {
+    let own = config.peers.iter().find(|peer| peer.node_id == config.node_id);
+    own.map_or(RegionRole::Full, |peer| peer.role)
+}
+
+fn start_traces(config: &NodeConfig) -> anyhow::Result<Option<Arc<Traces>>> {
+    let traces = config.telemetry.as_ref().map(|to| Traces::start(to, &config.region, &config.cluster_id));
+    Ok(traces.transpose()?.map(Arc::new))
+}
+
+/// Opens the audit log with the records that must be in it.
+fn open_audit(
+    config: &NodeConfig,
+    store: &Arc<dyn Store>,
+    control: &ControlNode,
+    signer: &Arc<RegionSigner>,
+    clock: &Arc<dyn kms_service::Clock>,
+) -> anyhow::Result<(OwnLog, Arc<RegionAudit>)> {
+    let mut own_log = OwnLog::open(store, &control.state(), &config.region)?;
+    let audit = RegionAudit::open(config, signer, clock, own_log.known(&control.state(), &config.region))?;
+    if audit.lacks_known_records() {
+        own_log.accept_loss()?;
+    }
+    Ok((own_log, Arc::new(audit)))
+}
+
+/// Returns the port through which the service proposes to the control log. Proposals are traced if traces are on.
+fn proposals(control: &ControlNode, traces: Option<&Arc<Traces>>) -> Arc<dyn kms_service::ControlLog> {
+    let log: Arc<dyn kms_service::ControlLog> = Arc::new(control.clone());
+    match traces {
+        Some(traces) => Arc::new(TracedLog::new(log, Arc::clone(traces))),
+        None => log,
+    }
+}
+
+/// Returns the settings of the service.
+fn settings(
+    config: &NodeConfig,
+    store: &dyn Store,
+    clock: &dyn kms_service::Clock,
+    attestation_roots: TrustRoots,
+) -> anyhow::Result<ServiceConfig> {
+    let named_like = Partition::of_regions(config.peers.iter().map(|peer| &peer.region));
+    if named_like != Some(config.partition) {
+        tracing::info!(partition = %config.partition, "AWS has Regions with these names in another partition");
+    }
+    let mut settings = ServiceConfig::new(config.region.clone());
+    settings.partition = config.partition;
+    settings.day_length = config.day_length;
+    settings.quotas = config.quotas;
+    settings.key_series = config.key_series;
+    settings.unknown_principals = config.unknown_principals;
+    settings.uses_tracked_since = last_uses::tracked_since(store, clock)?;
+    settings.attestation = Arc::new(AttestationVerifier::new(attestation_roots));
+    Ok(settings)
+}
+
+/// What the parts of a node need of its machine.
+struct SystemParts {
+    store: Arc<dyn Store>,
+    clock: Arc<dyn kms_service::Clock>,
+    entropy: Arc<dyn kms_crypto::Entropy>,
+}
+
+/// The regional log and what works on this Region's store.
+struct RegionalParts {
+    regional: Arc<RegionalWriter>,
+    keyring: Arc<Keyring>,
+    keks: Arc<KekRotation>,
+}
+
+/// Starts the regional log over this Region's own keys.
+fn start_regional(
+    config: &NodeConfig,
+    region_keys: region_keys::RegionKeys,
+    system: SystemParts,
+    published: &Arc<PublishedState>,
+    pending: &Arc<PendingKeys>,
+    backup_folder: Option<Arc<BackupFolder>>,
+    failed: &CancellationToken,
+) -> anyhow::Result<RegionalParts> {
+    let SystemParts { store, clock, entropy } = system;
+    let regional = RegionalWriter::start(
+        Arc::clone(&store),
+        Arc::clone(published),
+        Arc::clone(&clock),
+        Arc::clone(pending),
+        backup_folder,
+        failed.clone(),
+    )?;
+    let keyring = Arc::new(Keyring::new(
+        config.cluster_id.clone(),
+        config.region.clone(),
+        region_keys.keks,
+        region_keys.sealing,
+        Arc::clone(&entropy),
+        Arc::clone(&regional) as Arc<dyn kms_service::RegionalLog>,
+        config.limits.material_cache_entries,
+    ));
+    regional.attach(Arc::clone(&keyring));
+    let keks = Arc::new(KekRotation::new(
+        config.clone(),
+        KekRotationParts {
+            store: Arc::clone(&store),
+            files: region_keys.files,
+            entropy: Arc::clone(&entropy),
+            clock: Arc::clone(&clock),
+            keyring: Arc::clone(&keyring),
+            regional: Arc::clone(&regional),
+        },
+    ));
+    Ok(RegionalParts { regional, keyring, keks })
+}
+
+/// Starts this Region's node of the control log and publishes its state.
+async fn start_control(
+    config: &NodeConfig,
+    store: &Arc<dyn Store>,
+    dialer: peer_dialer::TlsDialer,
+    local: Arc<local_replicas::LocalReplicas>,
+    observer: Arc<Observer>,
+    clock: &Arc<dyn kms_service::Clock>,
+) -> anyhow::Result<ControlNode> {
+    let member = |peer: &crate::config::Peer| Member {
+        node_id: peer.node_id,
+        region: peer.region.clone(),
+        address: peer.address.clone(),
+        role: peer.role,
+    };
+    let members = config.peers.iter().map(member).collect();
+    let mut settings =
+        ControlConfig::new(config.cluster_id.clone(), config.region.clone(), config.node_id, members, config.bootstrap);
+    settings.founding_wait_ms = millis(config.raft.founding_wait);
+    settings.members_file = config.bootstrap.then(|| config.members_file.clone());
+    settings.heartbeat_ms = millis(config.raft.heartbeat);
+    settings.election_min_ms = millis(config.raft.election_timeout_min);
+    settings.election_max_ms = millis(config.raft.election_timeout_max);
+    settings.snapshot_log_entries = config.raft.snapshot_log_entries;
+    // Ends before the request that makes the proposal, so that its caller gets the known outcome.
+    let within_request = millis(config.limits.api_request_timeout) / 5 * 4;
+    settings.propose_deadline_ms = settings.propose_deadline_ms.min(within_request);
+    let node = ControlNode::start(
+        settings,
+        kms_control::ControlPorts {
+            store: Arc::clone(store),
+            directory: Some(config.data_dir.clone()),
+            dialer: Arc::new(dialer),
+            observer,
+            local,
+            clock: Arc::clone(clock),
+            draw_proposal_id: Arc::new(|| ProposalId(*uuid::Uuid::new_v4().as_bytes())),
+        },
+    )
+    .await?;
+    Ok(node)
+}
+
+fn make_api(
+    config: &NodeConfig,
+    service: &Arc<Service>,
+    identity: &identities::KnownPrincipals,
+    clock: &Arc<dyn kms_service::Clock>,
+    audit: &Arc<RegionAudit>,
+    counted: CountedRequests,
+) -> kms_aws::Api {
+    let request_ids: kms_aws::RequestIds = Arc::new(|| *uuid::Uuid::new_v4().as_bytes());
+    let history = Arc::new(RecordedEvents::new(Arc::clone(audit), config.limits.api_request_timeout));
+    let (principals, clock) = (Arc::clone(&identity.principals), Arc::clone(clock));
+    let (audit, figures) = (Arc::<RegionAudit>::clone(audit), Arc::new(counted));
+    kms_aws::Api::new(Arc::clone(service), principals, clock, request_ids, audit, history, figures)
+}
+
+async fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
+    TcpListener::bind(address).await.map_err(|error| {
+        let message = format!("{setting} {address} cannot be listened on: {error}");
+        NodeError::new(FaultKind::Unavailable, message).into()
+    })
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

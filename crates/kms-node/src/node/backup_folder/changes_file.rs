@@ -1,0 +1,194 @@
+//! A file of changes, and the thread that appends to it.
+//!
+//! ```text
+//! file   0..4 "MRDC"   4 version, 1   5..13 batches   13..21 intact bytes   a backup file without a last record
+//! ```
+//! The numbers are big endian and are overwritten in place. The first record has the Region's signature of the bytes
+//! before it. These contain the sealed data key, so the signature covers every record under that key.
+
+use kms_files::files::NewFile;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::time::Duration;
+
+const MAGIC: [u8; 5] = *b"MRDC\x01";
+/// At most an append and the positions before and after it wait for the thread.
+const REQUESTS_MAX: usize = 4;
+
+/// How far a file of changes has come. It has no secret, so that the node can read it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// Batches of the generation that the store has. A store that counts fewer is an older copy.
+    pub batches: u64,
+    /// Where the last synced write begins. An unreadable record before it is damage, a later one a torn write.
+    pub intact: u64,
+}
+
+impl Position {
+    /// Bytes at the beginning of a file that hold the position.
+    pub const BYTES: u64 = 21;
+
+    /// Reads the beginning of a file.
+    pub fn read(input: &mut impl Read) -> io::Result<Self> {
+        let (mut magic, mut batches, mut intact) = ([0; MAGIC.len()], [0; 8], [0; 8]);
+        [&mut magic[..], &mut batches, &mut intact].into_iter().try_for_each(|field| input.read_exact(field))?;
+        if magic != MAGIC {
+            let text = "this is not a file of changes, or it is from a newer version";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        Ok(Self { batches: u64::from_be_bytes(batches), intact: u64::from_be_bytes(intact) })
+    }
+
+    /// Returns the bytes that are stored.
+    pub fn encode(self) -> Vec<u8> {
+        [MAGIC.as_slice(), &self.batches.to_be_bytes(), &self.intact.to_be_bytes()].concat()
+    }
+}
+
+enum Request {
+    Append(Vec<u8>),
+    Stored { batches: u64 },
+}
+
+/// The handle on the thread of one file. Dropping it ends the thread.
+#[derive(Debug)]
+pub(super) struct Appender {
+    requests: SyncSender<Request>,
+    results: Receiver<io::Result<()>>,
+}
+
+impl Appender {
+    /// Creates a file that begins with a position and `start`. Blocks for as long as the volume does.
+    pub(super) fn create(path: &Path, batches: u64, start: &[u8]) -> io::Result<Self> {
+        let length = Position::BYTES + start.len() as u64;
+        let mut new = NewFile::create(path)?;
+        new.write(&[&Position { batches, intact: length }.encode(), start].concat())?;
+        new.finish()?;
+        let file = File::options().write(true).open(path)?;
+        Self::start(OpenFile { file, path: path.to_owned(), length, last_write: length, is_synced: true })
+    }
+
+    fn start(mut file: impl Volume) -> io::Result<Self> {
+        let ((requests, queue), (answers, results)) = (sync_channel(REQUESTS_MAX), sync_channel(1));
+        std::thread::Builder::new().name("backup-appender".into()).spawn(move || {
+            for request in queue {
+                let (result, is_awaited) = match request {
+                    Request::Append(bytes) => (file.append(&bytes), true),
+                    Request::Stored { batches } => (file.stored(batches), false),
+                };
+                // The next append gets the error of a position.
+                let has_failed = result.is_err();
+                let is_abandoned = (is_awaited || has_failed) && answers.send(result).is_err();
+                if has_failed || is_abandoned {
+                    return;
+                }
+            }
+        })?;
+        Ok(Self { requests, results })
+    }
+
+    /// Appends bytes, syncs them, and checks that the file is still in the folder. Do not call it again after an error.
+    pub(super) fn append(&self, bytes: Vec<u8>, deadline: Duration) -> io::Result<()> {
+        // If this fails, the thread has left an error or hangs.
+        let _sent = self.requests.try_send(Request::Append(bytes));
+        self.results.recv_timeout(deadline).unwrap_or_else(|error| match error {
+            RecvTimeoutError::Timeout => Err(no_response(deadline)),
+            RecvTimeoutError::Disconnected => Err(io::Error::other("the thread that writes the file has ended")),
+        })
+    }
+
+    /// Records that the store has everything that was appended. Does not wait.
+    pub(super) fn stored(&self, batches: u64) {
+        // If this fails, so does the next append.
+        let _sent = self.requests.try_send(Request::Stored { batches });
+    }
+}
+
+/// Returns the error for a volume that hangs.
+pub(super) fn no_response(deadline: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("the volume has not responded for {} ms", deadline.as_millis()))
+}
+
+/// The operations that may hang.
+trait Volume: Send + 'static {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
+    fn stored(&mut self, batches: u64) -> io::Result<()>;
+}
+
+struct OpenFile {
+    file: File,
+    path: PathBuf,
+    length: u64,
+    last_write: u64,
+    is_synced: bool,
+}
+
+impl Volume for OpenFile {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !bytes.is_empty() {
+            self.file.write_all_at(bytes, self.length)?;
+            (self.last_write, self.length, self.is_synced) = (self.length, self.length + bytes.len() as u64, false);
+        }
+        if !std::mem::replace(&mut self.is_synced, true) {
+            self.file.sync_data()?;
+        }
+        // An open file accepts writes after it has been deleted, or another volume has been mounted over its folder.
+        let (open, named) = (self.file.metadata()?, std::fs::metadata(&self.path)?);
+        if (open.dev(), open.ino(), self.length) != (named.dev(), named.ino(), named.len()) {
+            return Err(io::Error::other("the file of changes was replaced or changed by another program"));
+        }
+        Ok(())
+    }
+
+    fn stored(&mut self, batches: u64) -> io::Result<()> {
+        self.is_synced = false;
+        self.file.write_all_at(&Position { batches, intact: self.last_write }.encode(), 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATIENT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn a_file_has_its_position_and_what_was_appended() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("changes");
+        let appender = Appender::create(&path, 1, b"start").unwrap();
+        appender.append(b"one".to_vec(), PATIENT).unwrap();
+        appender.stored(258);
+        appender.append(Vec::new(), PATIENT).unwrap();
+        // Frozen: these bytes are in folders in the field.
+        let bytes = std::fs::read(&path).unwrap();
+        assert_eq!(bytes, b"MRDC\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x1astartone");
+        assert_eq!(Position::read(&mut bytes.as_slice()).unwrap(), Position { batches: 258, intact: 26 });
+
+        std::fs::remove_file(&path).unwrap();
+        assert_eq!(appender.append(b"two".to_vec(), PATIENT).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    struct Hanging(Receiver<()>);
+
+    impl Volume for Hanging {
+        fn append(&mut self, _: &[u8]) -> io::Result<()> {
+            self.0.recv().map_err(io::Error::other)
+        }
+
+        fn stored(&mut self, _: u64) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    #[test]
+    fn an_append_to_a_hanging_volume_ends_at_its_deadline() {
+        let (_release, released) = sync_channel(1);
+        let appender = Appender::start(Hanging(released)).unwrap();
+        let error = appender.append(vec![1], Duration::from_millis(10)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+    }
+}

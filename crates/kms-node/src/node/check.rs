@@ -1,0 +1,103 @@
+//! `meridian node --check`: finds what would stop a start, or make others refuse the node. It leaves no trace, because a
+//! node may be running with the same files.
+
+use super::configured_files::ConfiguredFiles;
+use super::region_keys::{self, RootKeyCheck};
+use super::{audit, issuers, removal};
+use crate::config::{NodeConfig, Principal};
+use crate::error::NodeError;
+use kms_types::with_causes;
+use rustix::fs::{Access, access};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+/// The result of a check that has found no mistake.
+#[derive(Debug)]
+pub struct Checked {
+    /// What does not stop a start, but needs attention.
+    pub warnings: Vec<String>,
+    /// What could not be checked, and why.
+    pub unchecked: Option<&'static str>,
+}
+
+/// Checks everything that a start reads, as the user who runs the check.
+///
+/// # Errors
+/// Names each mistake.
+pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
+    let (mut checked, mut mistakes) = (Checked { warnings: Vec::new(), unchecked: None }, Vec::new());
+    match ConfiguredFiles::read(config) {
+        Ok(files) => {
+            mistakes.extend(files.tls.faults());
+            checked.warnings.extend(files.tls.warning().map(str::to_owned));
+            checked.warnings.extend(files.principals.iter().flat_map(Principal::warnings));
+            match region_keys::check_root_key(config) {
+                Ok(RootKeyCheck::Fits) => {}
+                Ok(RootKeyCheck::SaltUnknown) => {
+                    checked.unchecked =
+                        Some("the passphrase was not compared with the store: that needs one start of this version");
+                }
+                Err(error) => mistakes.push(with_causes(error.as_ref())),
+            }
+        }
+        Err(wrong) => mistakes.extend(wrong),
+    }
+    let of_issuers = config.oidc_issuers.iter().flat_map(|issuer| issuers::read_files(issuer).1);
+    mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(error.as_ref())));
+    mistakes.extend(unwritable(&config.data_dir));
+    mistakes.extend(unusable_addresses(config));
+    if mistakes.is_empty() { Ok(checked) } else { Err(NodeError::configuration(mistakes.join("\n"))) }
+}
+
+/// Names the first part of the data directory that this user cannot write, such as after a start as root.
+fn unwritable(data_dir: &Path) -> Option<String> {
+    let refusal = |path: &Path, needed: Access| {
+        let error = std::io::Error::from(access(path, needed).err()?);
+        Some(format!("data_dir: this user cannot write to {}: {error}", path.display()))
+    };
+    let of_directory = Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK;
+    // A start creates what is missing.
+    let absolute = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
+    let existing = absolute.ancestors().find(|path| path.symlink_metadata().is_ok())?;
+    if !existing.is_dir() {
+        return Some(format!("data_dir: {} is not a directory", existing.display()));
+    }
+    if existing != absolute {
+        return refusal(existing, Access::WRITE_OK | Access::EXEC_OK);
+    }
+    let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
+    let (store, audit) = (audit::store_trouble::store_directory(data_dir), audit::directory(data_dir));
+    // Closed days of the audit log are only read.
+    let is_open = |path: &PathBuf| path.extension().is_none_or(|kind| kind != "gz" && kind != "jsonl");
+    let last_day = entries(&audit).filter(|path| path.extension().is_some_and(|kind| kind == "jsonl")).max();
+    let files: Vec<_> = entries(&store).chain(entries(&audit).filter(is_open)).chain(last_day).collect();
+    let directories = [data_dir.to_owned(), store, audit, region_keys::directory(data_dir)];
+    let of_directories = directories.iter().filter(|path| path.exists()).find_map(|path| refusal(path, of_directory));
+    let of_file = |path: &PathBuf| refusal(path, Access::READ_OK | Access::WRITE_OK).filter(|_| path.exists());
+    of_directories.or_else(|| files.iter().find_map(of_file))
+}
+
+/// Names listeners whose address this machine does not have, or that share a port. A running node may hold the ports.
+fn unusable_addresses(config: &NodeConfig) -> Vec<String> {
+    let listeners =
+        [("api.listen", config.api_listen), ("grpc.listen", config.grpc_listen), ("ops.listen", config.ops_listen)];
+    let mut mistakes = Vec::new();
+    for (place, (key, address)) in listeners.into_iter().enumerate() {
+        let mut any_port = address;
+        any_port.set_port(0);
+        if let Err(error) = TcpListener::bind(any_port)
+            && error.kind() != ErrorKind::AddrInUse
+        {
+            mistakes.push(format!("{key} {address} cannot be listened on: {error}"));
+        }
+        let covers =
+            |a: SocketAddr, b: SocketAddr| a.ip() == b.ip() || a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+        let overlaps = |other| address.port() != 0 && (covers(address, other) || covers(other, address));
+        let mut earlier = listeners.into_iter().take(place).filter(|(_, other)| other.port() == address.port());
+        if let Some((other, _)) = earlier.find(|(_, other)| overlaps(*other)) {
+            mistakes.push(format!("{key} {address} has the port of {other}"));
+        }
+    }
+    mistakes
+}

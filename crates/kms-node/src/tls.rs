@@ -1,0 +1,15 @@
+//! The node's side of TLS: the certificates in force, and the handshakes of its listeners.
+
+mod handshake;
+mod in_force;
+mod incoming;
+mod refusals;
+mod review;
+
+#[cfg(test)]
+mod tests;
+
+pub use handshake::ServerTls;
+pub(crate) use handshake::TlsDoor;
+pub(crate) use in_force::{NodeName, NodeTls};
+pub use incoming::{Incoming, IncomingSettings, Peer, TlsConnection, incoming};
