@@ -10,7 +10,6 @@ mod cloudtrail;
 mod cloudwatch;
 mod error;
 mod handler;
-mod header_text;
 mod issuer_keys;
 mod json;
 mod next_token;

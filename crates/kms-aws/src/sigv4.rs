@@ -16,7 +16,6 @@ pub(crate) use signing_key::SigningKeys;
 pub(crate) use time::AmzDate;
 
 use crate::Principals;
-use crate::header_text::{header_text, split};
 use crate::principals::Entry;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{AUTHORIZATION, HOST};
@@ -159,7 +158,7 @@ pub(crate) fn is_signed_for(parts: &Parts, service: &str) -> bool {
         let scope = text.strip_suffix(TERMINATOR).and_then(|scope| scope.strip_suffix('/'));
         scope.and_then(|scope| scope.rsplit('/').next()) == Some(service)
     };
-    let authorization = parts.headers.get(AUTHORIZATION).and_then(header_text).unwrap_or_default();
+    let authorization = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let query = parts.uri.query().unwrap_or_default();
     authorization.split([',', ' ']).any(names)
         || form_urlencoded::parse(query.as_bytes()).any(|(name, value)| name == "X-Amz-Credential" && names(&value))
@@ -306,7 +305,7 @@ fn signer(principals: &Principals, presented: &Presented<'_>, now: Timestamp) ->
 /// Checks that the headers that determine a request are signed: host, date, operation and session.
 fn check_signed_headers(parts: &Parts, presented: &Presented<'_>) -> Result<(), SignatureFault> {
     let (mut host, mut date, mut target, mut token) = (false, false, false, false);
-    for name in split(&presented.signed_headers, b';') {
+    for name in presented.signed_headers.split(';') {
         host |= name == HOST.as_str();
         date |= presented.date_header.as_ref().is_some_and(|date| name == date.as_str());
         target |= name == X_AMZ_TARGET;

@@ -85,7 +85,7 @@ impl Collected {
 }
 
 fn last_part(arn: &str) -> &str {
-    memchr::memrchr(b'/', arn.as_bytes()).and_then(|at| arn.get(at + 1..)).unwrap_or(arn)
+    arn.rsplit_once('/').map_or(arn, |(_, name)| name)
 }
 
 /// A decision in the form of records.

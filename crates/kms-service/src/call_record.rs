@@ -4,7 +4,6 @@ use crate::audit::{AuditDecision, audit_uuid};
 use crate::{AuditDetails, AuditSink, Caller, Clock, Collected, Identity, Origin, RequestId};
 use kms_audit::{ApiCall, AuditError, Elements, Operation, Outcome, Priority, Record, RequestOrigin, Resource, Tls};
 use kms_types::RegionName;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Name of operators in records; they share one certificate.
@@ -130,7 +129,7 @@ impl CallRecord {
     fn with_details(&self, outcome: Outcome<'_>, collected: &Collected) -> Record {
         let decision = collected.decision.as_ref().map(AuditDecision::of);
         let resources = collected.resources.iter().map(|(arn, account)| Resource { arn, account: *account });
-        let address = self.origin.source_ip.map(address_text).unwrap_or_default();
+        let address = self.origin.source_ip.map(|address| address.to_string()).unwrap_or_default();
         ApiCall {
             event_id: audit_uuid(self.request_id.event_id()),
             request_id: audit_uuid(self.request_id),
@@ -165,35 +164,11 @@ impl CallRecord {
     }
 }
 
-/// Formats an address. For IPv4, `to_string` would take over 1,000 instructions in every request.
-fn address_text(address: IpAddr) -> String {
-    let IpAddr::V4(address) = address else { return address.to_string() };
-    let mut text = String::with_capacity("255.255.255.255.".len());
-    for octet in address.octets() {
-        text.push_str(itoa::Buffer::new().format(octet));
-        text.push('.');
-    }
-    text.pop();
-    text
-}
-
 impl Drop for CallRecord {
     fn drop(&mut self) {
         if !self.is_finished {
             // The call itself queues the record, and no caller is left to wait for it.
             drop(self.log.sink.record(self.to_record(self.unanswered), self.priority));
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_have_their_usual_text() {
-        for text in ["0.0.0.0", "10.9.100.255", "::1", "2001:db8::7"] {
-            assert_eq!(address_text(text.parse().unwrap()), text);
         }
     }
 }

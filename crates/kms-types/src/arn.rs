@@ -1,6 +1,6 @@
 //! Amazon Resource Names of keys and aliases, and the four ways in which a request names a key.
 
-use crate::{AccountId, AliasName, KeyId, Partition, RegionName, ascii};
+use crate::{AccountId, AliasName, KeyId, Partition, RegionName};
 use std::fmt;
 
 /// `arn:<partition>:kms:<region>:<account>:key/<key-id>`.
@@ -84,9 +84,9 @@ impl KeyRef {
     }
 
     fn parse_arn(value: &str) -> Option<Self> {
-        let (partition, rest) = ascii::split_once(value.strip_prefix("arn:")?, b':')?;
+        let (partition, rest) = value.strip_prefix("arn:")?.split_once(':')?;
         let partition = Partition::parse(partition)?;
-        let (region, rest) = ascii::split_once(rest.strip_prefix("kms:")?, b':')?;
+        let (region, rest) = rest.strip_prefix("kms:")?.split_once(':')?;
         let region = RegionName::parse(region).ok()?;
         let (account, resource) = rest.split_at_checked(AccountId::LENGTH)?;
         let (account, resource) = (AccountId::parse(account).ok()?, resource.strip_prefix(':')?);

@@ -26,14 +26,6 @@ pub fn is_plain(text: &str) -> bool {
     }
 }
 
-/// Splits a text at the first occurrence of an ASCII character. For a short first part, this needs fewer instructions
-/// than [`str::split_once`].
-#[must_use]
-pub fn split_once(text: &str, separator: u8) -> Option<(&str, &str)> {
-    let at = text.bytes().position(|byte| byte == separator)?;
-    Some((text.get(..at)?, text.get(at + 1..)?))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -44,13 +36,6 @@ mod tests {
             let bytes = std::array::from_fn(|at| first.wrapping_add(u8::try_from(at).unwrap()));
             let expected: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
             assert_eq!(hex_digits(&bytes), expected.as_bytes());
-        }
-    }
-
-    #[test]
-    fn texts_are_split_like_the_standard_library_splits_them() {
-        for text in ["", ":", "a", "a:", ":b", "a:b:c", "é:ü"] {
-            assert_eq!(split_once(text, b':'), text.split_once(':'), "{text}");
         }
     }
 

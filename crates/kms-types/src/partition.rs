@@ -49,7 +49,7 @@ impl Partition {
     #[must_use]
     pub fn of_arn(arn: &str) -> Option<Self> {
         let rest = arn.strip_prefix("arn:")?;
-        Self::parse(crate::ascii::split_once(rest, b':').map_or(rest, |(name, _)| name))
+        Self::parse(rest.split_once(':').map_or(rest, |(name, _)| name))
     }
 
     /// Returns the partition in which AWS has Regions with names of this kind.

@@ -1,7 +1,6 @@
 //! What the audit record of a request takes from the request and its response. Before authentication these are claims.
 
 use super::protocol::{AwsService, TARGET};
-use crate::header_text::header_text;
 use crate::json::shown_of_answer;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, HeaderName, REFERER, USER_AGENT};
@@ -22,7 +21,7 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
 
 /// Stores user agent, referer and host of a request.
 pub(super) fn note_client(record: &mut CallRecord, parts: &Parts) {
-    let user_agent = parts.headers.get(USER_AGENT).and_then(header_text);
+    let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     record.origin.user_agent = user_agent.map(Arc::from);
     record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
     if record.origin.tls.is_some() {
@@ -46,7 +45,7 @@ pub(super) fn note_action(record: &mut CallRecord, service: AwsService, name: &s
 }
 
 fn text<'a>(parts: &'a Parts, header: &HeaderName) -> &'a str {
-    parts.headers.get(header).and_then(header_text).unwrap_or_default()
+    parts.headers.get(header).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Returns the recorded algorithms of a request that leaves them to their default.

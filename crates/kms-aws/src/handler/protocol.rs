@@ -3,7 +3,6 @@
 use crate::WireError;
 use crate::cloudtrail::CloudTrailOperation;
 use crate::cloudwatch::{self, CloudWatchOperation, CloudWatchProtocol};
-use crate::header_text::header_text;
 use crate::sigv4;
 use crate::sts::{StsOperation, is_query_request};
 use http::Method;
@@ -37,7 +36,7 @@ impl AwsService {
         if cloudwatch::rpc_operation(parts).is_some() {
             return Self::CloudWatch;
         }
-        let named = parts.headers.get(TARGET).and_then(header_text);
+        let named = parts.headers.get(TARGET).and_then(|value| value.to_str().ok());
         let named = named.and_then(|target| Self::ALL.into_iter().find(|service| service.named_in(target).is_some()));
         let signed_for = || {
             [Self::CloudTrail, Self::CloudWatch].into_iter().find(|it| sigv4::is_signed_for(parts, it.signing_name()))
@@ -102,7 +101,7 @@ impl AwsService {
         let (Some(target), None) = (targets.next(), targets.next()) else {
             return Err(WireError::UndeterminedOperation);
         };
-        header_text(target).and_then(|target| self.named_in(target)).ok_or(WireError::UndeterminedOperation)
+        target.to_str().ok().and_then(|target| self.named_in(target)).ok_or(WireError::UndeterminedOperation)
     }
 
     /// Returns an operation of this service for an audit record.

@@ -2,7 +2,6 @@
 
 use super::presented::Presented;
 use super::query::Query;
-use crate::header_text::split;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::header::HOST;
 use http::request::Parts;
@@ -26,7 +25,7 @@ pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, 
         return None;
     }
     let mut before = "";
-    for name in split(&presented.signed_headers, b';') {
+    for name in presented.signed_headers.split(';') {
         if name <= before {
             return None;
         }

@@ -3,10 +3,8 @@
 use super::SignatureFault;
 use super::query::Query;
 use super::time::AmzDate;
-use crate::header_text::{header_text, split};
 use http::header::{AUTHORIZATION, DATE, HeaderMap, HeaderName};
 use http::request::Parts;
-use kms_types::ascii;
 use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -52,7 +50,7 @@ impl<'a> SessionToken<'a> {
         match (values.next(), values.next(), query.contains(TOKEN_PARAMETER)) {
             (None, _, false) => Self::Absent,
             (None, _, true) => query.only(TOKEN_PARAMETER).map_or(Self::Unreadable, Self::Query),
-            (Some(value), None, false) => header_text(value).map_or(Self::Unreadable, Self::Header),
+            (Some(value), None, false) => value.to_str().map_or(Self::Unreadable, Self::Header),
             (Some(_), _, _) => Self::Unreadable,
         }
     }
@@ -209,13 +207,13 @@ struct HeaderFields<'a> {
 impl<'a> HeaderFields<'a> {
     fn parse(value: &'a str) -> Result<Self, SignatureFault> {
         let mut fields = Self::default();
-        let (algorithm, pairs) = ascii::split_once(value, b' ').unwrap_or((value, ""));
+        let (algorithm, pairs) = value.split_once(' ').unwrap_or((value, ""));
         if algorithm != ALGORITHM {
             // Another scheme, such as Basic, has none of the parts. The error for another algorithm of AWS names it.
             return if algorithm.starts_with("AWS4-") { Err(unsupported(algorithm)) } else { Ok(fields) };
         }
-        for pair in split(pairs, b',').map(str::trim_ascii).filter(|pair| !pair.is_empty()) {
-            let Some((name, field)) = ascii::split_once(pair, b'=') else {
+        for pair in pairs.split(',').map(str::trim_ascii).filter(|pair| !pair.is_empty()) {
+            let Some((name, field)) = pair.split_once('=') else {
                 return Err(SignatureFault::Incomplete(format!(
                     "'{pair}' not a valid key=value pair (missing equal-sign) in Authorization header: '{value}'."
                 )));
@@ -242,7 +240,7 @@ fn header_date(headers: &HeaderMap) -> Option<(HeaderName, &str)> {
         let mut values = headers.get_all(&name).iter();
         Some((name, values.next()?, values.next()))
     })?;
-    Some((name, header_text(value).filter(|_| more.is_none())?.trim_ascii()))
+    Some((name, value.to_str().ok().filter(|_| more.is_none())?.trim_ascii()))
 }
 
 fn parse_date(value: &str) -> Result<AmzDate, SignatureFault> {
