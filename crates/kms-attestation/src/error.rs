@@ -4,8 +4,8 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AttestationError {
     /// Empty, or longer than [`crate::DOCUMENT_BYTES_MAX`].
-    #[error("it is empty or too long")]
-    Length,
+    #[error("it has {0} bytes, and must have 1 to {max}", max = crate::DOCUMENT_BYTES_MAX)]
+    Length(usize),
     /// Not CBOR (RFC 8949), nested too deep, or followed by other bytes.
     #[error("{0} is not well-formed CBOR")]
     Cbor(&'static str),

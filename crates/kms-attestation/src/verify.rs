@@ -43,7 +43,7 @@ impl AttestationVerifier {
     /// [`AttestationError`] with the first check that failed.
     pub fn verify(&self, document: &[u8], now: Timestamp) -> Result<Attestation, AttestationError> {
         if document.is_empty() || document.len() > DOCUMENT_BYTES_MAX {
-            return Err(AttestationError::Length);
+            return Err(AttestationError::Length(document.len()));
         }
         let envelope = Sign1::parse(document)?;
         let claimed = Document::parse(&envelope.payload)?;

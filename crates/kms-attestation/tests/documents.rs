@@ -87,8 +87,8 @@ fn only_es384_is_accepted() {
 fn malformed_envelopes_are_refused() {
     let system = NitroSystem::new();
     let good = Enclave::new(1).document(&system, NOW);
-    assert_eq!(verify(&system, b""), Err(AttestationError::Length));
-    assert_eq!(verify(&system, &vec![0; 262_145]), Err(AttestationError::Length));
+    assert_eq!(verify(&system, b""), Err(AttestationError::Length(0)));
+    assert_eq!(verify(&system, &vec![0; 262_145]), Err(AttestationError::Length(262_145)));
     assert_eq!(verify(&system, &[&good[..], &[0]].concat()), Err(AttestationError::Cbor("it")));
     assert_eq!(verify(&system, &good[..good.len() - 1]), Err(AttestationError::Cbor("it")));
     assert_eq!(verify(&system, &[0x80]), Err(AttestationError::Structure));

@@ -31,8 +31,8 @@ pub enum WireError {
     #[error("The request is not well-formed HTTP.")]
     MalformedHttpRequest,
     /// The body is larger than [`crate::BODY_BYTES_MAX`].
-    #[error("The request body is too large.")]
-    RequestEntityTooLarge,
+    #[error("The request body is too large: it has {0} bytes or more, and the limit is {max} bytes.", max = crate::BODY_BYTES_MAX)]
+    RequestEntityTooLarge(usize),
     /// The client took too long to send its request.
     #[error("The request took too long to arrive.")]
     RequestTimeout,
@@ -200,7 +200,7 @@ impl ErrorRow {
             E::UnknownOperation => Self::caller("UnknownOperationException").silent(),
             E::Serialization(_) => Self::caller("SerializationException"),
             E::MalformedHttpRequest => Self::caller("MalformedHttpRequestException"),
-            E::RequestEntityTooLarge => {
+            E::RequestEntityTooLarge(_) => {
                 Self { status: StatusCode::PAYLOAD_TOO_LARGE, ..Self::caller("RequestEntityTooLargeException") }
             }
             E::RequestTimeout => Self::service("RequestTimeoutException", StatusCode::REQUEST_TIMEOUT),

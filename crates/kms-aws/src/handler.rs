@@ -314,7 +314,7 @@ impl Api {
             return Err(WireError::UnknownOperation);
         }
         if body.len() > BODY_BYTES_MAX {
-            return Err(WireError::RequestEntityTooLarge);
+            return Err(WireError::RequestEntityTooLarge(body.len()));
         }
         let Gate { principals, clock, .. } = &self.gate;
         let identity = self.gate.verifier(service).verify(principals, parts, body, clock.now())?;

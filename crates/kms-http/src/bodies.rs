@@ -33,8 +33,8 @@ pub struct Allowance {
 /// Why a body was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BodyError {
-    /// It is longer than the limit for one body.
-    TooLarge,
+    /// It has this many bytes or more, which is beyond the limit for one body.
+    TooLarge(usize),
     /// The bodies of other requests use all memory.
     NoRoom,
     /// The client aborted it or sent an invalid one.
@@ -92,7 +92,7 @@ impl Allowance {
         // Trailers are ignored.
         let Ok(data) = frame.into_data() else { return Ok(()) };
         if held.len() + data.len() > self.bodies.longest {
-            return Err(BodyError::TooLarge);
+            return Err(BodyError::TooLarge(held.len() + data.len()));
         }
         let room = self.take(data.len(), shared)?;
         match held.room.last_mut() {
@@ -110,7 +110,7 @@ impl Allowance {
     }
 
     fn take(&self, bytes: usize, shared: bool) -> Result<OwnedSemaphorePermit, BodyError> {
-        let bytes = u32::try_from(bytes).map_err(|_large| BodyError::TooLarge)?;
+        let bytes = u32::try_from(bytes).map_err(|_large| BodyError::TooLarge(bytes))?;
         let own = Arc::clone(&self.own).try_acquire_many_owned(bytes);
         own.or_else(
             |full| if shared { Arc::clone(&self.bodies.shared).try_acquire_many_owned(bytes) } else { Err(full) },
@@ -153,7 +153,7 @@ mod tests {
             room.read(&mut body, &mut held, shared).await.map(|()| held)
         };
         let (one, other) = (bodies.connection(), bodies.connection());
-        assert_eq!(read(&one, (1 << 20) + 1, true).await.unwrap_err(), BodyError::TooLarge);
+        assert_eq!(read(&one, (1 << 20) + 1, true).await.unwrap_err(), BodyError::TooLarge((1 << 20) + 1));
         let mut most = read(&one, 1 << 20, true).await.unwrap();
         assert_eq!(most.take().len(), 1 << 20);
         assert_eq!(read(&other, 100_000, true).await.unwrap_err(), BodyError::NoRoom);

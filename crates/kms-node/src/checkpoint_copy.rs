@@ -145,7 +145,9 @@ impl CheckpointCopy {
     pub fn read(directory: &Path) -> anyhow::Result<Option<Self>> {
         let path = directory.join(FILE);
         match std::fs::metadata(&path) {
-            Ok(metadata) if metadata.len() > BYTES_MAX => anyhow::bail!("{} is too long", path.display()),
+            Ok(metadata) if metadata.len() > BYTES_MAX => {
+                anyhow::bail!("{} has {} bytes, and the limit is {BYTES_MAX} bytes", path.display(), metadata.len())
+            }
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).with_context(|| path.display().to_string()),

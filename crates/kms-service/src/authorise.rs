@@ -125,7 +125,7 @@ impl<'a> Access<'a> {
 
     /// Sets `kms:RequestAlias` if the request identifies its key by an alias: the alias name, also for an alias ARN.
     pub(crate) fn naming(self, key_id: &'a str) -> Self {
-        let name = memchr::memrchr(b':', key_id.as_bytes()).and_then(|at| key_id.get(at + 1..)).unwrap_or(key_id);
+        let name = key_id.rsplit_once(':').map_or(key_id, |(_, name)| name);
         if name.starts_with(kms_types::AliasName::PREFIX) {
             self.with(|request| request.request_alias(name))
         } else {

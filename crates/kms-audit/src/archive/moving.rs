@@ -28,8 +28,8 @@ pub enum ArchiveError {
     #[error("the archiving was stopped")]
     Stopped,
     /// The path is too long for a note.
-    #[error("the name of the folder is too long")]
-    LongPlace,
+    #[error("the name of the folder has {0} bytes, and the limit is {PLACE_BYTES_MAX} bytes")]
+    LongPlace(usize),
     /// The archive is the log's own directory.
     #[error("the folder is the one of the audit log itself")]
     SameFolder,
@@ -87,7 +87,7 @@ impl Move<'_> {
     pub(crate) fn run(&self, time: Timestamp, signer: &dyn Signer) -> Result<Option<SignedArchiveNote>, ArchiveError> {
         let Archive { to, place, before, copied, .. } = self.archive;
         if place.len() > PLACE_BYTES_MAX {
-            return Err(ArchiveError::LongPlace);
+            return Err(ArchiveError::LongPlace(place.len()));
         }
         self.check_place()?;
         let files = LogFiles::of(Arc::clone(self.from), self.log.clone()).map_err(failed("list the audit log"))?;

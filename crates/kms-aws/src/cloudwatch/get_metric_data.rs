@@ -199,7 +199,10 @@ impl Request {
             return Err(CloudWatchFault::Missing("MetricDataQueries"));
         }
         if queries.len() > QUERIES_MAX {
-            return Err(invalid(format!("The parameter MetricDataQueries has more than {QUERIES_MAX} members.")));
+            let size = queries.len();
+            return Err(invalid(format!(
+                "The parameter MetricDataQueries has {size} members, and the limit is {QUERIES_MAX}."
+            )));
         }
         let (start, end) = self.range.bounds().map_err(|fault| match fault {
             CloudWatchFault::InvalidValue(text) => invalid(text),

@@ -164,7 +164,7 @@ fn protocol_failures() {
     let malformed = WireError::MalformedHttpRequest;
     client(malformed.clone(), "MalformedHttpRequestException", &malformed.to_string());
     for (error, status, retryable, code) in [
-        (WireError::RequestEntityTooLarge, 413, false, "RequestEntityTooLargeException"),
+        (WireError::RequestEntityTooLarge(3_000_000), 413, false, "RequestEntityTooLargeException"),
         (WireError::RequestTimeout, 408, true, "RequestTimeoutException"),
         (WireError::Throttled, 400, true, "ThrottlingException"),
         (WireError::ServiceUnavailable, 503, true, "ServiceUnavailableException"),

@@ -160,7 +160,7 @@ async fn errors_of_the_listener_have_the_form_of_the_service() {
     let api = api();
     let (kms, sts) = (head(Draft::new("TrentService.ListKeys", b"")), head(Draft::form("")));
     for (error, status, code) in [
-        (WireError::RequestEntityTooLarge, 413, "RequestEntityTooLarge"),
+        (WireError::RequestEntityTooLarge(3_000_000), 413, "RequestEntityTooLarge"),
         (WireError::MalformedHttpRequest, 400, "MalformedHttpRequest"),
         (WireError::RequestTimeout, 408, "RequestTimeout"),
         (WireError::Throttled, 400, "Throttling"),
@@ -303,7 +303,7 @@ async fn every_request_has_one_record_and_fails_without_it() {
     assert_eq!(send(&api, Draft::new("TrentService.Decrypt", b"{}").unsigned("/")).await.status, 400);
     let parts = head(Draft::new("TrentService.ListKeys", b""));
     let (refused, _outcome) =
-        api.refuse(api.request_id(), &parts, Origin::default(), WireError::RequestEntityTooLarge).await;
+        api.refuse(api.request_id(), &parts, Origin::default(), WireError::RequestEntityTooLarge(3_000_000)).await;
     assert_eq!(refused.status().as_u16(), 413);
     drop(handle(&api, Draft::new("TrentService.ListKeys", b"{}").sign()));
     let lines = audit.lines.lock().unwrap().clone();

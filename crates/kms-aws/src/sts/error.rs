@@ -39,8 +39,8 @@ pub(crate) enum StsFault {
     #[error("The request must contain the parameter {0} no more than once.")]
     RepeatedParameter(&'static str),
     /// There are more parameters than any operation has.
-    #[error("The request has too many parameters.")]
-    TooManyParameters,
+    #[error("The request has too many parameters: it has {0} or more, and the limit is {max}.", max = super::form::PARAMETERS_MAX)]
+    TooManyParameters(usize),
 }
 
 impl From<SignatureFault> for StsFault {
@@ -71,7 +71,9 @@ impl StsFault {
             Self::MissingToken => of_signature(&SignatureFault::MissingToken),
             Self::MissingAction => ("MissingAction", StatusCode::BAD_REQUEST),
             Self::InvalidAction { .. } => ("InvalidAction", StatusCode::BAD_REQUEST),
-            Self::RepeatedParameter(_) | Self::TooManyParameters => ("MalformedQueryString", StatusCode::BAD_REQUEST),
+            Self::RepeatedParameter(_) | Self::TooManyParameters(_) => {
+                ("MalformedQueryString", StatusCode::BAD_REQUEST)
+            }
         }
     }
 
@@ -90,7 +92,7 @@ const fn of_wire(error: &WireError) -> (&'static str, StatusCode) {
         E::UnknownOperation => ("InvalidAction", StatusCode::BAD_REQUEST),
         E::Serialization(_) => ("MalformedQueryString", StatusCode::BAD_REQUEST),
         E::MalformedHttpRequest => ("MalformedHttpRequest", StatusCode::BAD_REQUEST),
-        E::RequestEntityTooLarge => ("RequestEntityTooLarge", StatusCode::PAYLOAD_TOO_LARGE),
+        E::RequestEntityTooLarge(_) => ("RequestEntityTooLarge", StatusCode::PAYLOAD_TOO_LARGE),
         E::RequestTimeout => ("RequestTimeout", StatusCode::REQUEST_TIMEOUT),
         E::Throttled => ("Throttling", StatusCode::BAD_REQUEST),
         E::ServiceUnavailable | E::RegionUnavailable(_) => ("ServiceUnavailable", StatusCode::SERVICE_UNAVAILABLE),

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// Most parameters of a request. AssumeRole with 50 tags has little more than 100.
-const PARAMETERS_MAX: usize = 256;
+pub(super) const PARAMETERS_MAX: usize = 256;
 
 /// Returns whether a request uses the Query protocol. Such a request has no KMS operation in `X-Amz-Target`, and is a
 /// form, has an `Action` in its query, or is signed for STS.
@@ -43,7 +43,7 @@ impl Form {
         let pairs = form_urlencoded::parse(query).chain(form_urlencoded::parse(body));
         let own = pairs.filter(|(name, _)| !name.starts_with("X-Amz-")).map(|(n, v)| (owned(n), owned(v)));
         let read: Vec<_> = own.take(PARAMETERS_MAX + 1).collect();
-        if read.len() > PARAMETERS_MAX { Err(StsFault::TooManyParameters) } else { Ok(Self(read)) }
+        if read.len() > PARAMETERS_MAX { Err(StsFault::TooManyParameters(read.len())) } else { Ok(Self(read)) }
     }
 
     /// Returns the value of a parameter.

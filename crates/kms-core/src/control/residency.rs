@@ -78,13 +78,13 @@ impl ResidencyRules {
     ///
     /// # Errors
     /// The first problem.
-    pub fn check(rules: &[ResidencyRule]) -> Result<(), &'static str> {
+    pub fn check(rules: &[ResidencyRule]) -> Result<(), String> {
         if rules.len() > RULES_MAX {
-            return Err("there can be at most 256 rules");
+            return Err(format!("there are {} rules, and the limit is {RULES_MAX}", rules.len()));
         }
         let names: BTreeSet<&str> = rules.iter().map(|rule| rule.name.as_str()).collect();
         if names.len() != rules.len() {
-            return Err("two rules have the same name");
+            return Err("two rules have the same name".to_owned());
         }
         rules.iter().try_for_each(ResidencyRule::check)
     }
@@ -104,15 +104,20 @@ impl ResidencyRule {
             && self.tag.as_ref().is_none_or(tagged)
     }
 
-    fn check(&self) -> Result<(), &'static str> {
-        if self.name.is_empty() || self.name.chars().count() > RULE_NAME_MAX || self.name.chars().any(is_hidden) {
-            return Err("the name of a rule must have 1 to 128 printable characters");
+    fn check(&self) -> Result<(), String> {
+        let length = self.name.chars().count();
+        if length > RULE_NAME_MAX {
+            return Err(format!("the name of a rule has {length} characters, and the limit is {RULE_NAME_MAX}"));
+        }
+        if length == 0 || self.name.chars().any(is_hidden) {
+            return Err("a rule needs a name of printable characters".to_owned());
         }
         if self.allow.is_empty() {
-            return Err("a rule must allow at least one Region");
+            return Err("a rule must allow at least one Region".to_owned());
         }
-        if [self.accounts.len(), self.keys.len(), self.allow.len()].iter().any(|count| *count > RULE_ENTRIES_MAX) {
-            return Err("a rule can name at most 1024 accounts, keys or Regions");
+        let lists = [(self.accounts.len(), "accounts"), (self.keys.len(), "keys"), (self.allow.len(), "Regions")];
+        if let Some((count, what)) = lists.into_iter().find(|(count, _)| *count > RULE_ENTRIES_MAX) {
+            return Err(format!("the rule {} names {count} {what}, and the limit is {RULE_ENTRIES_MAX}", self.name));
         }
         Ok(())
     }

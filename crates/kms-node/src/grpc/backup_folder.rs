@@ -1,6 +1,7 @@
 //! `meridian.cluster.v1.BackupFolder`: the steps of a restore from the backup folder that a backup file does not have.
 
 use super::recording::Call;
+use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
@@ -57,7 +58,7 @@ impl BackupFolder for BackupFolderService {
         request: Request<pb::DescribeBackupFolderRequest>,
     ) -> Result<Response<pb::DescribeBackupFolderResponse>, Status> {
         let signatures = request.into_inner().signatures;
-        check_count(signatures.len())?;
+        check_count("items", signatures.len(), ITEMS_MAX)?;
         let (keys, region) = (RegionKeys::of(&self.handles.control.state()), self.handles.service.region());
         let is_own = |signed: pb::FileSignature| {
             let key = SigningKeyId::from_bytes(signed.signing_key_id.try_into().ok()?);
@@ -95,11 +96,7 @@ impl BackupFolder for BackupFolderService {
 }
 
 fn decode(request: &pb::AmendKeysRequest) -> Result<Vec<Amendment>, Status> {
-    check_count(request.amendments.len())?;
+    check_count("items", request.amendments.len(), ITEMS_MAX)?;
     let decoded = request.amendments.iter().map(|bytes| decode_amendment(bytes));
     decoded.collect::<Result<_, _>>().map_err(|error| Status::invalid_argument(error.to_string()))
-}
-
-fn check_count(count: usize) -> Result<(), Status> {
-    if count > ITEMS_MAX { Err(Status::invalid_argument(format!("more than {ITEMS_MAX} items"))) } else { Ok(()) }
 }

@@ -373,7 +373,7 @@ fn check_length(field: &str, length: usize, most: usize) -> Result<(), Status> {
     if (1..=most).contains(&length) {
         return Ok(());
     }
-    Err(status::from_kms(&KmsError::service(format!("{field} must have 1 to {most} bytes"))))
+    Err(status::from_kms(&KmsError::service(format!("{field} must have 1 to {most} bytes, and has {length}"))))
 }
 
 fn check_random_length(length: u32) -> Result<(), Status> {

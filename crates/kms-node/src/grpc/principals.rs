@@ -58,15 +58,23 @@ fn listed_account(text: &str) -> Result<Option<AccountId>, Status> {
     Some(text).filter(|text| !text.is_empty()).map(parse).transpose()
 }
 
+/// Refuses a name that breaks a rule, and states its length.
+fn misnamed(rule: &str, name: &str) -> Status {
+    invalid(&format!("{rule}; this one has {} characters", name.chars().count()))
+}
+
 /// Parses the path of a user or a role. An empty text means the default.
 fn iam_path(value: &str) -> Result<IamPath, Status> {
     let path = if value.is_empty() { Ok(IamPath::default()) } else { IamPath::parse(value) };
-    path.map_err(|_invalid| invalid("a path begins and ends with / and has at most 512 characters"))
+    path.map_err(|_invalid| misnamed("a path begins and ends with / and has at most 512 characters", value))
 }
 
 fn policy_name(value: &str) -> Result<IamName, Status> {
     IamName::parse(value).map_err(|_invalid| {
-        invalid("the name of a policy has 1 to 128 characters, which are letters, digits and any of + = , . @ _ -")
+        misnamed(
+            "the name of a policy has 1 to 128 characters, which are letters, digits and any of + = , . @ _ -",
+            value,
+        )
     })
 }
 
@@ -94,9 +102,9 @@ fn from_identity(error: &IdentityError) -> Status {
 fn principal_name(kind: &str, account: &str, name: &str) -> Result<(AccountId, IamName), Status> {
     let account = AccountId::parse(account).map_err(|_invalid| invalid("an account is twelve digits"))?;
     let name = IamName::parse_principal(name).map_err(|_invalid| {
-        invalid(&format!(
-            "the name of a {kind} has 1 to 64 characters, which are letters, digits and any of + = , . @ _ -"
-        ))
+        let rule =
+            format!("the name of a {kind} has 1 to 64 characters, which are letters, digits and any of + = , . @ _ -");
+        misnamed(&rule, name)
     })?;
     Ok((account, name))
 }

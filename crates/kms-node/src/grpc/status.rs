@@ -78,3 +78,11 @@ pub(super) fn with_code(code: Code, message: String, aws_code: &'static str) -> 
     trailers.insert(ERROR_TRAILER, MetadataValue::from_static(aws_code));
     Status::with_metadata(code, message, trailers)
 }
+
+/// Refuses a request with more elements than the limit, and names both numbers.
+pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), Status> {
+    if count > limit {
+        return Err(Status::invalid_argument(format!("the request has {count} {what}, and the limit is {limit}")));
+    }
+    Ok(())
+}

@@ -210,12 +210,15 @@ fn check_constraints(entry: &KeyEntry, constraints: &GrantConstraints) -> Result
     }
     if context.len() > CONTEXT_PAIRS_MAX {
         return Err(KmsError::service(format!(
-            "A grant constraint can contain at most {CONTEXT_PAIRS_MAX} encryption context pairs."
+            "A grant constraint can contain at most {CONTEXT_PAIRS_MAX} encryption context pairs; this one has {}.",
+            context.len()
         )));
     }
-    if context.values().any(|value| value.chars().count() > CONTEXT_VALUE_MAX) {
+    let longest = context.values().map(|value| value.chars().count()).max().unwrap_or(0);
+    if longest > CONTEXT_VALUE_MAX {
         return Err(KmsError::service(format!(
-            "An encryption context value in a grant constraint can have at most {CONTEXT_VALUE_MAX} characters."
+            "An encryption context value in a grant constraint can have at most {CONTEXT_VALUE_MAX} characters; \
+             one has {longest}."
         )));
     }
     Ok(())

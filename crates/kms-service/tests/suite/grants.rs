@@ -211,8 +211,11 @@ async fn operations_and_constraints_are_checked() {
         ),
         (with(&[GrantOperation::CreateGrant]), "Grants must not contain only the CreateGrant operation."),
         (with(&[]), "Grants must contain at least one operation."),
-        (subset(&nine), "A grant constraint can contain at most 8 encryption context pairs."),
-        (subset(&[("k", &long)]), "An encryption context value in a grant constraint can have at most 384 characters."),
+        (subset(&nine), "A grant constraint can contain at most 8 encryption context pairs; this one has 9."),
+        (
+            subset(&[("k", &long)]),
+            "An encryption context value in a grant constraint can have at most 384 characters; one has 385.",
+        ),
     ] {
         assert_eq!(create(&cluster, request).await.unwrap_err(), KmsError::service(text));
     }

@@ -132,8 +132,9 @@ impl Routes {
                 return unavailable(format!("Region {region} is down."));
             }
         }
-        if body.size_hint().lower() > u64::try_from(BODY_BYTES_MAX).unwrap_or(u64::MAX) {
-            return Err(WireError::RequestEntityTooLarge);
+        let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        if declared > BODY_BYTES_MAX {
+            return Err(WireError::RequestEntityTooLarge(declared));
         }
         let head = readdress(head.clone(), address).ok_or(WireError::MalformedHttpRequest)?;
         let request = Request::from_parts(head, Limited::new(body, BODY_BYTES_MAX));

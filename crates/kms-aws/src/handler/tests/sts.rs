@@ -157,7 +157,8 @@ async fn invalid_requests_have_the_errors_of_sts() {
         is_refused(&stage, Draft::form(body), (400, code, message)).await;
     }
     let many = format!("{WHO}{}", "&a=b".repeat(300));
-    is_refused(&stage, Draft::form(&many), (400, "MalformedQueryString", "The request has too many parameters.")).await;
+    let message = "The request has too many parameters: it has 257 or more, and the limit is 256.";
+    is_refused(&stage, Draft::form(&many), (400, "MalformedQueryString", message)).await;
     let mut elsewhere = Draft::form(WHO).sign();
     *elsewhere.uri_mut() = "/sts".parse().unwrap();
     assert_eq!(failure(&send(&stage.api, elsewhere).await).1, "InvalidAction");

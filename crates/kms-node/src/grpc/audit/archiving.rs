@@ -89,7 +89,7 @@ fn refused(error: &ArchiveError) -> Status {
     match error {
         ArchiveError::Busy => Status::aborted(error.to_string()),
         ArchiveError::Stopped => Status::cancelled(error.to_string()),
-        ArchiveError::LongPlace => Status::invalid_argument(error.to_string()),
+        ArchiveError::LongPlace(_) => Status::invalid_argument(error.to_string()),
         ArchiveError::SameFolder | ArchiveError::Occupied(_) => Status::failed_precondition(error.to_string()),
         ArchiveError::Signer(_) => Status::internal(error.to_string()),
         ArchiveError::Io { source, .. } => Status::failed_precondition(format!("{error}: {source}")),

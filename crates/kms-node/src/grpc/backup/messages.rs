@@ -1,5 +1,6 @@
 //! Converts the content of a restore's requests and responses.
 
+use crate::grpc::status::check_count;
 use kms_core::backup::SharedBackup;
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
 use kms_proto::backup_codec::{decode_key, decode_shared};
@@ -21,9 +22,8 @@ pub(super) struct Content {
 
 impl Content {
     pub(super) fn of(request: &pb::RestoreKeysRequest) -> Result<Self, Status> {
-        if request.keys.len().max(request.shared.len()) > PARTS_MAX {
-            return Err(Status::invalid_argument(format!("more than {PARTS_MAX} keys or shared parts")));
-        }
+        check_count("keys", request.keys.len(), PARTS_MAX)?;
+        check_count("shared parts", request.shared.len(), PARTS_MAX)?;
         if !request.new_cluster && (request.ends_shared || !request.shared.is_empty()) {
             return Err(Status::invalid_argument("users, roles and residency rules return only to a new cluster"));
         }

@@ -42,9 +42,7 @@ pub(super) async fn resolve(
     });
     let shown = Elements::new().objects(Member::DATES, shown);
     let resolve = async |asked: pb::ResolveHeldDatesRequest| {
-        if asked.dates.len() > DATES_MAX {
-            return Err(Status::invalid_argument(format!("dates: at most {DATES_MAX} in one call")));
-        }
+        crate::grpc::status::check_count("dates", asked.dates.len(), DATES_MAX)?;
         let dates = asked.dates.iter().map(parse).collect::<Result<_, _>>()?;
         handles.service.resolve_dates(dates, resolution).await.map_err(|error| status::from_kms(&error))?;
         Ok(pb::ResolveHeldDatesResponse {})

@@ -26,12 +26,15 @@ pub(super) async fn read(
     timeout: Duration,
 ) -> Result<Held, WireError> {
     let mut held = Held::default();
+    let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     let read = read_into(&mut held, screen, &mut body, room, usage, timeout).await;
     // The client may still be sending.
     discard(body);
     match read {
         Ok(true) => Ok(held),
         Ok(false) => Ok(Held::default()),
+        // Reading stops at the limit, but most requests state their whole length.
+        Err(WireError::RequestEntityTooLarge(read)) => Err(WireError::RequestEntityTooLarge(read.max(declared))),
         Err(error) => Err(error),
     }
 }
@@ -70,7 +73,7 @@ async fn read_into(
 
 const fn refusal(error: BodyError) -> WireError {
     match error {
-        BodyError::TooLarge => WireError::RequestEntityTooLarge,
+        BodyError::TooLarge(bytes) => WireError::RequestEntityTooLarge(bytes),
         BodyError::NoRoom => WireError::Throttled,
         BodyError::Broken => WireError::MalformedHttpRequest,
     }

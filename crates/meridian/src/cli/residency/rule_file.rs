@@ -44,7 +44,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<pb::Rule>, Failure> {
     let wrong = |reason: String| Failure::configuration(format!("{}: {reason}", path.display()));
     let text = text_file::read(path).map_err(|fault| wrong(fault.to_string()))?;
     if text.len() > FILE_BYTES_MAX {
-        return Err(wrong("is longer than 1 MiB".to_owned()));
+        return Err(wrong(format!("has {} bytes, and the limit is {FILE_BYTES_MAX} bytes", text.len())));
     }
     parse(&text).map_err(wrong)
 }
