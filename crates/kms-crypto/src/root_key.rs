@@ -4,6 +4,7 @@ use crate::aead::Cipher;
 use crate::kdf::derive;
 use crate::secret::Secret;
 use crate::{CryptoError, Entropy, PassphraseParams};
+use kms_types::ascii;
 use std::fmt;
 use zeroize::Zeroizing;
 
@@ -46,10 +47,22 @@ impl RootKey {
         Ok(Self { secret: params.derive(passphrase, salt)? })
     }
 
-    /// Returns the secret bytes. Use them only for writing the root key file (mode 0600).
+    /// Returns the text of a root key's file, 64 hexadecimal digits and a line break. Write it with mode 0600.
     #[must_use]
-    pub fn expose_for_file(&self) -> Zeroizing<Vec<u8>> {
-        Zeroizing::new(self.secret.expose().to_vec())
+    pub fn expose_for_file(&self) -> Zeroizing<String> {
+        let digits = Zeroizing::new(ascii::hex_digits(self.secret.expose()));
+        // Sized beforehand: growth would leave copies behind.
+        let mut text = Zeroizing::new(String::with_capacity(digits.len().saturating_add(1)));
+        text.extend(digits.iter().copied().map(char::from).chain(['\n']));
+        text
+    }
+
+    /// Reads the text of [`Self::expose_for_file`]. White space may follow the digits. Returns `None` for other texts.
+    #[must_use]
+    pub fn from_file_text(text: &str) -> Option<Self> {
+        let mut bytes = Zeroizing::new([0; 32]);
+        hex::decode_to_slice(text.trim_end(), bytes.as_mut_slice()).ok()?;
+        Self::from_bytes(bytes.as_slice()).ok()
     }
 
     /// Returns a value that is stored in plaintext beside the data, so that a wrong root key is reported before it is

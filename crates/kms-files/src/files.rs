@@ -4,6 +4,7 @@ use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
 
 /// Writes a new file with mode 0600 and syncs it and its directory. Never overwrites.
 pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
@@ -11,6 +12,11 @@ pub fn create_private(path: &Path, contents: &[u8]) -> io::Result<()> {
     file.write_all(contents)?;
     file.sync_all()?;
     sync_parent(path)
+}
+
+/// Copies a secret to a new file with mode 0600, without showing the caller its bytes. Never overwrites.
+pub fn copy_private(from: &Path, to: &Path) -> io::Result<()> {
+    create_private(to, &Zeroizing::new(std::fs::read(from)?))
 }
 
 /// Writes or replaces a file with the given mode: a new file is written, synced, and renamed over the old one.

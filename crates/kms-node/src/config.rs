@@ -26,8 +26,7 @@ pub use node_toml::{
 pub use principals::{Principal, load_principals};
 pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
-pub(crate) use root_key::read_passphrase;
-pub use root_key::{RootKeyError, create_root_key, read_root_key};
+pub use root_key::{RootKeyError, create_root_key};
 pub use settings::{Setting, Settings, file_names};
 pub use template::{NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};

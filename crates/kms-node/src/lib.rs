@@ -11,4 +11,5 @@ pub mod node;
 pub mod signatures;
 pub mod tls;
 
+mod entropy;
 mod metric;

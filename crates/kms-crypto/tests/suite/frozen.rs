@@ -39,7 +39,7 @@ fn root_key_values_are_reproduced() {
         ("correct horse battery staple", *b"frozen salt 0001", PassphraseParams::default());
     let derived = RootKey::from_passphrase(passphrase.as_bytes(), &salt, params.clone()).unwrap();
     let lines = vec![
-        ("root_key", encode(root.expose_for_file())),
+        ("root_key", root.expose_for_file().trim_end().to_owned()),
         ("check_scope", "cluster-1/us-east-1".to_owned()),
         ("check_value", encode(root.check_value("cluster-1/us-east-1"))),
         ("passphrase", passphrase.to_owned()),
@@ -47,7 +47,7 @@ fn root_key_values_are_reproduced() {
         ("memory_kib", params.memory_kib().to_string()),
         ("passes", params.passes().to_string()),
         ("lanes", params.lanes().to_string()),
-        ("passphrase_root_key", encode(derived.expose_for_file())),
+        ("passphrase_root_key", derived.expose_for_file().trim_end().to_owned()),
     ];
     assert_frozen(ROOT_KEY, &lines);
 }
@@ -60,7 +60,7 @@ fn stored_check_value_matches_its_root_key() {
     let params = PassphraseParams::new(v.number("memory_kib"), v.number("passes"), v.number("lanes")).unwrap();
     let salt = v.hex("salt").try_into().unwrap();
     let derived = RootKey::from_passphrase(v.text("passphrase").as_bytes(), &salt, params).unwrap();
-    assert_eq!(*derived.expose_for_file(), v.hex("passphrase_root_key"));
+    assert_eq!(derived.expose_for_file().trim_end(), v.text("passphrase_root_key"));
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn rows_are_reproduced() {
         encode(m.wrap(&kek, &WrapContext { region: &region, key_id, material_id }, &nonces).unwrap())
     };
     let lines = vec![
-        ("root_key", encode(root.expose_for_file())),
+        ("root_key", root.expose_for_file().trim_end().to_owned()),
         ("region", region.to_string()),
         ("kek_epoch", "7".to_owned()),
         ("wrapped_kek", encode(kek.wrap(&root, &region, &nonces).unwrap())),
@@ -124,7 +124,7 @@ fn signing_key_is_reproduced_and_its_stored_row_opens() {
     let signing = SigningKey::generate(&Stream::new("frozen signing key")).unwrap();
     let row = signing.wrap(&kek, &region, &Stream::new("frozen signing row nonces")).unwrap();
     let lines = vec![
-        ("root_key", encode(root("frozen root key").expose_for_file())),
+        ("root_key", root("frozen root key").expose_for_file().trim_end().to_owned()),
         ("region", region.to_string()),
         ("kek_epoch", "7".to_owned()),
         ("seed", secret_hex("frozen signing key", 32)),
@@ -179,7 +179,7 @@ fn sealed_box_lines() -> (Lines, Vec<u8>) {
     let nonces = Stream::new("frozen sealed box nonces");
     let sealed = seal(&sealing.public(), &info, &material, &Stream::new("frozen encapsulation")).unwrap();
     let lines = vec![
-        ("root_key", encode(root.expose_for_file())),
+        ("root_key", root.expose_for_file().trim_end().to_owned()),
         ("wrapped_kek", encode(kek.wrap(&root, &destination, &nonces).unwrap())),
         ("wrapped_sealing_key", encode(sealing.wrap(&kek, &destination, &nonces).unwrap())),
         ("sealing_public_key", encode(sealing.public().as_bytes())),

@@ -34,7 +34,7 @@ fn open(v: &Vectors) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
 fn the_stored_sample_is_reproduced_and_opens() {
     let ((sealing, signing, plain), (_, _, salted)) = (kept(None), kept(Some(&SALT)));
     let lines = [
-        ("root_key", encode(root("frozen root key").expose_for_file())),
+        ("root_key", root("frozen root key").expose_for_file().trim_end().to_owned()),
         ("cluster_id", "cluster-1".to_owned()),
         ("region", "eu-west-1".to_owned()),
         ("sealing_public_key", encode(sealing.public().as_bytes())),

@@ -27,7 +27,7 @@ fn a_sealed_secret_is_reproduced() {
     let entropy = Stream::new("frozen encapsulation of a secret");
     let sealed = secret.seal(&sealing.public(), &info(&source, &destination), &entropy).unwrap();
     let remade = [
-        ("root_key", encode(root.expose_for_file())),
+        ("root_key", root.expose_for_file().trim_end().to_owned()),
         ("wrapped_kek", encode(kek.wrap(&root, &destination, &nonces).unwrap())),
         ("wrapped_sealing_key", encode(sealing.wrap(&kek, &destination, &nonces).unwrap())),
         ("cluster_id", "cluster-1".to_owned()),

@@ -220,7 +220,7 @@ fn passphrase_salt_and_cost_each_change_the_root_key() {
     let dear = PassphraseParams::new(PassphraseParams::MEMORY_KIB_MIN, PassphraseParams::PASSES_MIN, 2).unwrap();
     let of = |passphrase: &str, salt: u8, params: &PassphraseParams| {
         let root = RootKey::from_passphrase(passphrase.as_bytes(), &[salt; 16], params.clone()).unwrap();
-        root.expose_for_file().to_vec()
+        root.expose_for_file().to_string()
     };
     let base = of("one", 1, &cheap);
     assert_eq!(base, of("one", 1, &cheap));
@@ -231,7 +231,7 @@ fn passphrase_salt_and_cost_each_change_the_root_key() {
 #[test]
 fn root_key_from_its_file_opens_the_kek() {
     let first = root("a");
-    let again = RootKey::from_bytes(&first.expose_for_file()).unwrap();
+    let again = RootKey::from_file_text(&first.expose_for_file()).unwrap();
     let here = region("us-east-1");
     let row = kek(2).wrap(&first, &here, &Stream::new("n")).unwrap();
     assert_eq!(RegionKek::unwrap(&row, &again, &here).unwrap().epoch(), KekEpoch(2));

@@ -1,6 +1,9 @@
-//! The root key's file: 64 hexadecimal digits and a newline, readable by its owner alone; and the passphrase file.
+//! The one place that loads the root key. Other code never asks which provider has it, and never sees its bytes.
 
+use super::RootKeyProvider;
 use super::private_file::{read_private_file, read_private_text};
+use crate::entropy::SystemEntropy;
+use kms_crypto::{CryptoError, PassphraseParams, RootKey};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -15,9 +18,9 @@ pub enum RootKeyError {
         /// What is wrong with it, without its contents.
         message: String,
     },
-    /// The operating system gave no random bytes.
-    #[error("no random bytes for a root key")]
-    Random(#[source] getrandom::Error),
+    /// The key could not be drawn or derived.
+    #[error("the root key cannot be made")]
+    Crypto(#[from] CryptoError),
     /// The new file could not be written.
     #[error("root key file {path} cannot be written")]
     Write {
@@ -29,18 +32,65 @@ pub enum RootKeyError {
     },
 }
 
+impl RootKeyProvider {
+    /// Returns whether the key is derived with a salt, which the store keeps.
+    pub(crate) const fn needs_salt(&self) -> bool {
+        matches!(self, Self::Passphrase { .. })
+    }
+
+    /// Checks that the provider can be read, without deriving a key.
+    pub(crate) fn check(&self) -> Result<(), RootKeyError> {
+        match self {
+            Self::File(path) => read_root_key(path).map(drop),
+            Self::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
+        }
+    }
+
+    /// Loads the key for data that was wrapped with this salt, or without one. Returns `None` if the data belongs to
+    /// another kind of provider.
+    pub(crate) fn load(&self, salt: Option<&[u8; 16]>) -> Result<Option<RootKey>, RootKeyError> {
+        match (self, salt) {
+            (Self::File(path), None) => read_root_key(path).map(Some),
+            (Self::Passphrase { passphrase_file }, Some(salt)) => {
+                let passphrase = read_passphrase(passphrase_file)?;
+                Ok(Some(RootKey::from_passphrase(passphrase.as_bytes(), salt, PassphraseParams::default())?))
+            }
+            (Self::File(_), Some(_)) | (Self::Passphrase { .. }, None) => Ok(None),
+        }
+    }
+
+    /// Names the key for a message.
+    pub(crate) fn describe(&self) -> String {
+        match self {
+            Self::File(path) => format!("the root key in {}", path.display()),
+            Self::Passphrase { passphrase_file } => format!("the passphrase in {}", passphrase_file.display()),
+        }
+    }
+
+    /// Suggests why the key does not open a store, as the end of a sentence.
+    pub(crate) fn hint(&self, store_has_salt: bool) -> &'static str {
+        match self {
+            Self::File(_) if store_has_salt => {
+                "; the store has been opened with a passphrase, so perhaps root_key.passphrase_file is to be named instead"
+            }
+            Self::File(_) => "",
+            Self::Passphrase { passphrase_file } => match read_passphrase(passphrase_file) {
+                Ok(text) if text.starts_with('\u{feff}') => {
+                    "; the file begins with a byte-order mark, which counts as a part of the passphrase"
+                }
+                _ => "; if its root key was in a file, name that in root_key.file",
+            },
+        }
+    }
+}
+
 /// Draws a root key and writes it to a new file with mode 0600, synced to disk.
 ///
 /// # Errors
 /// [`RootKeyError`]; an existing file is never overwritten.
 pub fn create_root_key(path: &Path) -> Result<(), RootKeyError> {
-    let mut key = Zeroizing::new([0_u8; 32]);
-    getrandom::fill(key.as_mut_slice()).map_err(RootKeyError::Random)?;
-    let mut text = Zeroizing::new([0_u8; 65]);
-    let (digits, newline) = text.split_at_mut(64);
-    hex::encode_to_slice(key.as_slice(), digits).map_err(|error| file_error(path, error.to_string()))?;
-    newline.copy_from_slice(b"\n");
-    let source = kms_files::files::create_private(path, text.as_slice());
+    let source =
+        kms_files::files::create_private(path, RootKey::generate(&SystemEntropy)?.expose_for_file().as_bytes());
     source.map_err(|source| RootKeyError::Write { path: path.display().to_string(), source })
 }
 
@@ -48,12 +98,9 @@ pub fn create_root_key(path: &Path) -> Result<(), RootKeyError> {
 ///
 /// # Errors
 /// [`RootKeyError::File`] when the file is missing, readable by others, or not a root key.
-pub fn read_root_key(path: &Path) -> Result<Zeroizing<[u8; 32]>, RootKeyError> {
+pub(super) fn read_root_key(path: &Path) -> Result<RootKey, RootKeyError> {
     let text = read_private_text(path).map_err(|problem| file_error(path, problem.message))?;
-    let mut key = Zeroizing::new([0_u8; 32]);
-    hex::decode_to_slice(text.trim_end(), key.as_mut_slice())
-        .map_err(|_hidden| file_error(path, "does not hold 64 hexadecimal digits".to_owned()))?;
-    Ok(key)
+    RootKey::from_file_text(&text).ok_or_else(|| file_error(path, "does not hold 64 hexadecimal digits".to_owned()))
 }
 
 /// Reads the passphrase: the first line of the file, at least twelve characters. Its bytes are used as they are, a
@@ -61,7 +108,7 @@ pub fn read_root_key(path: &Path) -> Result<Zeroizing<[u8; 32]>, RootKeyError> {
 ///
 /// # Errors
 /// [`RootKeyError::File`] when the file is missing, readable by others, or the passphrase is too short.
-pub(crate) fn read_passphrase(path: &Path) -> Result<Zeroizing<String>, RootKeyError> {
+pub(super) fn read_passphrase(path: &Path) -> Result<Zeroizing<String>, RootKeyError> {
     let bytes = read_private_file(path).map_err(|problem| file_error(path, problem.message))?;
     let text = str::from_utf8(&bytes).map_err(|_hidden| file_error(path, "is not UTF-8 text".to_owned()))?;
     let passphrase = text.lines().next().unwrap_or_default();

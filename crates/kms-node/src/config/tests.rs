@@ -1,6 +1,7 @@
 //! Claims about the configuration files.
 
 use super::root_key::RootKeyError;
+use super::root_key::{read_passphrase, read_root_key};
 use super::*;
 use kms_core::control::RegionRole;
 use kms_service::{IdentityKind, UnknownPrincipals};
@@ -537,9 +538,7 @@ fn root_key_survives_the_file_and_is_private() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("root.key");
     create_root_key(&path).unwrap();
-    let first = read_root_key(&path).unwrap();
-    assert_eq!(*first, *read_root_key(&path).unwrap());
-    assert_ne!(*first, [0; 32]);
+    assert_eq!(*read_root_key(&path).unwrap().expose_for_file(), std::fs::read_to_string(&path).unwrap());
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     assert!(matches!(create_root_key(&path), Err(RootKeyError::Write { .. })), "never overwritten");
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();

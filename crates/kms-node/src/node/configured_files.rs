@@ -2,10 +2,7 @@
 
 use super::issuers::Issuers;
 use super::reload::in_one_line;
-use crate::config::{
-    NodeConfig, Principal, RootKeyProvider, load_attestation_roots, load_principals, read_passphrase, read_recipient,
-    read_root_key,
-};
+use crate::config::{NodeConfig, Principal, load_attestation_roots, load_principals, read_recipient};
 use crate::error::NodeError;
 use crate::tls::{NodeName, NodeTls};
 use kms_crypto::BackupRecipient;
@@ -44,10 +41,7 @@ impl ConfiguredFiles {
         let tls = NodeTls::load(&config.tls, config.api_tls.as_ref(), name);
         let principals = load_principals(&config.principals_file, Some(config.partition));
         let attestation_roots = load_attestation_roots(&config.attestation_roots);
-        let root_key = match &config.root_key {
-            RootKeyProvider::File(path) => read_root_key(path).map(drop),
-            RootKeyProvider::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
-        };
+        let root_key = config.root_key.check();
         let recipient = config.backup_folder.as_ref().map(|folder| read_recipient(&folder.recipient)).transpose();
         match (tls, principals, attestation_roots, root_key, recipient) {
             (Ok(tls), Ok(principals), Ok(attestation_roots), Ok(()), Ok(backup_recipient)) => {

@@ -12,11 +12,10 @@ pub(in crate::node) use kek_files::directory;
 pub(in crate::node) use ownership::tests::config as test_config;
 pub(crate) use summary::{RootKeyCheck, check_root_key};
 
-use crate::config::{self, NodeConfig, RootKeyProvider};
+use crate::config::NodeConfig;
 use crate::error::NodeError;
 use kms_crypto::{
-    CryptoError, Entropy, KekEpoch, KeptFor, KeptKeys, PassphraseParams, RegionKek, RootKey, SealingKey, SigningKey,
-    kept_salt,
+    CryptoError, Entropy, KekEpoch, KeptFor, KeptKeys, RegionKek, RootKey, SealingKey, SigningKey, kept_salt,
 };
 use kms_service::Keks;
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
@@ -163,14 +162,7 @@ pub(crate) fn replace_own_keys(
 /// # Errors
 /// Fails when the root key cannot be read, or the bytes are no kept keys.
 pub(crate) fn open_kept_keys(config: &NodeConfig, kept: &[u8]) -> anyhow::Result<Option<KeptKeys>> {
-    let root = match (&config.root_key, kept_salt(kept)?) {
-        (RootKeyProvider::File(path), None) => RootKey::from_bytes(config::read_root_key(path)?.as_slice())?,
-        (RootKeyProvider::Passphrase { passphrase_file }, Some(salt)) => {
-            let passphrase = config::read_passphrase(passphrase_file)?;
-            RootKey::from_passphrase(passphrase.as_bytes(), &salt, PassphraseParams::default())?
-        }
-        (RootKeyProvider::File(_), Some(_)) | (RootKeyProvider::Passphrase { .. }, None) => return Ok(None),
-    };
+    let Some(root) = config.root_key.load(kept_salt(kept)?.as_ref())? else { return Ok(None) };
     match KeptKeys::open(kept, &root, kept_for(config)) {
         Ok(keys) => Ok(Some(keys)),
         Err(CryptoError::Refused) => Ok(None),
@@ -194,10 +186,7 @@ pub(crate) fn keep_keys(
     let signing = store.get(Keyspace::Node, SIGNING_KEY)?;
     let signing = signing.ok_or_else(|| NodeError::damaged("the store has no signing key"))?;
     let signing = open_signing_key(config, keks, &signing)?;
-    let salt = match &config.root_key {
-        RootKeyProvider::File(_) => None,
-        RootKeyProvider::Passphrase { .. } => Some(salt(store, entropy)?),
-    };
+    let salt = salt(config, store, entropy)?;
     let are_these = |kept: KeptKeys| {
         kept.sealing.public() == sealing.public() && kept.signing.is_some_and(|key| key.public() == signing.public())
     };
@@ -228,28 +217,26 @@ fn row_of(prefix: &[u8], epoch: KekEpoch) -> Vec<u8> {
 }
 
 fn root_key(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<RootKey> {
-    match &config.root_key {
-        RootKeyProvider::File(path) => Ok(RootKey::from_bytes(config::read_root_key(path)?.as_slice())?),
-        RootKeyProvider::Passphrase { passphrase_file } => {
-            let passphrase = config::read_passphrase(passphrase_file)?;
-            // Drawing a salt for a store that has none would leave a false trace of how it is opened.
-            if store.get(Keyspace::Node, SALT_KEY)?.is_none() && store.get(Keyspace::Node, CHECK_KEY)?.is_some() {
-                return Err(ownership::provider_changed(config).into());
-            }
-            let salt = salt(store, entropy)?;
-            Ok(RootKey::from_passphrase(passphrase.as_bytes(), &salt, PassphraseParams::default())?)
-        }
-    }
+    let root = config.root_key.load(salt(config, store, entropy)?.as_ref())?;
+    Ok(root.ok_or_else(|| ownership::provider_changed(config))?)
 }
 
-fn salt(store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<[u8; 16]> {
+/// Returns the store's salt if the root key needs one. A new store gets a new salt.
+fn salt(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<Option<[u8; 16]>> {
+    if !config.root_key.needs_salt() {
+        return Ok(None);
+    }
     if let Some(stored) = store.get(Keyspace::Node, SALT_KEY)? {
-        return Ok(stored.try_into().map_err(|_invalid| NodeError::damaged("the stored salt is damaged"))?);
+        return Ok(Some(stored.try_into().map_err(|_invalid| NodeError::damaged("the stored salt is damaged"))?));
+    }
+    // Drawing a salt for a store in use would leave a false trace of how it is opened.
+    if store.get(Keyspace::Node, CHECK_KEY)?.is_some() {
+        return Ok(None);
     }
     let mut salt = [0; 16];
     entropy.fill(&mut salt)?;
     store.put_durably(Keyspace::Node, SALT_KEY, &salt)?;
-    Ok(salt)
+    Ok(Some(salt))
 }
 
 fn load(config: &NodeConfig, store: &dyn Store, root: &RootKey, entropy: &dyn Entropy) -> anyhow::Result<RegionKeys> {

@@ -1,8 +1,8 @@
-//! The time and the randomness of this machine: the only place that asks the operating system for either.
+//! The time of this machine: the only place that asks the operating system for it.
 
+pub use crate::entropy::SystemEntropy;
 use crate::error::NodeError;
 use kms_core::steady_clock::{Mark, MemberClocks, Reading, SteadyClock};
-use kms_crypto::{Entropy, EntropyError};
 use kms_service::Clock;
 use kms_store::{Keyspace, Store};
 use kms_types::{DayLength, Timestamp};
@@ -135,16 +135,6 @@ fn running() -> Duration {
 pub(super) fn start_id() -> StartId {
     let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     uuid::Uuid::parse_str(text.trim()).map(uuid::Uuid::into_bytes).unwrap_or_default()
-}
-
-/// The kernel's random generator.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct SystemEntropy;
-
-impl Entropy for SystemEntropy {
-    fn fill(&self, dest: &mut [u8]) -> Result<(), EntropyError> {
-        getrandom::fill(dest).map_err(|_unavailable| EntropyError)
-    }
 }
 
 #[cfg(test)]

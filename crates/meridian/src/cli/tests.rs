@@ -8,7 +8,7 @@ use clap::CommandFactory as _;
 use kms_audit::{Damage, OpenError};
 use kms_control::ControlError;
 use kms_core::control::RegionRole;
-use kms_node::config::{ConfigError, NodeConfig, Problem, read_root_key};
+use kms_node::config::{ConfigError, NodeConfig, Problem};
 use kms_proto::FormatError;
 use kms_store::{Corruption, StoreError};
 use kms_types::with_causes;
@@ -190,8 +190,8 @@ fn init_writes_what_each_node_needs_and_nothing_more() {
         assert_eq!(kms_node::node::check(&config).unwrap().warnings, [""; 0]);
         assert!(!out.join(region).join("ca-key.pem").exists(), "the authority's key stays where it was made");
     }
-    let keys: Vec<_> = ["us-east-1", "eu-west-1"].map(|r| read_root_key(&out.join(r).join("root.key")).unwrap()).into();
-    assert_ne!(*keys[0], *keys[1]);
+    let keys: Vec<_> = ["us-east-1", "eu-west-1"].map(|r| std::fs::read(out.join(r).join("root.key")).unwrap()).into();
+    assert_ne!(keys[0], keys[1]);
     let text = std::fs::read_to_string(out.join("cluster.toml")).unwrap();
     let file: ClusterFile = toml::from_str(&text).unwrap();
     assert_eq!(file.endpoints.len(), 3);

@@ -1,6 +1,6 @@
 //! Describes the difference when store and configuration do not match. The data is not changed.
 
-use crate::config::{NodeConfig, RootKeyProvider, read_passphrase};
+use crate::config::NodeConfig;
 use crate::error::NodeError;
 use kms_control::StoreOwner;
 use kms_crypto::{RegionKek, RootKey};
@@ -66,21 +66,7 @@ pub(super) fn explain_mismatch(
             config.region,
         ));
     }
-    let (source, hint) = match &config.root_key {
-        RootKeyProvider::File(path) if has_salt => (
-            format!("the root key in {}", path.display()),
-            "; the store has been opened with a passphrase, so perhaps root_key.passphrase_file is to be named instead",
-        ),
-        RootKeyProvider::File(path) => (format!("the root key in {}", path.display()), ""),
-        RootKeyProvider::Passphrase { passphrase_file } => (
-            format!("the passphrase in {}", passphrase_file.display()),
-            if read_passphrase(passphrase_file).is_ok_and(|text| text.starts_with('\u{feff}')) {
-                "; the file begins with a byte-order mark, which counts as a part of the passphrase"
-            } else {
-                "; if its root key was in a file, name that in root_key.file"
-            },
-        ),
-    };
+    let (source, hint) = (config.root_key.describe(), config.root_key.hint(has_salt));
     NodeError::configuration(format!(
         "{source} is not the one that opens the store in {data_dir} (Region {} of cluster {}). Give the Region its own \
          root key back{hint}. Keep the data: nothing else can open it, and nothing was changed",
@@ -156,7 +142,7 @@ pub(in crate::node) mod tests {
     fn the_check_compares_a_passphrase_and_the_owner_without_the_store() {
         let directory = tempfile::tempdir().unwrap();
         let (at, passphrase_file) = (directory.path(), directory.path().join("pass"));
-        let root_key = super::RootKeyProvider::Passphrase { passphrase_file: passphrase_file.clone() };
+        let root_key = crate::config::RootKeyProvider::Passphrase { passphrase_file: passphrase_file.clone() };
         let config = NodeConfig { root_key, ..config(at, "prod", 1, "unused") };
         kms_files::files::create_private(&passphrase_file, b"correct horse battery").unwrap();
         open(&config, &MemoryStore::default(), &SystemEntropy).unwrap();

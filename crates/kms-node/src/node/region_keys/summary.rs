@@ -2,10 +2,11 @@
 //! cannot open the store, because a running node has locked it. A start never reads the copy, and neither is a secret.
 
 use super::{KekFiles, ownership};
-use crate::config::{self, NodeConfig, RootKeyProvider};
+use crate::config::NodeConfig;
 use anyhow::Context as _;
+use hex::FromHex as _;
 use kms_control::StoreOwner;
-use kms_crypto::{PassphraseParams, RegionKek, RootKey};
+use kms_crypto::RegionKek;
 use kms_files::{files, text_file};
 use kms_types::{ClusterId, RegionName};
 use serde::{Deserialize, Serialize};
@@ -64,17 +65,14 @@ pub(crate) fn check_root_key(config: &NodeConfig) -> anyhow::Result<RootKeyCheck
         ownership::compare(config, &StoreOwner { cluster_id, region, node_id: *node_id })?;
     }
     let salt = summary.map(|summary| summary.passphrase_salt);
-    let root = match (&config.root_key, &salt) {
-        (RootKeyProvider::File(path), _) => RootKey::from_bytes(config::read_root_key(path)?.as_slice())?,
-        (RootKeyProvider::Passphrase { .. }, None) => return Ok(RootKeyCheck::SaltUnknown),
-        (RootKeyProvider::Passphrase { .. }, Some(None)) => return Err(ownership::provider_changed(config).into()),
-        (RootKeyProvider::Passphrase { passphrase_file }, Some(Some(text))) => {
-            let mut salt = [0; 16];
-            hex::decode_to_slice(text, &mut salt).with_context(|| format!("{FILE} in data_dir is damaged"))?;
-            let passphrase = config::read_passphrase(passphrase_file)?;
-            RootKey::from_passphrase(passphrase.as_bytes(), &salt, PassphraseParams::default())?
+    let used = match &salt {
+        _ if !config.root_key.needs_salt() => None,
+        None => return Ok(RootKeyCheck::SaltUnknown),
+        Some(text) => {
+            text.as_ref().map(<[u8; 16]>::from_hex).transpose().context("store.toml in data_dir is damaged")?
         }
     };
+    let root = config.root_key.load(used.as_ref())?.ok_or_else(|| ownership::provider_changed(config))?;
     if wrapped.iter().any(|kek| RegionKek::unwrap(kek, &root, &config.region).is_ok()) {
         return Ok(RootKeyCheck::Fits);
     }

@@ -113,7 +113,7 @@ impl Directory {
         let root_key = self.path.join(ROOT_KEY);
         match &self.root_key {
             _ if root_key.exists() || !self.node_file.names_root_key_file() => {}
-            Some(kept) => files::create_private(&root_key, &Zeroizing::new(std::fs::read(kept)?))?,
+            Some(kept) => files::copy_private(kept, &root_key)?,
             None => config::create_root_key(&root_key)?,
         }
         set_endpoint(&self.cluster_file, &self.node.region, Some(&self.node.address))?;
