@@ -86,6 +86,6 @@ impl CloudWatchOperation {
             Self::GetMetricStatistics => get_metric_statistics::run(region, caller, request, shown).await?,
             Self::ListMetrics => list_metrics::run(region, caller, request, shown).await?,
         };
-        Ok(protocol.write(self.name(), &answer, caller.request_id))
+        Ok(protocol.write(self.name(), &answer, caller.request_id()))
     }
 }

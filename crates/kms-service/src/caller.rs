@@ -14,16 +14,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// An authenticated principal and the request that it makes.
+///
+/// Outside this crate only [`crate::CallRecord::authenticated`] creates one, and nothing changes one. So every operation
+/// has an audit record, and that record names the principal for whom the operation ran.
 #[derive(Clone, Debug)]
 pub struct Caller {
     /// The principal, shared by all its requests.
-    pub identity: Arc<Identity>,
+    pub(crate) identity: Arc<Identity>,
     /// The ID of the request.
-    pub request_id: RequestId,
+    pub(crate) request_id: RequestId,
     /// The origin of the request.
-    pub origin: Origin,
+    pub(crate) origin: Origin,
     /// Data for the request's audit record. Clones of a caller share it.
-    pub details: Arc<AuditDetails>,
+    pub(crate) details: Arc<AuditDetails>,
 }
 
 /// A principal with all data for decisions and audit records. Created when the principal changes, not for each request,
@@ -126,9 +129,26 @@ pub struct Collected {
 
 impl Caller {
     /// Creates the caller of a request without known origin.
-    #[must_use]
-    pub fn new(identity: Arc<Identity>, request_id: RequestId) -> Self {
+    pub(crate) fn new(identity: Arc<Identity>, request_id: RequestId) -> Self {
         Self { identity, request_id, origin: Origin::default(), details: Arc::default() }
+    }
+
+    /// Returns the principal.
+    #[must_use]
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// Returns the ID of the request.
+    #[must_use]
+    pub const fn request_id(&self) -> RequestId {
+        self.request_id
+    }
+
+    /// Returns what collects the data for the request's audit record.
+    #[must_use]
+    pub const fn details(&self) -> &Arc<AuditDetails> {
+        &self.details
     }
 
     /// Returns the principal's ARN.

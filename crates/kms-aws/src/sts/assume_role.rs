@@ -19,7 +19,7 @@ pub(super) fn run(
 ) -> Result<Bytes, StsFault> {
     let request = parameters::assume_role(form)?;
     shown.parameters = shown_request(&request);
-    let request_id = caller.request_id;
+    let request_id = caller.request_id();
     let sessions = sessions.ok_or(AssumeRoleError::Unconfirmed)?;
     let response = service.assume_role(sessions, Authenticated { caller, request })?;
     shown.response = shown_response(&response);

@@ -80,12 +80,12 @@ impl StsOperation {
 
 /// Executes `GetCallerIdentity`, which needs no permission (STS API Reference).
 fn caller_identity(caller: &Caller) -> Bytes {
-    let Identity { arn, account, kind, principal_id, .. } = &*caller.identity;
+    let Identity { arn, account, kind, principal_id, .. } = caller.identity();
     let user_id = match kind {
         IdentityKind::Root => account.as_str(),
         IdentityKind::User | IdentityKind::Session { .. } | IdentityKind::Federated(_) => principal_id,
     };
-    xml::response(StsOperation::GetCallerIdentity.name(), caller.request_id, |result| {
+    xml::response(StsOperation::GetCallerIdentity.name(), caller.request_id(), |result| {
         result.text("Arn", arn);
         result.text("UserId", user_id);
         result.text("Account", account.as_str());

@@ -54,13 +54,13 @@ pub(super) fn run(
 ) -> Result<Bytes, StsFault> {
     let request = WebIdentityRequest::read(form)?;
     shown.parameters = request.shown();
-    let IdentityKind::Federated(identity) = &caller.identity.kind else {
+    let IdentityKind::Federated(identity) = &caller.identity().kind else {
         return Err(AssumeRoleError::Internal.into());
     };
     if identity.names_role(&request.request.role_arn) == Some(false) {
         return Err(TokenError::Role.into());
     }
-    let (provider, identity, request_id) = (caller.arn().to_string(), identity.clone(), caller.request_id);
+    let (provider, identity, request_id) = (caller.arn().to_string(), identity.clone(), caller.request_id());
     let sessions = sessions.ok_or(AssumeRoleError::Unconfirmed)?;
     let request = parameters::with_claims(request.request, &identity)?;
     shown.parameters = shown_request(&request);

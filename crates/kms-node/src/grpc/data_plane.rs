@@ -203,7 +203,7 @@ impl DataPlane {
         let promoted = service.promote(promoter, &key_id, &to_region, is_agreed).await;
         let promoted = promoted.map_err(|e| status::from_promotion(&e))?;
         let (Promoter::Principal(caller) | Promoter::Operator(caller)) = promoter;
-        record_promotion(&self.handles, &promoted, caller.details.collected().control_log_index).await?;
+        record_promotion(&self.handles, &promoted, caller.details().collected().control_log_index).await?;
         Ok(promoted_message(&promoted))
     }
 }

@@ -2,6 +2,8 @@
 
 use super::support::uses::{USES, kind_for};
 use super::support::{Cluster, admin};
+use crate::support::authenticate;
+use kms_service::Origin;
 use kms_service::operations::decrypt::DecryptRequest;
 use kms_service::operations::disable_key::DisableKeyRequest;
 use kms_service::operations::encrypt::EncryptRequest;
@@ -11,6 +13,7 @@ use kms_service::operations::re_encrypt::ReEncryptRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::{Authenticated, KmsError, RequestId};
 use kms_types::{KeyId, KmsOperation, Timestamp};
+use std::sync::Arc;
 use std::time::Duration;
 
 const A: &str = "us-east-1";
@@ -26,9 +29,8 @@ async fn last(cluster: &Cluster, at: &str, key_id: &str) -> Option<(&'static str
 }
 
 fn with_id<T>(number: u8, request: T) -> Authenticated<T> {
-    let mut request = admin(request);
-    request.caller.request_id = RequestId::from_random([number; 16]);
-    request
+    let identity = Arc::new(admin(()).caller.identity().clone());
+    Authenticated { caller: authenticate(identity, RequestId::from_random([number; 16]), Origin::default()), request }
 }
 
 #[tokio::test]

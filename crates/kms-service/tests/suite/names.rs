@@ -1,7 +1,7 @@
 //! The principals that names in key policies and grants mean, also in a Region that was disconnected.
 
 use crate::support::principals::document;
-use crate::support::{ACCOUNT, Cluster, Link, admin};
+use crate::support::{ACCOUNT, Cluster, Link, admin, authenticate};
 use kms_core::control::identity::{IdentityChange, PrincipalEntry};
 use kms_core::control::{ControlBody, FormatLevel};
 use kms_service::operations::create_grant::CreateGrantRequest;
@@ -13,7 +13,7 @@ use kms_service::operations::list_retirable_grants::ListRetirableGrantsRequest;
 use kms_service::operations::put_key_policy::PutKeyPolicyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
 use kms_service::{
-    Authenticated, Caller, IdentityError, KmsError, NewPrincipal, NewRole, RequestId, UnknownPrincipals,
+    Authenticated, IdentityError, KmsError, NewPrincipal, NewRole, Origin, RequestId, UnknownPrincipals,
 };
 use kms_types::{AccountId, GrantOperation, IamName, IamPath, Partition, PrincipalId, RoleId};
 use std::collections::BTreeMap;
@@ -54,7 +54,7 @@ fn by_zoe<T>(cluster: &Cluster, at: &str, request: T) -> Authenticated<T> {
     let state = cluster.at(at).published().read(|_, control| control.identities().clone());
     identities.rebuild(&state, cluster.keyring(at));
     let identity = identities.named(ZOE, cluster.now()).unwrap();
-    Authenticated { caller: Caller::new(identity, RequestId::from_random([7; 16])), request }
+    Authenticated { caller: authenticate(identity, RequestId::from_random([7; 16]), Origin::default()), request }
 }
 
 async fn may_encrypt(cluster: &Cluster, at: &str, key_id: &str) -> bool {

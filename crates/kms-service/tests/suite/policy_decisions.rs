@@ -99,7 +99,7 @@ async fn each_kind_of_denial_has_the_text_of_aws_and_a_reason_in_the_audit_recor
         );
         assert_eq!(found, format!("{start}{text}"));
         assert!(recorded_decision(&caller).ends_with(reason), "{}", recorded_decision(&caller));
-        let touched = caller.details.collected().resources;
+        let touched = caller.details().collected().resources;
         assert_eq!(touched.len(), 1);
         assert_eq!(*touched[0].0, format!("arn:aws:kms:{HERE}:{ACCOUNT}:key/{key_id}"));
     }
@@ -173,10 +173,10 @@ async fn conditions_can_test_the_request_the_key_and_the_caller() {
     let when = |condition: &str| {
         Person::new(ALICE)
             .tagged("team", "blue")
-            .calling(|caller| {
-                caller.origin.secure_transport = true;
-                caller.origin.source_ip = Some([203, 0, 113, 7].into());
-                caller.origin.user_agent = Some("boto3/1".into());
+            .calling(|origin| {
+                origin.secure_transport = true;
+                origin.source_ip = Some([203, 0, 113, 7].into());
+                origin.user_agent = Some("boto3/1".into());
             })
             .with(&format!(r#"{{"Effect":"Allow","Action":"kms:Encrypt","Resource":"*","Condition":{{{condition}}}}}"#))
     };

@@ -229,7 +229,7 @@ async fn the_audit_record_contains_the_measurements_of_the_document() {
         (Enclave::tpm(0xa0), "attestationDocumentNitroTPMPCR23"),
     ] {
         let asked = request(&enclave);
-        let details = Arc::clone(&asked.caller.details);
+        let details = Arc::clone(asked.caller.details());
         stage.cluster.at(HERE).generate_random(asked).await.unwrap();
         let shown = format!("{:?}", details.collected().additional());
         for part in ["recipient", "attestationDocumentModuleId", &enclave.module_id, digest] {

@@ -71,7 +71,7 @@ pub(crate) fn user<T>(arn: &str, request: T) -> Authenticated<T> {
 fn caller(arn: &str, administrator: bool) -> Caller {
     let account = AccountId::parse(arn.split(':').nth(4).unwrap()).unwrap();
     let identity = Identity::bootstrap(Partition::Aws, arn, account, administrator, None);
-    Caller::new(Arc::new(identity), RequestId::from_random([7; 16]))
+    super::authenticate(Arc::new(identity), RequestId::from_random([7; 16]), kms_service::Origin::default())
 }
 
 impl Cluster {

@@ -1,7 +1,7 @@
 //! Principals with policies.
 
 use kms_policy::{Decision, DocumentKind, NamedPolicy, PolicyDocument};
-use kms_service::{Authenticated, Caller, Identity, RequestId};
+use kms_service::{Authenticated, Caller, Identity, Origin, RequestId};
 use kms_types::{AccountId, Partition};
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct Person {
     identity: Identity,
-    caller: fn(&mut Caller),
+    origin: fn(&mut Origin),
 }
 
 impl Person {
     /// Creates a user, session or root user with this ARN and without policies.
     pub(crate) fn new(arn: &str) -> Self {
         let account = AccountId::parse(arn.split(':').nth(4).unwrap()).unwrap();
-        Self { identity: Identity::bootstrap(Partition::Aws, arn, account, false, None), caller: |_| {} }
+        Self { identity: Identity::bootstrap(Partition::Aws, arn, account, false, None), origin: |_| {} }
     }
 
     /// Adds an identity policy with these statements.
@@ -43,9 +43,9 @@ impl Person {
         self
     }
 
-    /// Changes other properties of its requests.
-    pub(crate) fn calling(mut self, change: fn(&mut Caller)) -> Self {
-        self.caller = change;
+    /// Changes where its requests come from.
+    pub(crate) fn calling(mut self, change: fn(&mut Origin)) -> Self {
+        self.origin = change;
         self
     }
 
@@ -55,8 +55,9 @@ impl Person {
 
     /// Creates a request of this principal.
     pub(crate) fn asks<T>(&self, request: T) -> Authenticated<T> {
-        let mut caller = Caller::new(self.identity(), RequestId::from_random([7; 16]));
-        (self.caller)(&mut caller);
+        let mut origin = Origin::default();
+        (self.origin)(&mut origin);
+        let caller = super::authenticate(self.identity(), RequestId::from_random([7; 16]), origin);
         Authenticated { caller, request }
     }
 }
@@ -73,5 +74,5 @@ pub(crate) fn document(statements: &str) -> String {
 
 /// Returns the decision in the audit record of a request as text.
 pub(crate) fn recorded_decision(caller: &Caller) -> String {
-    caller.details.collected().decision.as_ref().map(Decision::to_string).unwrap_or_default()
+    caller.details().collected().decision.as_ref().map(Decision::to_string).unwrap_or_default()
 }
