@@ -8,6 +8,7 @@ mod chaos;
 mod client;
 mod clock_differences;
 mod cluster;
+mod completions;
 mod confirm;
 mod describe;
 mod dev;
@@ -80,6 +81,7 @@ enum Command {
     Bench(bench::BenchArgs),
     Init(init::InitArgs),
     Certificates(certificates::CertificatesArgs),
+    Completions(completions::CompletionsArgs),
     Node(node::NodeArgs),
 }
 
@@ -127,6 +129,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Bench(args) => bench::run(&args),
         Command::Init(args) => init::run(args),
         Command::Certificates(args) => certificates::run(args),
+        Command::Completions(args) => completions::run(&args),
         Command::Node(args) => node::run(args),
     }
 }

@@ -35,3 +35,17 @@ fn an_invalid_command_line_is_reported_on_standard_error_with_exit_code_2() {
         assert!(refused.stdout.is_empty() && !refused.stderr.is_empty(), "{arguments:?}");
     }
 }
+
+#[test]
+fn bash_completes_commands_and_options() {
+    let script = String::from_utf8(meridian(&["completions", "bash"]).stdout).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("meridian.bash");
+    std::fs::write(&file, script).unwrap();
+    let complete = r#"source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1))
+        _meridian meridian "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
+    for (typed, offered) in [("meridian region repl", "replace\n"), ("meridian region remove --lo", "--lose-keys\n")] {
+        let bash = Command::new("bash").args(["-c", complete]).arg(&file).args(typed.split(' ')).output().unwrap();
+        assert_eq!(String::from_utf8(bash.stdout).unwrap(), offered, "{typed}");
+    }
+}
