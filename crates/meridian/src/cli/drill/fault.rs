@@ -20,6 +20,8 @@ use tokio::time::Instant;
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 /// Longest wait for one Region's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// Kills a node under systemd. Without the second command, systemd starts the node again after 2 s.
+const KILL: &str = "systemctl kill --signal KILL meridian-node; systemctl stop meridian-node";
 
 /// How a Region of a development cluster is lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -93,7 +95,7 @@ impl Fault {
             }
             Hand::Operator(patience) => {
                 self.journal.say(&format!(
-                    "\nCut {0} off now: kill its node (systemctl kill --signal KILL meridian-node), or disconnect its \
+                    "\nCut {0} off now: kill its node ({KILL}), or disconnect its \
                      machine.\nThe drill continues when no other Region reaches {0}, and ends after {1}.\n",
                     self.region,
                     seconds(*patience),
