@@ -15,12 +15,14 @@ pub(super) const DATA_DIR: &str = "/var/lib/meridian";
 /// Installs a Region's directory on its machine. The service's user owns what the service reads, except for the root
 /// key: systemd reads that and passes it on as a credential.
 pub(super) const INSTALL: &str = "\
+# Without the Debian package, first:
 useradd --system --home-dir /var/lib/meridian --shell /usr/sbin/nologin meridian
 install -d -m 0750 -o root -g meridian /etc/meridian
-install -m 0600 -o meridian -g meridian node.toml ca.pem node.pem node-key.pem principals.toml /etc/meridian
-install -m 0600 -o root -g root root.key /etc/meridian
 install -m 0644 meridian-node.service /etc/systemd/system
 systemctl daemon-reload
+# With or without it:
+install -m 0600 -o meridian -g meridian node.toml ca.pem node.pem node-key.pem principals.toml /etc/meridian
+install -m 0600 -o root -g root root.key /etc/meridian
 systemctl enable --now meridian-node
 ";
 
@@ -118,7 +120,7 @@ mod tests {
     #[test]
     fn the_manual_has_the_commands() {
         let manual = include_str!("../../../../../docs/install.md");
-        for command in INSTALL.lines() {
+        for command in INSTALL.lines().filter(|line| !line.starts_with('#')) {
             assert!(manual.lines().any(|line| line == command), "{command}");
         }
     }
