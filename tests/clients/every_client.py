@@ -49,6 +49,10 @@ SCRIPTS = {
     "proxies": ["MERIDIAN"],
     # Runs the tour of the README against one endpoint of an installed cluster.
     "tour": ["MERIDIAN"],
+    # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
+    "applications": ["MERIDIAN"],
+    # Compares docs/principals.md with what a node accepts.
+    "principals_file": ["MERIDIAN"],
 }
 
 

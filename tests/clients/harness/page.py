@@ -71,6 +71,11 @@ def steps(page, section=None):
     return found
 
 
+def blocks(page: Path, language: str) -> list[str]:
+    """Returns the texts of a page's code blocks in this language."""
+    return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.MULTILINE | re.DOTALL)
+
+
 def follow(page, directory, environment, seconds, section=None, talkative=False):
     """Runs the commands of a page, or of one of its sections, in one shell. Background processes continue."""
     wanted = steps(page, section)
