@@ -52,7 +52,21 @@ pub fn run(arguments: &[&str]) -> Answer {
 /// Panics if the command does not end within a minute.
 #[must_use]
 pub fn run_with(program: &Path, arguments: &[&str]) -> Answer {
-    let mut command = Command::new(program);
+    finish(Command::new(program), arguments)
+}
+
+/// Runs `meridian` with these arguments and additional environment variables.
+///
+/// # Panics
+/// Panics if the command does not end within a minute.
+#[must_use]
+pub fn run_in(environment: &[(&str, &str)], arguments: &[&str]) -> Answer {
+    let mut command = Command::new(binary::meridian());
+    command.envs(environment.iter().copied());
+    finish(command, arguments)
+}
+
+fn finish(mut command: Command, arguments: &[&str]) -> Answer {
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the binary can be run");
     // Read while the command runs: it blocks once a pipe's buffer is full.

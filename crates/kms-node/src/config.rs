@@ -1,4 +1,4 @@
-//! Configuration of one node: `node.toml`, read once, turned into parsed types, all mistakes reported together.
+//! Configuration of one node: `node.toml` and its environment variables, turned into parsed types, all mistakes reported together.
 //!
 //! Secrets are named by file path, never by value. This is also the one place that reads the process environment.
 
@@ -13,6 +13,7 @@ mod root_key;
 mod settings;
 mod template;
 mod token_issuers;
+mod variables;
 mod written;
 
 pub use attestation_roots::load_attestation_roots;
@@ -28,8 +29,9 @@ pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
 pub use root_key::{RootKeyError, create_root_key};
 pub use settings::{Setting, Settings, file_names};
-pub use template::{NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
+pub use template::{BackupTemplate, NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
+pub use variables::Variables;
 pub use written::Written;
 
 #[cfg(test)]

@@ -2,9 +2,22 @@
 
 use rustix::mm::MlockAllFlags;
 use rustix::process::{DumpableBehavior, Pid, Resource, Rlimit, Signal};
+use rustix::thread::{CapabilitySet, capabilities, set_capabilities};
+
+/// Makes `CAP_IPC_LOCK` effective if it is only permitted, as for the program in the container image. Call it before any
+/// thread starts: each thread has its own capabilities, and needs this one to allocate locked memory.
+pub fn raise_lock_capability() {
+    if let Ok(mut sets) = capabilities(None)
+        && sets.permitted.contains(CapabilitySet::IPC_LOCK)
+    {
+        sets.effective |= CapabilitySet::IPC_LOCK;
+        // `harden_process` logs that memory is not locked.
+        let _raised = set_capabilities(None, sets);
+    }
+}
 
 /// Turns core dumps off and locks memory where the operating system allows it. What is not allowed is logged, because
-/// an operator can allow it (`LimitMEMLOCK=infinity`).
+/// an operator can allow it (`LimitMEMLOCK=infinity` or `CAP_IPC_LOCK`).
 pub fn harden_process() {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
     if let Err(error) = rustix::process::setrlimit(Resource::Core, none) {
@@ -14,15 +27,21 @@ pub fn harden_process() {
     if let Err(error) = rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         tracing::warn!(%error, "other processes of this user may read this one's memory");
     }
+    if let Err(error) = lock_memory() {
+        tracing::info!(%error, "memory is not locked: that needs CAP_IPC_LOCK or no limit on it (LimitMEMLOCK)");
+    }
+}
+
+fn lock_memory() -> rustix::io::Result<()> {
     // ONFAULT: only pages in use are locked, so that reserved stacks and arenas cost nothing.
     let flags = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT;
-    let unlimited = rustix::process::getrlimit(Resource::Memlock).current.is_none();
-    // With a finite limit the lock would succeed now and make a later allocation fail.
-    if !unlimited {
-        tracing::info!("memory is not locked: the limit on locked memory is finite (LimitMEMLOCK)");
-    } else if let Err(error) = rustix::mm::mlockall(flags) {
-        tracing::info!(%error, "memory is not locked");
+    let limit = rustix::process::getrlimit(Resource::Memlock);
+    // Under a finite limit the lock could succeed now and make a later allocation fail. Under a limit of zero it succeeds
+    // only if the kernel exempts this process. Its capabilities do not show that: those of a user namespace do not count.
+    if limit.current.is_some() {
+        rustix::process::setrlimit(Resource::Memlock, Rlimit { current: Some(0), ..limit })?;
     }
+    rustix::mm::mlockall(flags)
 }
 
 /// Raises the soft limit on open files to the hard one, and answers how many files may be open. The soft limit is low

@@ -94,18 +94,29 @@ use workers::WorkerThreads;
 /// A Region that starts waits this many of its longest election timeouts for a leader before it is ready without one.
 const CATCH_UP_ELECTIONS: u32 = 3;
 
-/// Runs a node until `shutdown` is cancelled or a part fails permanently.
+/// Runs a node until `shutdown` is cancelled or a part fails permanently. The node reports `commit` as that of its
+/// program; it is empty if unknown.
 ///
 /// # Errors
 /// Fails when a part cannot start, or when storage or control log have stopped: the process must end then, so that
 /// nothing is answered from a state that may not be durable. Also when this node is no longer a member of its cluster.
-pub async fn run(config: NodeConfig, reload: Reload, shutdown: CancellationToken) -> Result<(), NodeError> {
+pub async fn run(
+    config: NodeConfig,
+    commit: &'static str,
+    reload: Reload,
+    shutdown: CancellationToken,
+) -> Result<(), NodeError> {
     removal::refuse_removed(&config).map_err(NodeError::of)?;
-    let outcome = serve(&config, reload, shutdown).await;
+    let outcome = serve(&config, commit, reload, shutdown).await;
     removal::after_end(outcome, config).await.map_err(NodeError::of)
 }
 
-async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken) -> anyhow::Result<()> {
+async fn serve(
+    config: &NodeConfig,
+    commit: &'static str,
+    reload: Reload,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
     let started = Instant::now();
     // Listeners first: an address in use is reported before anything is written.
     let api_listener = bind("api_listen", config.api_listen).await?;
@@ -113,7 +124,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
     let (failed, deaths) = (CancellationToken::new(), Deaths::default());
     deaths.watch_libraries();
-    let parts = build(config, started, &failed).await?;
+    let parts = build(config, commit, started, &failed).await?;
     let handles = Arc::new(parts.handles);
 
     let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
@@ -169,7 +180,7 @@ async fn serve(config: &NodeConfig, reload: Reload, shutdown: CancellationToken)
     tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
     let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
     grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
-    tracing::info!(region = %config.region, elapsed_ms = millis(started.elapsed()), "node started");
+    tracing::info!(region = %config.region, commit, elapsed_ms = millis(started.elapsed()), "node started");
 
     let outcome = tokio::select! {
         // A task may end because the store or the control log has, whose error is more useful.
@@ -229,7 +240,12 @@ fn serve_api(
 }
 
 /// Builds the parts in the order in which they need each other.
-async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken) -> anyhow::Result<Parts> {
+async fn build(
+    config: &NodeConfig,
+    commit: &'static str,
+    started: Instant,
+    failed: &CancellationToken,
+) -> anyhow::Result<Parts> {
     let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
     let ConfiguredFiles { tls, principals, attestation_roots, backup_recipient } =
         ConfiguredFiles::read_for_start(config)?;
@@ -300,6 +316,7 @@ async fn build(config: &NodeConfig, started: Instant, failed: &CancellationToken
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
         config: Arc::new(config.clone()).into(),
+        commit,
         started,
         backups: Backups::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?,
         call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),

@@ -15,6 +15,7 @@ mod dev;
 mod drill;
 mod explain_access;
 mod fault_tolerance;
+mod health;
 mod identity;
 mod init;
 mod keys;
@@ -45,7 +46,7 @@ use std::process::ExitCode;
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
 #[derive(Debug, Parser)]
-#[command(name = "meridian", version, max_term_width = 110, after_help = HELP)]
+#[command(name = "meridian", version = env!("BUILT_VERSION"), max_term_width = 110, after_help = HELP)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -83,6 +84,7 @@ enum Command {
     Certificates(certificates::CertificatesArgs),
     Completions(completions::CompletionsArgs),
     Node(node::NodeArgs),
+    Health(health::HealthArgs),
 }
 
 /// Runs the command line of this process.
@@ -131,6 +133,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Certificates(args) => certificates::run(args),
         Command::Completions(args) => completions::run(&args),
         Command::Node(args) => node::run(args),
+        Command::Health(args) => health::run(&args),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The process environment. Only places, never settings or secrets, are taken from it.
+//! Places that the process environment names. Settings from it are in `variables.rs`.
 
 use std::path::{Path, PathBuf};
 

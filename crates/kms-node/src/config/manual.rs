@@ -73,6 +73,21 @@ fn the_page_has_every_key_and_no_other() {
 }
 
 #[test]
+fn a_variable_sets_every_key_on_the_page() {
+    let samples = ["7", "true", "text", "['text']", "[{ url = 'text' }]"];
+    for Row { key: (section, key), .. } in rows().into_iter().filter(|row| row.key.0 != "peer") {
+        let path = if section.is_empty() { vec![key] } else { vec![section, key] };
+        let name = format!("MERIDIAN__{}", path.join("__").to_uppercase());
+        let is_set = |sample: &&str| {
+            let mut table = Table::new();
+            let problems = Variables::of(&[(&name, sample)]).apply(&mut table);
+            problems.is_empty() && path.iter().try_fold(&Value::Table(table), |value, name| value.get(*name)).is_some()
+        };
+        assert!(samples.iter().any(is_set), "{name}");
+    }
+}
+
+#[test]
 fn a_value_out_of_the_bounds_on_the_page_is_refused_with_them() {
     let mut checked = 0;
     for Row { key, bounds, .. } in rows() {

@@ -19,7 +19,7 @@ mod telemetry;
 mod tls;
 
 use super::environment::cache_directory;
-use super::{ConfigError, OidcIssuer, Problem, Settings};
+use super::{ConfigError, OidcIssuer, Problem, Settings, Variables};
 
 use ipnet::IpNet;
 use kms_files::text_file;
@@ -172,24 +172,31 @@ struct RawListen {
 }
 
 impl NodeConfig {
-    /// Reads and checks a configuration file. Relative paths in it are relative to the file's directory.
+    /// Reads and checks a configuration file, without variables. Relative paths start at the file's directory.
     ///
     /// # Errors
     /// [`ConfigError`] with every mistake that was found.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        super::Written::read(path)?.check()
+        super::Written::read(Some(path), Variables::default())?.check()
     }
 
-    /// Checks the text of a configuration file; relative paths start at `base`.
+    #[cfg(test)]
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, Vec<Problem>> {
-        let raw: RawConfig = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
+        Self::parse_with(text, base, &Variables::default())
+    }
+
+    /// Checks the text of a configuration file with the variables that change it; relative paths start at `base`.
+    pub(super) fn parse_with(text: &str, base: &Path, variables: &Variables) -> Result<Self, Vec<Problem>> {
+        // The file alone comes first, because only its text has the lines of mistakes.
+        text_file::from_toml::<RawConfig>(text).map_err(|fault| vec![fault.into()])?;
+        let mut table: toml::Table = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
+        let mut problems = variables.apply(&mut table);
+        let settings = Settings::of(&table, base);
+        let raw = table.try_into::<RawConfig>().map_err(|error| vec![Problem::new("file", error.message())])?;
         let mut check = Checker { base: base.to_owned(), problems: Vec::new() };
-        let table = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
-        let config = check.config(raw, Settings::of(&table, base));
-        match config {
-            Some(config) if check.problems.is_empty() => Ok(config),
-            Some(_) | None => Err(check.problems),
-        }
+        let config = check.config(raw, settings);
+        problems.extend(check.problems.into_iter().map(|problem| problem.with_sources(variables)));
+        config.filter(|_| problems.is_empty()).ok_or(problems)
     }
 }
 

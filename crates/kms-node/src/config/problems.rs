@@ -1,5 +1,6 @@
 //! What is wrong with a configuration file: a list, so that one run shows every mistake.
 
+use super::Variables;
 use kms_files::text_file::TomlFault;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,12 @@ impl Problem {
     #[must_use]
     pub fn at(self, line: usize) -> Self {
         Self { line: Some(line), ..self }
+    }
+
+    /// Adds the variables that have set the key.
+    pub(super) fn with_sources(self, variables: &Variables) -> Self {
+        let names = variables.sources_of(&self.key).join(", ");
+        if names.is_empty() { self } else { Self { key: format!("{} (from {names})", self.key), ..self } }
     }
 }
 

@@ -48,8 +48,8 @@ pub struct NodeTemplate<'a> {
     pub quotas: &'a [(&'static str, u64)],
     /// How often the audit log is signed, as written; absent for the default.
     pub checkpoint_interval: Option<&'a str>,
-    /// For development: the backup folder and the file of its recipient. Backups may then be made for every recipient.
-    pub development_backups: Option<[String; 2]>,
+    /// Settings for backups; absent for none.
+    pub backups: Option<BackupTemplate>,
     /// Where traces go, as written; absent for nowhere.
     pub otlp_endpoint: Option<&'a str>,
     /// Heartbeat, shortest and longest election timeout in milliseconds.
@@ -58,6 +58,17 @@ pub struct NodeTemplate<'a> {
     pub log_format: &'a str,
     /// The other Regions.
     pub peers: &'a [Peer],
+}
+
+/// The section `[backup]` of a generated `node.toml`.
+#[derive(Clone, Debug)]
+pub struct BackupTemplate {
+    /// The backup folder.
+    pub directory: String,
+    /// File of the folder's recipient.
+    pub recipient: String,
+    /// Fingerprint of the recipient for whom operators may make backups, or `any`.
+    pub allowed: String,
 }
 
 /// Where a generated `node.toml` has its root key.
@@ -125,8 +136,8 @@ impl NodeTemplate<'_> {
         if let Some(interval) = self.checkpoint_interval {
             line("\n[audit]\ncheckpoint_interval", quote(interval));
         }
-        if let Some([directory, recipient]) = &self.development_backups {
-            line("\n[backup]\nrecipients", "[\"any\"]".to_owned());
+        if let Some(BackupTemplate { directory, recipient, allowed }) = &self.backups {
+            line("\n[backup]\nrecipients", format!("[{}]", quote(allowed)));
             line("directory", quote(directory));
             line("recipient", quote(recipient));
         }

@@ -1,9 +1,10 @@
-//! `node.toml` as it is written, before it is checked.
+//! `node.toml` and its environment variables as they are written, before they are checked.
 
-use super::{ConfigError, NodeConfig, Problem};
+use super::{ConfigError, NodeConfig, Problem, Variables};
 use kms_files::text_file;
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
@@ -12,36 +13,70 @@ const RELOADED: [&str; 5] = ["tls", "principals_file", "sts", "peer", "log.filte
 /// A reload applies new values of these keys, but cannot turn TLS on or off.
 const API_FILES: [&str; 2] = ["api.cert", "api.key"];
 
-/// The text of a `node.toml`.
+/// The text of a `node.toml`, and the variables that take precedence over it.
 #[derive(Debug)]
 pub struct Written {
-    path: PathBuf,
+    /// `None` if the variables are the whole configuration.
+    path: Option<PathBuf>,
     text: String,
+    variables: Variables,
 }
 
 impl Written {
-    /// Reads the file.
+    /// Reads the file, if there is one.
     ///
     /// # Errors
     /// [`ConfigError`] if it cannot be read as text.
-    pub fn read(path: &Path) -> Result<Self, ConfigError> {
-        let text = text_file::read(path)
-            .map_err(|fault| ConfigError::one(path, Problem::new("file", format!("cannot be read: {fault}"))))?;
-        Ok(Self { path: path.to_owned(), text })
+    pub fn read(path: Option<&Path>, variables: Variables) -> Result<Self, ConfigError> {
+        let read = |path| {
+            text_file::read(path)
+                .map_err(|fault| ConfigError::one(path, Problem::new("file", format!("cannot be read: {fault}"))))
+        };
+        Ok(Self { text: path.map(read).transpose()?.unwrap_or_default(), path: path.map(Path::to_owned), variables })
+    }
+
+    /// Reads the file again. The variables of a process do not change.
+    pub(crate) fn read_again(&self) -> Result<Self, ConfigError> {
+        Self::read(self.path(), self.variables.clone())
     }
 
     /// Returns the path of the file.
-    pub fn path(&self) -> &Path {
-        &self.path
+    pub(crate) fn path(&self) -> Option<&Path> {
+        self.path.as_deref()
     }
 
-    /// Checks the text. Relative paths in it are relative to the file's directory.
+    /// Returns what messages call this configuration.
+    pub fn name(&self) -> &Path {
+        self.path().unwrap_or(Path::new("the environment"))
+    }
+
+    /// Returns the variables that set keys.
+    pub const fn variables(&self) -> &Variables {
+        &self.variables
+    }
+
+    /// Checks the configuration. Relative paths start at the file's directory, or without a file at the current one.
     ///
     /// # Errors
     /// [`ConfigError`] with every mistake that was found.
     pub fn check(&self) -> Result<NodeConfig, ConfigError> {
-        let base = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        NodeConfig::parse(&self.text, base).map_err(|problems| ConfigError::new(&self.path, problems))
+        let directory = self.path().and_then(Path::parent).filter(|parent| !parent.as_os_str().is_empty());
+        NodeConfig::parse_with(&self.text, directory.unwrap_or(Path::new(".")), &self.variables)
+            .map_err(|problems| ConfigError::new(self.name(), problems))
+    }
+
+    /// Returns `ops.listen`, also if there are mistakes elsewhere. It may be missing only if there is no file.
+    ///
+    /// # Errors
+    /// [`ConfigError`] if it is not an address.
+    pub fn ops_listen(&self) -> Result<Option<SocketAddr>, ConfigError> {
+        let value = self.values().remove("ops.listen");
+        let address = value.as_ref().and_then(|value| value.as_str()?.parse().ok());
+        if address.is_none() && (value.is_some() || self.path.is_some()) {
+            let problem = Problem::new("ops.listen", "must be an address such as 127.0.0.1:8730");
+            return Err(ConfigError::one(self.name(), problem.with_sources(&self.variables)));
+        }
+        Ok(address)
     }
 
     /// Returns whether the log is to be JSON, also if the file has mistakes.
@@ -69,24 +104,43 @@ impl Written {
         keys.into_iter().filter(needs_restart).cloned().collect()
     }
 
-    /// Returns the values by their names in `docs/configuration.md`, as far as the text is TOML.
+    /// Returns the keys that differ in a later version of the file, and that a variable sets.
+    pub(crate) fn keys_that_variables_override(&self, later: &Self) -> Vec<String> {
+        let (before, after) = (by_name(self.file()), by_name(later.file()));
+        let keys: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
+        let changed = keys.into_iter().filter(|key| before.get(*key) != after.get(*key));
+        changed.filter(|key| !self.variables.sources_of(key).is_empty()).cloned().collect()
+    }
+
+    /// Returns the values in force, as far as they can be read.
     fn values(&self) -> BTreeMap<String, Value> {
-        let mut values = BTreeMap::new();
+        let mut table = self.file();
+        // `check` reports the variables that cannot be used.
+        drop(self.variables.apply(&mut table));
+        by_name(table)
+    }
+
+    /// Returns the file, as far as it is TOML.
+    fn file(&self) -> Table {
         // After a syntax error, the lines before it still have the Region.
         let head = |error: toml::de::Error| {
             let end = self.text.get(..error.span()?.start)?.rfind('\n')?;
             self.text.get(..end)?.parse::<Table>().ok()
         };
-        for (name, value) in self.text.parse::<Table>().map_or_else(head, Some).unwrap_or_default() {
-            match value {
-                Value::Table(section) => {
-                    values.extend(section.into_iter().map(|(key, it)| (format!("{name}.{key}"), it)))
-                }
-                value => drop(values.insert(name, value)),
-            }
-        }
-        values
+        self.text.parse::<Table>().map_or_else(head, Some).unwrap_or_default()
     }
+}
+
+/// Returns the values by their names in `docs/configuration.md`.
+fn by_name(table: Table) -> BTreeMap<String, Value> {
+    let mut values = BTreeMap::new();
+    for (name, value) in table {
+        match value {
+            Value::Table(section) => values.extend(section.into_iter().map(|(key, it)| (format!("{name}.{key}"), it))),
+            value => drop(values.insert(name, value)),
+        }
+    }
+    values
 }
 
 #[cfg(test)]
@@ -94,7 +148,15 @@ mod tests {
     use super::*;
 
     fn written(text: &str) -> Written {
-        Written { path: "node.toml".into(), text: text.to_owned() }
+        Written { path: Some("node.toml".into()), text: text.to_owned(), variables: Variables::default() }
+    }
+
+    #[test]
+    fn a_change_of_a_key_that_a_variable_sets_needs_no_restart_and_has_no_effect() {
+        let with = |text| Written { variables: Variables::of(&[("MERIDIAN__NODE_ID", "3")]), ..written(text) };
+        let (before, after) = (with("node_id = 1"), with("node_id = 2\nbootstrap = true"));
+        assert_eq!(before.keys_that_need_a_restart(&after), ["bootstrap"]);
+        assert_eq!(before.keys_that_variables_override(&after), ["node_id"]);
     }
 
     #[test]

@@ -117,6 +117,7 @@ impl Cluster for ClusterService {
                 .is_some_and(|it| handles.registration.is_unconfirmed(it)),
             keys_staged: count(counts.staged),
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            commit: handles.commit.to_owned(),
             uptime_ms: millis(handles.started.elapsed()),
             pending_steps: count(handles.pending.len()),
             audit_state: audit::state_name(audit.state).to_owned(),

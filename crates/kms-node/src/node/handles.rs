@@ -39,6 +39,8 @@ pub(crate) struct Handles {
     pub(crate) node_id: u64,
     /// The configuration in force.
     pub(crate) config: Mutex<Arc<NodeConfig>>,
+    /// The commit from which the program was built; empty if unknown.
+    pub(crate) commit: &'static str,
     pub(crate) started: Instant,
     pub(crate) service: Arc<Service>,
     pub(crate) control: ControlNode,

@@ -1,47 +1,72 @@
 //! Reads certificates, principals, keys of identity providers, addresses of other Regions and the log filter again when
-//! an operator asks for it, while requests continue.
+//! an operator asks for it or a link to one of the files changes, while requests continue.
 //!
 //! A file that cannot be used changes nothing: its former contents stay in force. The fault is logged, recorded, and
 //! shown in the Region's status until a later reload succeeds.
+
+mod links;
 
 use super::handles::Handles;
 use crate::config::{NodeConfig, Written, load_principals};
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
 use kms_types::with_causes;
+use links::Links;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 /// These files, as the records name them.
 const COMPONENT: &str = "Configuration";
+/// Time between two checks of the links.
+const LINK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What a reload needs, beside the running node.
 #[derive(Debug)]
 pub struct Reload {
-    /// `node.toml` as it was at the start.
-    pub started_with: Written,
-    /// The filter of this process's log.
-    pub log: LogFilter,
-    /// A message for each reload that is asked for.
-    pub requests: mpsc::Receiver<()>,
+    started_with: Written,
+    log: LogFilter,
+    requests: mpsc::Receiver<()>,
+    links: Links,
 }
 
-/// Serves requests for a reload until shutdown. `config` is what the node was started with.
+impl Reload {
+    /// Prepares reloads of `config`, one for each message in `requests`. Call it before the node reads its files, so that
+    /// it notices a change during the start.
+    pub fn new(started_with: Written, config: &NodeConfig, log: LogFilter, requests: mpsc::Receiver<()>) -> Self {
+        let links = Links::default().of(started_with.path(), config);
+        Self { started_with, log, requests, links }
+    }
+}
+
+/// Reloads on request and after changes of links, until shutdown. `config` is what the node was started with.
 pub(crate) async fn run(reload: Reload, config: NodeConfig, handles: Arc<Handles>, shutdown: CancellationToken) {
-    let Reload { started_with, log, mut requests } = reload;
-    let (mut config, source) = (config, Arc::new((started_with, log)));
+    let Reload { started_with, log, mut requests, mut links } = reload;
+    let (mut config, source) = (Arc::new(config), Arc::new((started_with, log)));
     loop {
-        tokio::select! {
+        let is_requested = tokio::select! {
             () = shutdown.cancelled() => return,
-            request = requests.recv() => if request.is_none() { return },
-        }
-        let (former, source, node) = (config.clone(), Arc::clone(&source), Arc::clone(&handles));
-        let read = spawn_blocking(move || read_again(&source.0, &source.1, former, &node));
+            request = requests.recv() => if request.is_none() { return } else { true },
+            () = tokio::time::sleep(LINK_INTERVAL) => false,
+        };
+        let (former, source, node) = (Arc::clone(&config), Arc::clone(&source), Arc::clone(&handles));
+        let mut followed = links.clone();
+        let read = spawn_blocking(move || {
+            // Before the files are read, so that a change in between causes another reload.
+            if followed.follow() {
+                tracing::info!("a link leads to another file of the configuration");
+            } else if !is_requested {
+                return None;
+            }
+            let (config, faults) = read_again(&source.0, &source.1, NodeConfig::clone(&former), &node);
+            Some((followed.of(source.0.path(), &config), config, faults))
+        });
         let faults = match read.await {
-            Ok((read, faults)) => {
-                config = read;
+            Ok(None) => continue,
+            Ok(Some((followed, read, faults))) => {
+                (links, config) = (followed, Arc::new(read));
                 faults
             }
             Err(error) => vec![error.to_string()],
@@ -91,11 +116,15 @@ fn read_again(
 
 /// Reads node.toml again, and logs the changed keys that a reload does not apply.
 fn load(started_with: &Written) -> Result<NodeConfig, crate::config::ConfigError> {
-    let written = Written::read(started_with.path())?;
+    let written = started_with.read_again()?;
     let config = written.check()?;
     let keys = started_with.keys_that_need_a_restart(&written).join(", ");
     if !keys.is_empty() {
         tracing::warn!(keys, "these keys of node.toml have changed, and take effect only after a restart");
+    }
+    let keys = started_with.keys_that_variables_override(&written).join(", ");
+    if !keys.is_empty() {
+        tracing::warn!(keys, "these keys of node.toml have changed, but environment variables take precedence");
     }
     Ok(config)
 }

@@ -4,7 +4,7 @@ use super::signals;
 use crate::exit::{Reported, exit_of};
 use crate::output;
 use clap::Args;
-use kms_node::config::{LogConfig, LogFormat, NodeConfig, Written};
+use kms_node::config::{LogConfig, LogFormat, Variables, Written};
 use kms_node::logging::Log;
 use kms_node::node::reload::Reload;
 use kms_node::{hardening, listen, node};
@@ -19,12 +19,14 @@ Examples:
   meridian node --config /etc/meridian/node.toml
   meridian node --config node.toml --check        only check the file and those that it names
   kill -HUP PID                                   read certificates, principals and the log filter again
+  MERIDIAN__LOG__FILTER=debug meridian node --config node.toml
 
+A variable MERIDIAN__SECTION__KEY takes precedence over that key in the file.
 `meridian init` writes a node.toml, certificates and a root key per Region.")]
 pub(crate) struct NodeArgs {
-    /// Configuration file of the node.
-    #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    /// Configuration file of the node. Optional if environment variables set the keys.
+    #[arg(long, value_name = "FILE", required = Variables::of_process().is_empty())]
+    config: Option<PathBuf>,
     /// Check that the node would start as this user and that others would accept it, then exit. Does not affect a
     /// running node.
     #[arg(long)]
@@ -40,28 +42,41 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
         hardening::die_with_parent(parent)?;
     }
     if args.check {
-        let config = NodeConfig::load(&args.config)?;
-        let checked = node::check(&config)?;
-        checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
-        match checked.unchecked {
-            None => output::line(format_args!("{} is correct.", args.config.display())),
-            Some(gap) => output::line(format_args!("No mistake was found in {}, but {gap}.", args.config.display())),
-        }
-        return Ok(());
+        return check(&Written::read(args.config.as_deref(), Variables::of_process())?);
     }
+    hardening::raise_lock_capability();
     // Before any file is read: without a handler, SIGHUP ends the process.
     let runtime = super::runtime()?;
     let signals = runtime.block_on(async { signals::listen() })?;
-    let written = Written::read(&args.config)?;
+    let written = Written::read(args.config.as_deref(), Variables::of_process())?;
     let mut config = written.check().map_err(|error| refuse(&written, error.into()))?;
     let log = Log::start(&config.log, Some(config.region.clone()))?;
+    let variables = written.variables().names().join(", ");
+    if !variables.is_empty() {
+        tracing::info!(variables, "environment variables take precedence over node.toml");
+    }
     hardening::harden_process();
     listen::fit(&mut config.limits, hardening::raise_descriptor_limit());
-    let reload = Reload { started_with: written, log: log.filter(), requests: signals.reloads };
-    let outcome = runtime.block_on(node::run(config, reload, signals.shutdown));
+    let reload = Reload::new(written, &config, log.filter(), signals.reloads);
+    let outcome = runtime.block_on(node::run(config, env!("BUILT_COMMIT"), reload, signals.shutdown));
     // The parts of the node may still log while they are dropped.
     drop(runtime);
     outcome.map_err(|error| logged(&log, &error.into()))
+}
+
+fn check(written: &Written) -> anyhow::Result<()> {
+    let variables = written.variables().names().join(", ");
+    if !variables.is_empty() {
+        output::note(format_args!("meridian: these variables take precedence over node.toml: {variables}"));
+    }
+    let checked = node::check(&written.check()?)?;
+    checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
+    let name = written.name().display();
+    match checked.unchecked {
+        None => output::line(format_args!("{name} is correct.")),
+        Some(gap) => output::line(format_args!("No mistake was found in {name}, but {gap}.")),
+    }
+    Ok(())
 }
 
 /// Reports the mistakes in a node.toml: as a list for people, or as a line of the log if a program reads JSON there.

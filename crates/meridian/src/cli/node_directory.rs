@@ -4,7 +4,7 @@ pub(super) mod systemd;
 
 use clap::Args;
 use kms_files::files;
-use kms_node::config::{self, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
+use kms_node::config::{self, BackupTemplate, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
 use kms_tls::pki::{self, Authority};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -18,9 +18,18 @@ pub(super) const PRINCIPALS: &str = "principals.toml";
 pub(super) const NODE_TOML: &str = "node.toml";
 /// Data directory of a node with systemd.
 pub(super) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
+/// Data directory of a node in a container. It is below its volume, whose top directory may belong to root.
+const CONTAINER_DATA_DIR: &str = "/var/lib/meridian/data";
 /// The settings of a node without options.
-pub(super) const DEFAULTS: NodeSettings =
-    NodeSettings { api_port: 8710, grpc_port: 8720, ops_port: 8730, latency: 50, systemd: false };
+pub(super) const DEFAULTS: NodeSettings = NodeSettings {
+    api_port: 8710,
+    grpc_port: 8720,
+    ops_port: 8730,
+    ops_address: None,
+    latency: 50,
+    systemd: false,
+    containers: false,
+};
 
 /// Ports and timing, which are usually the same in every Region.
 #[derive(Clone, Debug, Args)]
@@ -31,9 +40,12 @@ pub(super) struct NodeSettings {
     /// Port of the gRPC services.
     #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.grpc_port)]
     pub(super) grpc_port: u16,
-    /// Port of metrics and health, on loopback.
+    /// Port of metrics and health.
     #[arg(long, value_name = "PORT", default_value_t = DEFAULTS.ops_port)]
     pub(super) ops_port: u16,
+    /// Address of metrics and health, which have no authentication [default: loopback, or all with --containers].
+    #[arg(long, value_name = "IP")]
+    pub(super) ops_address: Option<IpAddr>,
     /// One-way latency between Regions in milliseconds; election timeouts are multiples of it.
     #[arg(long, value_name = "MS", default_value_t = DEFAULTS.latency, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     pub(super) latency: u64,
@@ -41,19 +53,33 @@ pub(super) struct NodeSettings {
     /// credential.
     #[arg(long)]
     pub(super) systemd: bool,
+    /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
+    #[arg(long, conflicts_with = "systemd")]
+    pub(super) containers: bool,
 }
 
 impl NodeSettings {
     /// Returns the `host:port` at which other Regions reach a node.
     pub(super) fn address(&self, host: &str) -> String {
-        let port = self.grpc_port;
-        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+        with_port(host, self.grpc_port)
+    }
+
+    /// Returns the data directory of a node.
+    pub(super) const fn data_dir(&self) -> &'static str {
+        match (self.systemd, self.containers) {
+            (true, _) => systemd::DATA_DIR,
+            (false, true) => CONTAINER_DATA_DIR,
+            (false, false) => "data",
+        }
     }
 
     /// Returns what to do on a Region's machine, in the copied directory.
     pub(super) fn installation(&self) -> String {
         if self.systemd {
             format!("\nOn each machine, as root, in the copied directory:\n{}", systemd::INSTALL)
+        } else if self.containers {
+            "\nIn each container mount the directory at /etc/meridian and a volume at /var/lib/meridian (docs/containers.md)"
+                .to_owned()
         } else {
             "\nOn each machine   meridian node --config node.toml".to_owned()
         }
@@ -69,15 +95,17 @@ pub(super) struct NodeDirectories<'a> {
     pub(super) principals: &'a str,
     /// The members of the cluster.
     pub(super) peers: &'a [Peer],
+    /// The section for backups, if the nodes get one.
+    pub(super) backups: Option<&'a BackupTemplate>,
 }
 
 impl NodeDirectories<'_> {
-    /// Writes the directory of a founder, which others reach as `host`.
+    /// Writes the directory of a founder, whose certificate has these names.
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(super) fn write(&self, directory: &Path, node: &Peer, host: &str, founds: bool) -> anyhow::Result<()> {
-        self.write_credentials(directory, node, host)?;
+    pub(super) fn write(&self, directory: &Path, node: &Peer, names: &[String], founds: bool) -> anyhow::Result<()> {
+        self.write_credentials(directory, node, names)?;
         config::create_root_key(&directory.join(ROOT_KEY))?;
         if self.settings.systemd {
             write_unit(directory)?;
@@ -89,11 +117,11 @@ impl NodeDirectories<'_> {
     ///
     /// # Errors
     /// Fails when a file cannot be written.
-    pub(super) fn write_credentials(&self, directory: &Path, node: &Peer, host: &str) -> anyhow::Result<()> {
+    pub(super) fn write_credentials(&self, directory: &Path, node: &Peer, names: &[String]) -> anyhow::Result<()> {
         let &Self { authority, principals, .. } = self;
         files::create_private_directory(directory)?;
         files::replace(&directory.join(pki::CA_CERTIFICATE), authority.certificate_pem().as_bytes(), 0o644)?;
-        authority.issue_region(&node.region, &[host.to_owned()])?.replace(directory, "node")?;
+        authority.issue_region(&node.region, names)?.replace(directory, "node")?;
         if !directory.join(PRINCIPALS).exists() {
             files::create_private(&directory.join(PRINCIPALS), principals.as_bytes())?;
         }
@@ -107,6 +135,7 @@ impl NodeDirectories<'_> {
         let is_ipv6 = node.address.starts_with('[');
         let any: IpAddr = if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
         let anywhere = |port| SocketAddr::new(any, port);
+        let usual_ops = if settings.containers { any } else { Ipv4Addr::LOCALHOST.into() };
         let template = NodeTemplate {
             region: &node.region,
             partition,
@@ -114,11 +143,11 @@ impl NodeDirectories<'_> {
             node_id: node.node_id,
             bootstrap: founds,
             founds_at_once: false,
-            data_dir: if settings.systemd { systemd::DATA_DIR } else { "data" },
+            data_dir: settings.data_dir(),
             api_listen: anywhere(settings.api_port),
             api_tls: Some(("node.pem", "node-key.pem")),
             grpc_listen: anywhere(settings.grpc_port),
-            ops_listen: SocketAddr::from((Ipv4Addr::LOCALHOST, settings.ops_port)),
+            ops_listen: SocketAddr::new(settings.ops_address.unwrap_or(usual_ops), settings.ops_port),
             tls: [pki::CA_CERTIFICATE, "node.pem", "node-key.pem"],
             root_key: if settings.systemd { RootKeyPlace::Credential(ROOT_KEY) } else { RootKeyPlace::File(ROOT_KEY) },
             principals_file: PRINCIPALS,
@@ -128,7 +157,7 @@ impl NodeDirectories<'_> {
             identity_lease: None,
             quotas: &[],
             checkpoint_interval: None,
-            development_backups: None,
+            backups: self.backups.cloned(),
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(settings.latency),
             log_format: "json",
@@ -146,13 +175,9 @@ pub(super) fn write_unit(directory: &Path) -> std::io::Result<()> {
     files::replace(&directory.join(systemd::UNIT_NAME), systemd::UNIT.as_bytes(), 0o644)
 }
 
-/// Parses `REGION=HOST`.
-///
-/// # Errors
-/// A sentence with an example.
-pub(super) fn region_and_host(value: &str) -> Result<(RegionName, String), String> {
-    let (region, host) = value.split_once('=').ok_or("must be REGION=HOST, such as eu-west-1=10.1.0.1")?;
-    Ok((region_name(region)?, host_name(host)?))
+/// Returns `host:port`, with an IPv6 address in brackets.
+pub(super) fn with_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Parses the name of a Region.

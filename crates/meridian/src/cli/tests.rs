@@ -120,7 +120,9 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian restore b --identity i.key --verify --yes",
         "meridian restore b --identity i.key --to us-east-1 --destroyed alias/orders",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1",
-        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host:8720",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host:port",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --systemd --containers",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --backup-directory /b",
     ] {
         assert!(parse(bad).is_err_and(|error| error.exit_code() == 2), "{bad}");
     }

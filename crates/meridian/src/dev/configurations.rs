@@ -9,8 +9,8 @@ use super::supervisor::Plan;
 use anyhow::Context as _;
 use kms_files::files;
 use kms_node::config::{
-    NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots, load_principals,
-    raft_timing_ms, with_peers,
+    BackupTemplate, NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots,
+    load_principals, raft_timing_ms, with_peers,
 };
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
@@ -62,6 +62,7 @@ impl Configurations {
     /// Fails when the file cannot be written.
     pub(super) fn write(&self, member: &DevMember, data: &DataDir, links: &Links) -> anyhow::Result<Plan> {
         let (region, ports) = (&member.region, ports_of(self.options.base_port, member)?);
+        let [directory, recipient] = super::backups::prepare(data.path(), region)?;
         let config = data.write_node_config(&NodeTemplate {
             region,
             partition: data.partition(),
@@ -83,7 +84,7 @@ impl Configurations {
             identity_lease: self.options.identity_lease.as_deref(),
             quotas: &self.options.quotas,
             checkpoint_interval: Some("2s"),
-            development_backups: Some(super::backups::prepare(data.path(), region)?),
+            backups: Some(BackupTemplate { directory, recipient, allowed: "any".to_owned() }),
             otlp_endpoint: self.options.otlp_endpoint.as_deref(),
             raft_ms: raft_timing_ms(self.options.latency_ms),
             log_format: "text",

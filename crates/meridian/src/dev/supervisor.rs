@@ -5,6 +5,7 @@ use super::data_dir::DataDir;
 use super::ports::RegionPorts;
 use crate::output;
 use anyhow::{Context as _, bail};
+use kms_node::config::Variables;
 use kms_node::node::removal::MARKER as REMOVED;
 use kms_types::RegionName;
 use rustix::fd::OwnedFd;
@@ -142,6 +143,9 @@ impl Supervisor {
         let node = self.nodes.get_mut(index).context("no such node")?;
         let log = data.open_log(&node.plan.region)?;
         let child = Command::new(&self.program)
+            // Variables that configure a node would give all Regions one address, or the data of an installed node.
+            .env_clear()
+            .envs(std::env::vars_os().filter(|(name, _)| !Variables::is_name(&name.to_string_lossy())))
             .arg("node")
             .arg("--config")
             .arg(&node.plan.config)

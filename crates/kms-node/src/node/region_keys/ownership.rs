@@ -125,7 +125,7 @@ pub(in crate::node) mod tests {
             identity_lease: None,
             quotas: &[],
             checkpoint_interval: None,
-            development_backups: None,
+            backups: None,
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(0),
             log_format: "text",

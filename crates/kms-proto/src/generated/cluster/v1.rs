@@ -166,6 +166,9 @@ pub struct StatusResponse {
     pub multi_region_key_count: u64,
     #[prost(string, tag = "15")]
     pub version: ::prost::alloc::string::String,
+    /// The commit from which the node's program was built; empty if it is unknown.
+    #[prost(string, tag = "260")]
+    pub commit: ::prost::alloc::string::String,
     #[prost(uint64, tag = "16")]
     pub uptime_ms: u64,
     /// Steps that this Region still has to take for the control log, such as creating replicas and installing material.

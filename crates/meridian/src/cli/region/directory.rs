@@ -109,7 +109,7 @@ impl Directory {
     /// # Errors
     /// Fails when a file cannot be written.
     pub(super) fn write(&self) -> anyhow::Result<()> {
-        self.common(&DEFAULTS).write_credentials(&self.path, &self.node, &self.host)?;
+        self.common(&DEFAULTS).write_credentials(&self.path, &self.node, std::slice::from_ref(&self.host))?;
         let root_key = self.path.join(ROOT_KEY);
         match &self.root_key {
             _ if root_key.exists() || !self.node_file.names_root_key_file() => {}
@@ -133,7 +133,7 @@ impl Directory {
 
     fn common<'a>(&'a self, settings: &'a NodeSettings) -> NodeDirectories<'a> {
         let Self { cluster_id, partition, authority, principals, peers, .. } = self;
-        NodeDirectories { settings, cluster_id, partition: *partition, authority, principals, peers }
+        NodeDirectories { settings, cluster_id, partition: *partition, authority, principals, peers, backups: None }
     }
 }
 

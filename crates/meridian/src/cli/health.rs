@@ -1,0 +1,83 @@
+//! `meridian health`: asks a node's operations port, for images without an HTTP client.
+
+use super::cluster::length_of_time;
+use super::node_directory::DEFAULTS;
+use crate::exit::Failure;
+use crate::output;
+use bytes::Bytes;
+use clap::Args;
+use http::{Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper_util::rt::TokioIo;
+use kms_node::config::{Variables, Written};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::net::TcpStream;
+
+/// Longest answer that is read. A node answers with a sentence or two.
+const ANSWER_BYTES_MAX: usize = 16 << 10;
+
+/// Check whether the node on this machine is ready for requests. Needs no credentials.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  meridian health                                       at MERIDIAN__OPS__LISTEN, or else at 127.0.0.1:8730
+  meridian health --config /etc/meridian/node.toml      at its ops.listen
+  meridian health --live --address 10.0.0.1:8730
+
+Ends with 0 if the node is ready, with 1 and the reason if it is not, and with 69 if it does not answer.")]
+pub(crate) struct HealthArgs {
+    /// Configuration file of the node.
+    #[arg(long, value_name = "FILE", conflicts_with = "address")]
+    config: Option<PathBuf>,
+    /// Address of the node's metrics and health checks.
+    #[arg(long, value_name = "IP:PORT")]
+    address: Option<SocketAddr>,
+    /// Check only that the node answers (/healthz instead of /readyz).
+    #[arg(long)]
+    live: bool,
+    /// Longest wait for the answer.
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = length_of_time)]
+    timeout: Duration,
+}
+
+pub(crate) fn run(args: &HealthArgs) -> anyhow::Result<()> {
+    let address = match args.address {
+        Some(address) => address,
+        None => {
+            let configured = Written::read(args.config.as_deref(), Variables::of_process())?.ops_listen()?;
+            configured.unwrap_or(SocketAddr::from((Ipv4Addr::LOCALHOST, DEFAULTS.ops_port)))
+        }
+    };
+    let address = reachable(address);
+    let path = if args.live { "/healthz" } else { "/readyz" };
+    let answer = super::runtime()?.block_on(async { tokio::time::timeout(args.timeout, get(address, path)).await });
+    match answer {
+        Ok(Ok((StatusCode::OK, text))) => output::line(text),
+        Ok(Ok((StatusCode::SERVICE_UNAVAILABLE, text))) => Err(Failure::failed(format!("not ready: {text}")))?,
+        Ok(Ok((status, _))) => {
+            Err(Failure::failed(format!("{address} answers {path} with {status}; is it ops.listen?")))?
+        }
+        Ok(Err(error)) => Err(Failure::unavailable(format!("no node answers at {address}: {error:#}")))?,
+        Err(_) => Err(Failure::unavailable(format!("no node answers at {address} within {:?}", args.timeout)))?,
+    }
+    Ok(())
+}
+
+/// Returns the loopback address for a listener on all addresses.
+fn reachable(address: SocketAddr) -> SocketAddr {
+    let loopback: IpAddr = if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    if address.ip().is_unspecified() { SocketAddr::new(loopback, address.port()) } else { address }
+}
+
+async fn get(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, String)> {
+    let socket = TokioIo::new(TcpStream::connect(address).await?);
+    let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
+    // Ends with the runtime. The request reports an error of the connection too.
+    drop(tokio::spawn(connection));
+    let request = Request::get(path).header(header::HOST, address.to_string()).body(Full::<Bytes>::default())?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(anyhow::Error::from_boxed)?;
+    Ok((head.status, String::from_utf8_lossy(&body.to_bytes()).trim_end().to_owned()))
+}
