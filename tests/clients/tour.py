@@ -1,26 +1,20 @@
 """Runs the README's tour against one endpoint of a cluster from `meridian init`: `python -m tour MERIDIAN`.
 
-The endpoint belongs to a Region that the tour does not kill, and forwards everything. IDs and times differ from those
-on the page, so only exit codes and plaintexts are compared.
+The endpoint belongs to a Region that the tour does not kill, and forwards everything.
 """
 
 import os
 import re
-import shlex
-import subprocess
 import sys
 from pathlib import Path
 
 from harness.alone import alone
-from harness.checks import about, claim, equal, holds, run
+from harness.checks import claim, run
 from harness.installed import API_PORT, Installed
-from harness.page import FAILED, SEPARATOR, steps
 from harness.regions import AP, EU, US
+from harness.tour import follow_tour
 
-PAGE = Path(__file__).resolve().parents[2] / "README.md"
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
-# Far more than the commands need, also on a busy machine.
-TOUR_SECONDS = 600
 # Takes the place of the commands that only a development cluster has. `audit reconcile` reads files.
 PRELUDE = """
 set -o pipefail
@@ -57,7 +51,6 @@ def environment(cluster: Installed) -> dict[str, str]:
 
 @claim
 def the_tour_works_through_one_endpoint() -> None:
-    tour = [step for step in steps(PAGE, "Tour") if not step.is_block]
     with Installed(sys.argv[1], HOSTS) as cluster:
         for region in HOSTS:
             cluster.configure(region, 'api.forward = "all"')
@@ -65,16 +58,7 @@ def the_tour_works_through_one_endpoint() -> None:
             file = cluster.directory / region / "principals.toml"
             file.write_text(re.sub(r'access_key = ".*"', 'access_key = "meridian"', file.read_text()))
         cluster.start(*HOSTS)
-        script = PRELUDE + "".join(f"{step.script()}[ $? = 0 ] || printf {shlex.quote(FAILED)}\n" for step in tour)
-        options = {"cwd": cluster.work.name, "env": environment(cluster), "timeout": TOUR_SECONDS, "text": True}
-        printed = subprocess.run(["bash", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options)
-    for step, output in zip(tour, printed.stdout.split(SEPARATOR)[1:], strict=True):
-        with about(f"{step.command}\n{output}"):
-            shown = "\n".join(step.output)
-            error = re.search(r"^(An error occurred \(\w+\)|meridian: .*)", shown, re.MULTILINE)
-            equal(FAILED in output, error is not None, "whether the command fails")
-            if error or "--query Plaintext" in step.command:
-                holds((error[0] if error else shown) in output, f"the page shows {shown}")
+        follow_tour(PRELUDE, cluster.work.name, environment(cluster))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,40 @@
+# The image of a node: docker build -f deploy/Dockerfile -t meridian .
+# docs/containers.md describes it. Both base images must be of the same Debian release.
+ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG DEBIAN_IMAGE=debian:bookworm-slim
+
+FROM ${RUST_IMAGE} AS build
+# Needed only if the sources have no directory .git.
+ARG MERIDIAN_COMMIT
+WORKDIR /src
+COPY . .
+RUN cargo build --release --locked && mv target/release/meridian /meridian && rm -rf target "${CARGO_HOME:-$HOME/.cargo}/registry"
+
+# For the setup, the endpoint and the operator's commands of compose.yaml.
+FROM ${DEBIAN_IMAGE} AS tools
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates haproxy libcap2-bin \
+    && rm -r /var/lib/apt/lists/*
+COPY --from=build /meridian /usr/bin/meridian
+
+FROM tools AS files
+WORKDIR /image
+COPY LICENSE usr/share/doc/meridian/
+# The capability is only permitted, so the program also starts in a container without it.
+RUN cp --parents --dereference /usr/bin/meridian $(ldd /usr/bin/meridian | grep -o '/[^ ]*') \
+        /etc/ssl/certs/ca-certificates.crt /etc/os-release \
+        /usr/share/doc/ca-certificates/copyright /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright . \
+    && setcap cap_ipc_lock=p usr/bin/meridian \
+    && echo 'meridian:x:65532:65532::/var/lib/meridian:/sbin/nologin' >etc/passwd \
+    && echo 'meridian:x:65532:' >etc/group \
+    && install -d -m 0700 -o 65532 -g 65532 var/lib/meridian var/backups/meridian
+
+FROM scratch
+COPY --from=files /image /
+USER 65532:65532
+# The founding node keeps the members of the cluster here, for the loss of its data volume.
+ENV CACHE_DIRECTORY=/var/backups/meridian
+EXPOSE 8710 8720 8730
+HEALTHCHECK --interval=5s --timeout=5s --start-period=1m CMD ["/usr/bin/meridian", "health"]
+ENTRYPOINT ["/usr/bin/meridian"]
+CMD ["node", "--config", "/etc/meridian/node.toml"]

@@ -1,0 +1,4 @@
+# Grafana of compose.yaml.
+apiVersion: 1
+providers:
+  - {name: meridian, type: file, options: {path: /etc/grafana/dashboards}}

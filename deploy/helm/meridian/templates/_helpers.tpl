@@ -1,0 +1,72 @@
+{{- define "meridian.selector" -}}
+app.kubernetes.io/name: meridian
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "meridian.labels" -}}
+{{ include "meridian.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* The Secret with the node's certificate, if that is not the one in the Region's directory. */}}
+{{- define "meridian.tlsSecret" -}}
+{{- if .Values.tls.certManager.enabled }}
+{{- if .Values.tls.existingSecret }}{{ fail "set only one of tls.existingSecret and tls.certManager.enabled" }}{{ end }}
+{{- .Release.Name }}-tls
+{{- else }}
+{{- .Values.tls.existingSecret }}
+{{- end }}
+{{- end }}
+
+{{/* A value in TOML. JSON has the same texts, numbers and flags. */}}
+{{- define "meridian.toml" -}}
+{{- $items := list }}
+{{- if kindIs "map" . }}
+{{- range $key, $value := . }}{{ $items = append $items (printf "%s = %s" $key (include "meridian.toml" $value)) }}{{ end }}
+{{- printf "{ %s }" (join ", " $items) }}
+{{- else if kindIs "slice" . }}
+{{- range . }}{{ $items = append $items (include "meridian.toml" .) }}{{ end }}
+{{- printf "[%s]" (join ", " $items) }}
+{{- else }}
+{{- toJson . }}
+{{- end }}
+{{- end }}
+
+{{/* The keys of node.toml that belong to the pod, and then .Values.settings, as environment variables. */}}
+{{- define "meridian.environment" -}}
+{{- $keys := dict "data_dir" "/var/lib/meridian/data" "limits.shutdown_drain_ms" 5000 }}
+{{- $keys = merge $keys (dict "api.listen" "0.0.0.0:8710" "grpc.listen" "0.0.0.0:8720" "ops.listen" "0.0.0.0:8730") }}
+{{- if .Values.backups.enabled }}
+{{- $_ := set $keys "backup.directory" "/var/backups/meridian" }}
+{{- end }}
+{{- if .Values.api.existingSecret }}
+{{- $keys = merge $keys (dict "api.cert" "/run/meridian/api/tls.crt" "api.key" "/run/meridian/api/tls.key") }}
+{{- end }}
+{{- if include "meridian.tlsSecret" . }}
+{{- $keys = merge $keys (dict "tls.cert" "/run/meridian/tls/tls.crt" "tls.key" "/run/meridian/tls/tls.key") }}
+{{- $keys = merge $keys (dict "api.cert" "/run/meridian/tls/tls.crt" "api.key" "/run/meridian/tls/tls.key") }}
+{{- end }}
+{{- range $name, $value := .Values.settings }}
+{{- if kindIs "map" $value }}
+{{- range $key, $inner := $value }}{{ $_ := set $keys (printf "%s.%s" $name $key) $inner }}{{ end }}
+{{- else }}
+{{- $_ := set $keys $name $value }}
+{{- end }}
+{{- end }}
+{{- range $key, $value := $keys }}
+- name: MERIDIAN__{{ $key | replace "." "__" | upper }}
+  value: {{ ternary $value (include "meridian.toml" $value) (kindIs "string" $value) | replace "$" "$$" | quote }}
+{{- end }}
+{{- end }}
+
+{{/* The spec of a claim, from .Values.data or .Values.backups. */}}
+{{- define "meridian.claim" -}}
+accessModes: [ReadWriteOnce]
+resources:
+  requests:
+    storage: {{ .size }}
+{{- with .storageClass }}
+storageClassName: {{ quote . }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,22 @@
+{{- $policy := .Values.networkPolicy }}
+{{- if $policy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "meridian.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "meridian.selector" . | nindent 6 }}
+  policyTypes: [Ingress{{ if $policy.egress }}, Egress{{ end }}]
+  ingress:
+    - ports: [{port: 8710}]
+      from: {{ toJson $policy.apiFrom }}
+    - ports: [{port: 8720}]
+      from: {{ toJson $policy.peerFrom }}
+    - ports: [{port: 8730}]
+      from: {{ toJson $policy.metricsFrom }}
+  {{- with $policy.egress }}
+  egress: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}

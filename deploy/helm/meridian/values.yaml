@@ -1,0 +1,103 @@
+# One release runs one Region. docs/containers.md has the steps.
+
+image:
+  # Required: where you have pushed the image of deploy/Dockerfile.
+  repository: ""
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# Required: the Secret with the Region's directory from `meridian init` or `meridian region add`.
+existingSecret: ""
+
+# Keys of node.toml that take precedence over the file in the Secret, such as `log: {filter: debug}`.
+settings: {}
+
+# The node's certificate is the one in existingSecret, unless one of these replaces it. The trusted authority is always
+# ca.pem in existingSecret.
+tls:
+  # A Secret with tls.crt and tls.key.
+  existingSecret: ""
+  certManager:
+    enabled: false
+    # An issuer that signs under the cluster's authority: name, and optionally kind and group.
+    issuerRef: {}
+    # As in node.toml. They are the certificate's identity.
+    clusterId: ""
+    region: ""
+    # Further names under which clients reach the API. Those of the API's Service are included.
+    dnsNames: []
+    ipAddresses: []
+    duration: 2160h
+
+api:
+  # A Secret with tls.crt and tls.key for the AWS KMS API alone, for example from a public authority.
+  existingSecret: ""
+  service:
+    type: ClusterIP
+    port: 8710
+    annotations: {}
+
+# The gRPC services, which other Regions and operators must reach under this Region's address in node.toml.
+peer:
+  service:
+    type: ClusterIP
+    port: 8720
+    annotations: {}
+
+data:
+  size: 10Gi
+  # Default: that of the Kubernetes cluster.
+  storageClass: ""
+
+# The backup folder. It needs backup.recipient, which `meridian init --backup-recipient` sets.
+backups:
+  enabled: true
+  size: 10Gi
+  # Choose storage that does not fail together with the data.
+  storageClass: ""
+
+# A Region is one pod, so an eviction stops the Region. With 0, a drain waits until you delete the pod.
+disruptionBudget:
+  enabled: true
+  maxUnavailable: 0
+
+networkPolicy:
+  enabled: true
+  # Who may connect to each port, as `from` of a NetworkPolicy. An empty list admits every source.
+  apiFrom: [{podSelector: {}}]
+  peerFrom: []
+  # Metrics have no authentication. Add the namespace of Prometheus.
+  metricsFrom: [{podSelector: {}}]
+  # Rules for outgoing connections. Without any, all are allowed.
+  egress: []
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  labels: {}
+
+# Some alerts compare Regions: enable the rules once, where Prometheus has the metrics of all Regions.
+prometheusRule:
+  enabled: false
+  labels: {}
+
+# Adds CAP_IPC_LOCK, which keeps keys out of swap. The pod security levels restricted and baseline forbid it.
+lockMemory: false
+
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+# Must exceed limits.shutdown_drain_ms, which the chart sets to 5 s, by 20 s.
+terminationGracePeriodSeconds: 30
+# Set an ID to null where the platform assigns it.
+podSecurityContext:
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}

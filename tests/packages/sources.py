@@ -1,0 +1,45 @@
+"""A clean clone of the last commit, and the image that deploy/Dockerfile builds from it."""
+
+import os
+import re
+import shutil
+from pathlib import Path
+
+from . import bases
+from .tools import PREFIX, ROOT, WORK, call
+
+CLONE = WORK / "clone"
+IMAGE = f"{PREFIX}/node"
+PREBUILT = os.environ.get("MERIDIAN_TEST_BINARY")
+# A release build on two busy cores.
+BUILD_SECONDS = 2 * 3600
+
+
+def base_images() -> dict[str, str]:
+    """Returns the build arguments of the Dockerfile."""
+    return {"RUST_IMAGE": bases.debian() if PREBUILT else bases.rust(), "DEBIAN_IMAGE": bases.debian()}
+
+
+def clone() -> None:
+    shutil.rmtree(CLONE, ignore_errors=True)
+    call("git", "clone", "--quiet", ROOT, CLONE)
+    if PREBUILT:
+        shutil.copy(PREBUILT, CLONE / "crates/prebuilt")
+        file = CLONE / "deploy/Dockerfile"
+        text, count = re.subn(r"COPY \. \.\nRUN cargo .*", "COPY crates/prebuilt /meridian", file.read_text())
+        assert count == 1, "the Dockerfile has no build stage to replace"
+        file.write_text(text)
+
+
+def program() -> Path:
+    """Builds the image, and returns a copy of its program."""
+    clone()
+    arguments = [f"--build-arg={name}={image}" for name, image in base_images().items()]
+    build = ["docker", "build", "--force-rm", "--file", "deploy/Dockerfile", "--tag", IMAGE, *arguments, "."]
+    call(*build, cwd=CLONE, seconds=BUILD_SECONDS)
+    container = call("docker", "create", IMAGE)
+    try:
+        call("docker", "cp", f"{container}:/usr/bin/meridian", WORK / "meridian")
+    finally:
+        call("docker", "rm", container)
+    return WORK / "meridian"
