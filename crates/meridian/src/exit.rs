@@ -1,5 +1,6 @@
 //! Exit codes: what a script can rely on.
 
+use kms_client::{ClientError, ErrorKind};
 use kms_node::error::FaultKind;
 use std::fmt;
 use std::process::ExitCode;
@@ -42,44 +43,34 @@ impl From<FaultKind> for Exit {
     }
 }
 
+impl From<ErrorKind> for Exit {
+    fn from(kind: ErrorKind) -> Self {
+        match kind {
+            ErrorKind::Failed => Self::Failed,
+            ErrorKind::InvalidArgument => Self::Usage,
+            ErrorKind::Configuration => Self::Configuration,
+            ErrorKind::Unavailable => Self::Unavailable,
+            ErrorKind::Internal => Self::Internal,
+        }
+    }
+}
+
 /// An error whose exit code is known. Errors without one end in [`Exit::Failed`].
 #[derive(Debug)]
 pub(crate) struct Failure {
     exit: Exit,
     message: String,
-    /// Whether the Region runs, but one side does not accept the other's certificate.
-    is_handshake: bool,
 }
 
 impl Failure {
     /// Creates a failure with this exit code.
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Self {
-        Self { exit, message: message.into(), is_handshake: false }
-    }
-
-    /// Creates a failure for a Region that runs, but with which the TLS handshake fails.
-    pub(crate) fn handshake(exit: Exit, message: impl Into<String>) -> Self {
-        Self { is_handshake: true, ..Self::new(exit, message) }
-    }
-
-    /// Returns whether the Region runs, but the TLS handshake with it fails.
-    pub(crate) const fn is_handshake(&self) -> bool {
-        self.is_handshake
-    }
-
-    /// Returns the more useful of two failures: a refusal rather than a missing answer.
-    pub(crate) fn or_more_telling(self, other: Self) -> Self {
-        if other.exit == Exit::Unavailable && self.exit != Exit::Unavailable { self } else { other }
+        Self { exit, message: message.into() }
     }
 
     /// Returns the exit code.
     pub(crate) const fn exit(&self) -> Exit {
         self.exit
-    }
-
-    /// Returns whether the cluster could not be reached, rather than refusing the command.
-    pub(crate) const fn is_unavailable(&self) -> bool {
-        matches!(self.exit, Exit::Unavailable)
     }
 
     /// Creates a failure for a wrong command line.
@@ -108,6 +99,12 @@ impl Failure {
     }
 }
 
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::new(error.kind().into(), error.to_string())
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.message)
@@ -126,6 +123,9 @@ pub(crate) fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
         if let Some(failure) = cause.downcast_ref::<Failure>() {
             return failure.exit;
+        }
+        if let Some(error) = cause.downcast_ref::<ClientError>() {
+            return error.kind().into();
         }
         if let Some(kind) = FaultKind::of_cause(cause) {
             return kind.into();

@@ -1,8 +1,5 @@
 //! The `meridian` binary: runs Regions, development clusters, and the commands with which people operate them.
 
-// `json!` recurses for each member, and the status of a Region has many.
-#![recursion_limit = "256"]
-
 mod cli;
 mod dev;
 mod exit;

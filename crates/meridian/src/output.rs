@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Write as _;
 
@@ -43,6 +44,23 @@ pub(crate) fn json(value: &impl Serialize) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Prints a value as a JSON document with the members of each object in alphabetical order, whatever the order
+/// of its fields.
+///
+/// # Errors
+/// Fails when the value has no JSON form, which is a defect.
+pub(crate) fn sorted_json(value: &impl Serialize) -> anyhow::Result<()> {
+    json(&serde_json::to_value(value)?)
+}
+
+/// Prints a plan that is not carried out, as the only member of a JSON document.
+///
+/// # Errors
+/// Fails when the plan has no JSON form, which is a defect.
+pub(crate) fn plan_json(plan: &impl Serialize) -> anyhow::Result<()> {
+    sorted_json(&BTreeMap::from([("plan", plan)]))
+}
+
 /// Prints a JSON array item by item, in the form of [`json`].
 #[derive(Debug, Default)]
 pub(crate) struct JsonArray {
@@ -78,5 +96,11 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
         column.set_padding((0, 2));
     }
     let lines: Vec<String> = table.lines().map(|line| line.trim_end().to_owned()).collect();
+    lines.join("\n")
+}
+
+/// Lays labelled lines out, with each value after `width` columns and a space.
+pub(crate) fn facts(width: usize, facts: &[(&str, String)]) -> String {
+    let lines: Vec<String> = facts.iter().map(|(label, value)| format!("{label:<width$} {value}")).collect();
     lines.join("\n")
 }

@@ -9,7 +9,6 @@ mod reconcile;
 mod records;
 mod verify;
 
-use super::client::Client;
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::Format;
@@ -133,7 +132,7 @@ impl OnlineOptions {
 
 pub(crate) fn run(args: AuditArgs) -> anyhow::Result<()> {
     let asks = args.online || args.cluster.names_file();
-    let client = || Client::new(args.cluster.find()?);
+    let client = || args.cluster.connect();
     if args.data_dir.is_some() && args.cluster.names_file() {
         return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
     }

@@ -3,13 +3,13 @@
 mod directory;
 mod keygen;
 
-use super::client::{Client, failure, within};
 use super::cluster::ClusterArgs;
-use super::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use kms_client::text::time;
+use kms_client::{Client, ClientError};
 use kms_crypto::BackupRecipient;
 use kms_files::files::NewFile;
 use kms_node::config::read_recipient;
@@ -75,7 +75,7 @@ pub(crate) fn run(args: BackupArgs) -> anyhow::Result<()> {
     let missing = || Failure::usage("REGION, --to and --recipient are required");
     let (region, to) = (args.region.ok_or_else(missing)?, args.to.ok_or_else(missing)?);
     let recipient = read_recipient(&args.recipient.ok_or_else(missing)?)?;
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let region = client.known(&region)?;
     let into_directory = to.is_dir();
     if args.keep.is_some() && !into_directory {
@@ -108,7 +108,7 @@ async fn back_up(
     let mut file = NewFile::create(path).with_context(unwritable)?;
     let mut service = client.backup(region)?;
     let request = BackUpRegionRequest { recipient: recipient.as_bytes().to_vec() };
-    let mut parts = within(region, client.answer_timeout(), service.back_up_region(request)).await?;
+    let mut parts = client.ask(region, service.back_up_region(request)).await?;
     let (mut bytes, mut shown) = (0_u64, Instant::now());
     // Each part has a deadline, not the whole: a backup of many keys takes minutes over a slow link.
     let last = loop {
@@ -116,7 +116,7 @@ async fn back_up(
         let next =
             next.map_err(|_elapsed| Failure::unavailable(format!("Region {region} sends no more of the backup")))?;
         let ended = || Failure::unavailable(format!("Region {region} has ended the backup before it was complete"));
-        let part: BackupPart = next.map_err(|status| failure(region, &status))?.ok_or_else(ended)?;
+        let part: BackupPart = next.map_err(|status| ClientError::from_status(region, &status))?.ok_or_else(ended)?;
         file.write(&part.data).with_context(unwritable)?;
         bytes = bytes.saturating_add(u64::try_from(part.data.len())?);
         if !part.confirmation.is_empty() {
@@ -129,7 +129,7 @@ async fn back_up(
     };
     file.finish().with_context(unwritable)?;
     let confirmation = ConfirmBackupRequest { confirmation: last.confirmation };
-    let confirmed = within(region, client.change_timeout(), service.confirm_backup(confirmation)).await;
+    let confirmed = client.change(region, service.confirm_backup(confirmation)).await;
     confirmed.with_context(|| format!("{} is complete, but the Region did not record it", path.display()))?;
     Ok(Made { keys: last.keys, bytes, taken_at_ms: last.taken_at_ms })
 }

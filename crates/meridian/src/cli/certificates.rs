@@ -1,10 +1,10 @@
 //! `meridian certificates`: further certificates of a cluster that `meridian init` made.
 
-use super::cluster::{Cluster, from_file};
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use kms_client::Cluster;
 use kms_tls::pem_file;
 use kms_tls::pki::{self, Authority, Issued, principal_uri};
 use std::net::IpAddr;
@@ -59,7 +59,7 @@ pub(crate) fn run(args: CertificatesArgs) -> anyhow::Result<()> {
 }
 
 fn open(directory: &Path) -> anyhow::Result<(Cluster, Authority)> {
-    let cluster = from_file(&directory.join("cluster.toml"))?;
+    let cluster = Cluster::from_file(&directory.join("cluster.toml"))?;
     let authority = Authority::open(&cluster.cluster_id, &directory.join("ca"))?;
     authority.check_dates()?;
     Ok((cluster, authority))

@@ -1,16 +1,13 @@
 //! One key for people: what it is, where it is, its materials, its rotation.
 
-use super::keys::summary;
 use crate::output;
-use kms_proto::cluster::v1::{DescribeKeyResponse, MaterialStatus};
-use kms_types::RegionName;
+use kms_client::HolderState;
+use kms_client::keys::{Description, Material, Rotation};
+use kms_client::text::time;
 
 /// Prints a described key.
-///
-/// # Errors
-/// Fails when the answer is incomplete.
-pub(super) fn print(region: &RegionName, described: &DescribeKeyResponse) -> anyhow::Result<()> {
-    let key = summary(described)?;
+pub(super) fn print(described: &Description) {
+    let (region, key) = (&described.answered_by, &described.key);
     let mut facts = vec![
         ("Key", key.key_id.clone()),
         ("ARN", described.arn.clone()),
@@ -43,12 +40,12 @@ pub(super) fn print(region: &RegionName, described: &DescribeKeyResponse) -> any
             // The control log has READY once a Region has reported the key; the Region itself reports its current
             // state.
             let status = match holder.has_current_material {
-                Some(false) if holder.status == "READY" => "NO MATERIAL".to_owned(),
-                None if holder.status == "READY" => "NO ANSWER".to_owned(),
+                Some(false) if holder.status == HolderState::Ready => "NO MATERIAL".to_owned(),
+                None if holder.status == HolderState::Ready => "NO ANSWER".to_owned(),
                 _ if holder.unopened_materials > 0 => {
                     format!("{}, {} materials do not open", holder.status, holder.unopened_materials)
                 }
-                _ => holder.status.clone(),
+                _ => holder.status.to_string(),
             };
             vec![holder.region.clone(), role.to_owned(), status, staged.to_owned()]
         });
@@ -57,10 +54,9 @@ pub(super) fn print(region: &RegionName, described: &DescribeKeyResponse) -> any
     output::line("");
     let rows = described.materials.iter().map(material_row);
     output::line(output::table(&["MATERIAL", "STATE", "CREATED", "ACTIVATED", "ROTATION", "WITHOUT"], rows));
-    Ok(())
 }
 
-fn rotation_words(rotation: &kms_proto::cluster::v1::RotationStatus) -> String {
+fn rotation_words(rotation: &Rotation) -> String {
     let schedule = match (rotation.enabled, rotation.next_rotation_ms) {
         (true, Some(next)) => format!("every {} days, next {}", rotation.period_days, time(next)),
         (true, None) => format!("every {} days", rotation.period_days),
@@ -69,7 +65,7 @@ fn rotation_words(rotation: &kms_proto::cluster::v1::RotationStatus) -> String {
     format!("{schedule}; {} on demand", rotation.on_demand_rotations)
 }
 
-fn material_row(material: &MaterialStatus) -> Vec<String> {
+fn material_row(material: &Material) -> Vec<String> {
     let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     vec![
         // The first digits distinguish the materials of one key; JSON has all digits.
@@ -80,10 +76,4 @@ fn material_row(material: &MaterialStatus) -> Vec<String> {
         or_dash(material.rotation_type.clone()),
         or_dash(material.without_regions.join(",")),
     ]
-}
-
-/// Formats a time in UTC, to the second.
-pub(super) fn time(millis: u64) -> String {
-    let instant = i64::try_from(millis).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
-    instant.map_or_else(|| "-".to_owned(), |instant| instant.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }

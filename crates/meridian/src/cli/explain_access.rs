@@ -1,6 +1,5 @@
 //! `meridian explain-access`: whether a request would be allowed, and the statement that decides.
 
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use crate::output::{self, Format};
 use clap::Args;
@@ -50,7 +49,7 @@ pub(crate) struct ExplainAccessArgs {
 }
 
 pub(crate) fn run(args: ExplainAccessArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let region = match &args.region {
         Some(region) => client.known(region)?,
         None => client.regions().next().cloned().ok_or_else(|| anyhow::anyhow!("the cluster has no Region"))?,
@@ -64,7 +63,7 @@ pub(crate) fn run(args: ExplainAccessArgs) -> anyhow::Result<()> {
     };
     let explained = super::runtime()?.block_on(async {
         let mut access = client.access(&region)?;
-        anyhow::Ok(within(&region, client.answer_timeout(), access.explain_access(request)).await?)
+        anyhow::Ok(client.ask(&region, access.explain_access(request)).await?)
     })?;
     match args.output {
         Format::Json => output::json(&document(&explained)),

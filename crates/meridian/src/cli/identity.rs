@@ -6,18 +6,17 @@ mod roles;
 mod users;
 mod view;
 
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
+use kms_client::Client;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::roles_client::RolesClient;
 use kms_types::RegionName;
 use serde_json::Value;
 use std::future::Future;
-use std::time::Duration;
 use tonic::{Response, Status};
 
 /// Manage users, roles, access keys and identity policies, which are the same in every Region.
@@ -77,7 +76,7 @@ enum IdentityCommand {
 }
 
 pub(crate) fn run(args: IdentityArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     super::runtime()?.block_on(async {
         let region = match &args.region {
             Some(region) => client.known(region)?,
@@ -126,8 +125,7 @@ const FORMER_DEFAULT: &str = "111122223333";
 
 /// Returns the account of the cluster, which the Region reads from its principals file.
 async fn own_account(client: &Client, region: &RegionName) -> anyhow::Result<String> {
-    let mut operator = client.operator(region)?;
-    let status = within(region, client.answer_timeout(), operator.status(pb::StatusRequest {})).await?;
+    let status = client.status_of(region).await?;
     Ok(choose_account(region, &status.accounts)?)
 }
 
@@ -163,19 +161,11 @@ impl Target {
     }
 
     async fn answered<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
-        self.wait(self.client.answer_timeout(), call).await
+        Ok(self.client.ask(&self.region, call).await?)
     }
 
     async fn changed<T>(&self, call: impl Future<Output = Result<Response<T>, Status>>) -> anyhow::Result<T> {
-        self.wait(self.client.change_timeout(), call).await
-    }
-
-    async fn wait<T>(
-        &self,
-        deadline: Duration,
-        call: impl Future<Output = Result<Response<T>, Status>>,
-    ) -> anyhow::Result<T> {
-        Ok(within(&self.region, deadline, call).await?)
+        Ok(self.client.change(&self.region, call).await?)
     }
 
     fn done(&self, text: &str, value: Value) -> anyhow::Result<()> {

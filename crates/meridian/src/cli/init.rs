@@ -4,7 +4,6 @@ mod administrator;
 mod backups;
 mod members;
 
-use super::cluster::{ClusterEndpoint, ClusterFile};
 use super::node_directory::{NodeDirectories, NodeSettings, systemd};
 use crate::exit::Failure;
 use crate::output;
@@ -13,6 +12,7 @@ use administrator::Administrator;
 use anyhow::{Context as _, ensure};
 use backups::{BackupArgs, Backups};
 use clap::Args;
+use kms_client::cluster::{ClusterEndpoint, ClusterFile};
 use kms_core::control::RegionRole;
 use kms_files::files;
 use kms_node::config::Peer;

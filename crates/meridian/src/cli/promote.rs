@@ -1,19 +1,11 @@
 //! `meridian promote`: moves a key's primary Region, also while the present one is down. Shows a plan first, unless the
 //! operator has agreed in advance.
 
-use super::Runtime;
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
-use super::keys::summary;
-use super::newest;
-use crate::exit::{Exit, Failure, exit_of};
 use crate::output::{self, Format};
-use anyhow::Context as _;
 use clap::Args;
-use kms_proto::kms::v1::{PromotePlan, PromoteRequest, PromoteResponse, PromoteResult};
-use kms_types::RegionName;
-use serde_json::{Value, json};
+use kms_client::promote::{self, Outcome, Plan, Promotion};
 
 /// Move the primary Region of a multi-Region key to a Region that holds a replica.
 #[derive(Debug, Args)]
@@ -45,144 +37,46 @@ pub(crate) struct PromoteArgs {
 }
 
 pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
-    // Any reachable Region can promote. The target is asked first; if it does not answer, another Region gives the
-    // reason.
-    let target = client.known(&args.to)?;
-    let runtime = super::runtime()?;
-    let asked = runtime.block_on(client.living(&target))?;
-    let outcome = promote(&runtime, &client, &asked, &args.key, &args)?;
-    let Outcome::NoPlan(refused) = outcome else { return Ok(()) };
-    if !newest::is_alias(&args.key) {
-        return Err(refused);
-    }
-    // Each Region has its own aliases.
-    let (region, described) = runtime.block_on(newest::describe_key(&client, &args.key))?;
-    let key_id = &summary(&described)?.key_id;
-    output::note(format_args!("In {region}, {} is the key {key_id}.", args.key));
-    match promote(&runtime, &client, &asked, key_id, &args)? {
-        Outcome::Done => Ok(()),
-        Outcome::NoPlan(refused) => Err(refused),
-    }
-}
-
-/// How an attempt ended.
-enum Outcome {
-    Done,
-    /// The Region refused to plan, for example because it does not know the key.
-    NoPlan(anyhow::Error),
-}
-
-/// Plans and promotes through the Region `asked`.
-fn promote(
-    runtime: &Runtime,
-    client: &Client,
-    asked: &RegionName,
-    key: &str,
-    args: &PromoteArgs,
-) -> anyhow::Result<Outcome> {
-    let ask = |plan_hash: String, unreviewed: bool| {
-        let request = PromoteRequest { key_id: key.to_owned(), to_region: args.to.clone(), plan_hash, unreviewed };
-        async move {
-            let mut keys = client.keys(asked)?;
-            anyhow::Ok(within(asked, client.change_timeout(), keys.promote(request)).await?)
-        }
-    };
-    if args.yes {
-        // A plan that is not reviewed would only delay the promotion.
-        match runtime.block_on(ask(String::new(), true)) {
-            Ok(PromoteResponse { plan: Some(plan), result: Some(result) }) => {
-                if args.output == Format::Table {
-                    show_plan(&plan, args.output)?;
-                }
-                return show_result(&plan, &result, args.output).map(|()| Outcome::Done);
-            }
-            // An earlier version returns the plan.
-            Ok(_) => {}
-            // The plan shows why it was refused.
-            Err(error) if exit_of(&error) == Exit::Failed => {}
-            Err(error) => return Err(error),
-        }
-    }
-    let plan = match runtime.block_on(ask(String::new(), false)) {
-        Err(error) if exit_of(&error) == Exit::Failed => return Ok(Outcome::NoPlan(error)),
-        answer => answer?.plan.context("the Region's answer has no plan in it")?,
-    };
-    if args.plan || !plan.obstacles.is_empty() || args.output == Format::Table {
-        show_plan(&plan, args.output)?;
-    }
-    if !plan.obstacles.is_empty() {
-        return Err(Failure::failed(format!("cannot promote: {}", plan.obstacles.join("; "))).into());
-    }
-    if args.plan {
-        return Ok(Outcome::Done);
-    }
-    confirm(
-        &format!("Move the primary of {} from {} to {}?", plan.key_id, plan.from_region, plan.to_region),
-        args.yes,
-    )?;
-    let answer = runtime.block_on(ask(plan.plan_hash.clone(), false))?;
-    let result = answer.result.context("the Region did not report whether it promoted")?;
-    show_result(&plan, &result, args.output).map(|()| Outcome::Done)
-}
-
-fn show_plan(plan: &PromotePlan, format: Format) -> anyhow::Result<()> {
-    if format == Format::Json {
-        return output::json(&json!({ "plan": plan_json(plan) }));
-    }
-    let none = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(", ") };
-    let caught_up = if plan.target_applied_index >= plan.committed_index {
-        format!("yes ({} of {})", plan.target_applied_index, plan.committed_index)
+    let client = args.cluster.connect()?;
+    let (to, runtime) = (client.known(&args.to)?, super::runtime()?);
+    let outcome = if args.yes {
+        runtime.block_on(promote::unreviewed(&client, &args.key, &to))?
     } else {
-        format!("not yet ({} of {})", plan.target_applied_index, plan.committed_index)
+        Outcome::Planned(runtime.block_on(promote::plan(&client, &args.key, &to))?)
     };
-    let staged = if plan.staged_material_id.is_empty() { "none" } else { "yes; the new primary finishes it" };
-    let facts = [
-        ("Key", plan.key_id.clone()),
-        ("Primary now", format!("{} (epoch {})", plan.from_region, plan.epoch)),
-        ("Primary then", format!("{} (epoch {})", plan.to_region, plan.epoch.saturating_add(1))),
-        ("Unreachable", none(&plan.unreachable_regions)),
-        ("Caught up", caught_up),
-        ("Rotation", staged.to_owned()),
-        ("Would be lost", none(&plan.would_be_lost)),
-        ("Obstacles", none(&plan.obstacles)),
-    ];
-    for (name, value) in facts {
-        output::line(format_args!("{name:<14} {value}"));
+    let (Outcome::Planned(plan) | Outcome::Done(Promotion { plan, .. })) = &outcome;
+    // In JSON, the result includes the plan.
+    let is_blocked = matches!(outcome, Outcome::Planned(_)) && !plan.obstacles.is_empty();
+    if args.plan || is_blocked || args.output == Format::Table {
+        show_plan(plan, args.output)?;
     }
+    match outcome {
+        Outcome::Done(promotion) => show_result(&promotion, args.output),
+        Outcome::Planned(plan) if args.plan => Ok(plan.check()?),
+        Outcome::Planned(plan) => {
+            plan.check()?;
+            confirm(&plan.question(), args.yes)?;
+            show_result(&runtime.block_on(promote::apply(&client, &plan))?, args.output)
+        }
+    }
+}
+
+fn show_plan(plan: &Plan, format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::plan_json(plan);
+    }
+    output::line(output::facts(14, &plan.facts()));
     Ok(())
 }
 
-fn show_result(plan: &PromotePlan, result: &PromoteResult, format: Format) -> anyhow::Result<()> {
+fn show_result(promotion: &Promotion, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
-        return output::json(&json!({
-            "plan": plan_json(plan),
-            "result": {
-                "epoch": result.epoch,
-                "committed_index": result.committed_index,
-                "duration_ms": result.duration_ms,
-            },
-        }));
+        return output::sorted_json(promotion);
     }
+    let Promotion { plan, result } = promotion;
     output::line(format_args!(
         "\n{} is now the primary Region of {}: done in {} ms (epoch {}, log index {}).",
         plan.to_region, plan.key_id, result.duration_ms, result.epoch, result.committed_index,
     ));
     Ok(())
-}
-
-fn plan_json(plan: &PromotePlan) -> Value {
-    json!({
-        "key_id": plan.key_id,
-        "from_region": plan.from_region,
-        "to_region": plan.to_region,
-        "epoch": plan.epoch,
-        "committed_index": plan.committed_index,
-        "target_applied_index": plan.target_applied_index,
-        "unreachable_regions": plan.unreachable_regions,
-        "would_be_lost": plan.would_be_lost,
-        "staged_material_id": plan.staged_material_id,
-        "obstacles": plan.obstacles,
-        "plan_hash": plan.plan_hash,
-    })
 }

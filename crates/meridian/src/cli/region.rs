@@ -6,10 +6,8 @@ mod extend_lease;
 mod held_dates;
 mod inherited;
 mod list;
-mod members;
 mod node_file;
 mod placement;
-mod progress;
 mod remove;
 mod replace;
 mod restored;
@@ -17,12 +15,12 @@ mod sealing_key;
 
 pub(crate) use restored::accept_copied_cluster;
 
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
-use super::describe::time;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
+use kms_client::Client;
+use kms_client::text::time;
 use kms_proto::cluster::v1::{DescribeKeksRequest, DescribeKeksResponse, RotateKekRequest};
 use kms_types::RegionName;
 use serde_json::{Value, json};
@@ -124,7 +122,7 @@ enum RegionCommand {
 }
 
 pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let runtime = super::runtime()?;
     match args.command {
         RegionCommand::List => runtime.block_on(list::run(&client, args.output)),
@@ -144,7 +142,7 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
         }
         RegionCommand::Trust { region, fingerprint, yes } => {
             let region = client.known(&region)?;
-            runtime.block_on(sealing_key::trust(&client, &region, fingerprint, yes, args.output))
+            runtime.block_on(sealing_key::trust(&client, &region, fingerprint.as_deref(), yes, args.output))
         }
         RegionCommand::AcceptRestored { regions, yes } => {
             let named = regions.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
@@ -166,7 +164,7 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
 
 async fn describe(client: &Client, region: &RegionName) -> anyhow::Result<DescribeKeksResponse> {
     let mut keys = client.region_keys(region)?;
-    Ok(within(region, client.answer_timeout(), keys.describe_keks(DescribeKeksRequest {})).await?)
+    Ok(client.ask(region, keys.describe_keks(DescribeKeksRequest {})).await?)
 }
 
 async fn show(client: &Client, regions: &[RegionName], format: Format) -> anyhow::Result<()> {
@@ -205,7 +203,7 @@ async fn show(client: &Client, regions: &[RegionName], format: Format) -> anyhow
 async fn rotate(client: &Client, region: &RegionName, destroy_old: bool, format: Format) -> anyhow::Result<()> {
     let mut keys = client.region_keys(region)?;
     let request = RotateKekRequest { destroy_at_once: destroy_old };
-    let begun = within(region, client.change_timeout(), keys.rotate_kek(request)).await?;
+    let begun = client.change(region, keys.rotate_kek(request)).await?;
     let mut polls = 0_u32;
     let keks = loop {
         let keks = describe(client, region).await?;

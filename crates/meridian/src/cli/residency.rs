@@ -4,12 +4,13 @@ mod changes;
 mod report;
 mod rule_file;
 
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
-use super::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
+use futures::{StreamExt as _, TryStreamExt as _};
+use kms_client::text::time;
+use kms_client::{Client, paging};
 use kms_core::control::ACCEPTED_MAX;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
@@ -80,7 +81,7 @@ enum ResidencyCommand {
 }
 
 pub(crate) fn run(args: ResidencyArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let format = args.output;
     super::runtime()?.block_on(async {
         match args.command {
@@ -106,28 +107,29 @@ type Found = (RegionName, pb::RuleViolation);
 async fn any_region(client: &Client) -> anyhow::Result<RegionName> {
     let preferred = client.regions().next().cloned();
     let preferred = preferred.ok_or_else(|| Failure::unavailable("the cluster has no Region"))?;
-    client.living(&preferred).await
+    Ok(client.living(&preferred).await?)
 }
 
 async fn in_force(client: &Client) -> anyhow::Result<pb::GetResidencyRulesResponse> {
-    let region = any_region(client).await?;
-    let mut service = client.residency(&region)?;
-    let mut whole = pb::GetResidencyRulesResponse::default();
-    loop {
-        let first_rule = u32::try_from(whole.rules.len())?;
-        let request = pb::GetResidencyRulesRequest { paged: true, first_rule };
-        let mut page = within(&region, client.answer_timeout(), service.get_rules(request)).await?;
-        if first_rule > 0 && page.version != whole.version {
-            // They were replaced in between.
-            whole = pb::GetResidencyRulesResponse::default();
-            continue;
+    let region = &any_region(client).await?;
+    'read: loop {
+        let mut pages = paging::pages(|first_rule: Option<u32>| async move {
+            let first_rule = first_rule.unwrap_or_default();
+            let request = pb::GetResidencyRulesRequest { paged: true, first_rule };
+            let page = client.ask(region, client.residency(region)?.get_rules(request)).await?;
+            let count = u32::try_from(page.rules.len()).unwrap_or(u32::MAX);
+            let next = page.truncated.then(|| first_rule.saturating_add(count));
+            Ok((page, next))
+        });
+        let mut whole = pages.try_next().await?.unwrap_or_default();
+        while let Some(page) = pages.try_next().await? {
+            if page.version != whole.version {
+                // They were replaced in between.
+                continue 'read;
+            }
+            whole.rules.extend(page.rules);
         }
-        let truncated = page.truncated;
-        page.rules = [std::mem::take(&mut whole.rules), page.rules].concat();
-        whole = page;
-        if !truncated {
-            return Ok(whole);
-        }
+        return Ok(whole);
     }
 }
 
@@ -138,26 +140,27 @@ async fn violations(
 ) -> anyhow::Result<(Vec<Found>, Vec<Found>, Vec<RegionName>)> {
     let (mut found, mut refused, mut silent) = (Vec::new(), Vec::new(), Vec::new());
     for region in client.regions() {
-        let rules = rules.map(|rules| pb::RuleList { rules: rules.to_vec() });
-        let mut service = client.residency(region)?;
-        let mut request = pb::CheckResidencyRulesRequest { rules, paged: true, after_key_id: String::new() };
-        loop {
-            match within(region, client.answer_timeout(), service.check_rules(request.clone())).await {
+        let mut pages = paging::pages(|after: Option<String>| async move {
+            let rules = rules.map(|rules| pb::RuleList { rules: rules.to_vec() });
+            let request =
+                pb::CheckResidencyRulesRequest { rules, paged: true, after_key_id: after.unwrap_or_default() };
+            let page = client.ask(region, client.residency(region)?.check_rules(request)).await?;
+            let next = Some(page.next_after.clone()).filter(|after| !after.is_empty());
+            Ok((page, next))
+        });
+        while let Some(page) = pages.next().await {
+            match page {
+                // An earlier version knows no pages.
+                Ok(page) if page.truncated && page.next_after.is_empty() => {
+                    let message = format!("Region {region} has too many keys that violate the rules");
+                    return Err(Failure::failed(message).into());
+                }
                 Ok(page) => {
                     found.extend(page.violations.into_iter().map(|violation| (region.clone(), violation)));
                     refused.extend(page.refused.into_iter().map(|violation| (region.clone(), violation)));
-                    if page.truncated && page.next_after.is_empty() {
-                        // An earlier version knows no pages.
-                        let message = format!("Region {region} has too many keys that violate the rules");
-                        return Err(Failure::failed(message).into());
-                    }
-                    request.after_key_id = page.next_after;
                 }
                 Err(failure) if failure.is_unavailable() => silent.push(region.clone()),
                 Err(failure) => return Err(failure.into()),
-            }
-            if request.after_key_id.is_empty() || silent.last() == Some(region) {
-                break;
             }
         }
     }
@@ -205,7 +208,7 @@ async fn put(
     let request = pb::PutResidencyRulesRequest { expected_version, rules, accepted: accepted.collect() };
     let region = any_region(client).await?;
     let mut service = client.residency(&region)?;
-    let version = within(&region, client.change_timeout(), service.put_rules(request)).await?.version;
+    let version = client.change(&region, service.put_rules(request)).await?.version;
     match format {
         Format::Json => output::json(&json!({ "version": version, "accepted": as_json(&found) })),
         Format::Table => {

@@ -6,7 +6,6 @@ mod plan;
 mod sending;
 mod survey;
 
-use super::client::Client;
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use crate::exit::Failure;
@@ -82,7 +81,7 @@ fn from_file(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()
     let file = File::open(&args.file).with_context(unreadable)?;
     let survey = Survey::of(BufReader::new(&file), identity).with_context(unreadable)?;
     let Some(to) = &args.to else { return survey.print(args.output) };
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let region = client.known(to)?;
     let header = &survey.header;
     if header.region != region || header.cluster_id != *client.cluster_id() {
@@ -103,7 +102,7 @@ fn from_file(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()
 
 fn from_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
     let Some(to) = &args.to else { return folder::verify(&args.file, identity, args.output) };
-    let (client, mut terms) = (Client::new(args.cluster.find()?)?, args.terms());
+    let (client, mut terms) = (args.cluster.connect()?, args.terms());
     let (region, runtime) = (client.known(to)?, super::runtime()?);
     let folder = runtime.block_on(Folder::read(&args.file, identity, &client, &region, &mut terms))?;
     let InMemory { bytes, survey } = folder.backup()?;

@@ -1,15 +1,10 @@
 //! `meridian rotation`: continues a rotation that waits for a missing Region.
 
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
-use super::keys::summary;
-use super::newest;
-use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
-use kms_proto::cluster::v1::ActivateRotationRequest;
-use serde_json::json;
+use kms_client::rotation;
 
 /// Complete a rotation that waits for a missing Region.
 #[derive(Debug, Args)]
@@ -46,39 +41,19 @@ enum RotationCommand {
 }
 
 pub(crate) fn run(args: RotationArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let RotationCommand::Activate { key, without, yes } = args.command;
-    for region in &without {
-        client.known(region)?;
-    }
+    let without = without.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
     let runtime = super::runtime()?;
-    let (region, mut described) = runtime.block_on(newest::describe_key(&client, &key))?;
-    if let Some(seen) = described.key.as_ref().filter(|key| key.multi_region && key.staged_material_id.is_empty()) {
-        described = runtime.block_on(newest::confirmed(&client, &region, &seen.key_id))?;
-    }
-    let key = summary(&described)?;
-    if key.staged_material_id.is_empty() {
-        return Err(Failure::failed(format!("no rotation of {} is in progress", key.key_id)).into());
-    }
-    let without_text = without.join(", ");
-    let question = format!("Activate the new material of {} without {without_text}?", key.key_id);
-    confirm(&question, yes)?;
-    let primary = client.known(&key.primary_region)?;
-    let request = ActivateRotationRequest { key_id: key.key_id.clone(), without_regions: without };
-    let done = runtime.block_on(async {
-        let mut operator = client.operator(&primary)?;
-        anyhow::Ok(within(&primary, client.change_timeout(), operator.activate_rotation(request)).await?)
-    })?;
+    let plan = runtime.block_on(rotation::plan(&client, &key, &without))?;
+    confirm(&plan.question(), yes)?;
+    let done = runtime.block_on(rotation::apply(&client, &plan))?;
     match args.output {
-        Format::Json => output::json(&json!({
-            "key_id": key.key_id,
-            "material_id": done.material_id,
-            "without_regions": done.without_regions,
-        })),
+        Format::Json => output::sorted_json(&done),
         Format::Table => {
             output::line(format_args!(
                 "{} encrypts with material {} now; without {}.",
-                key.key_id,
+                done.key_id,
                 done.material_id,
                 if done.without_regions.is_empty() { "none".to_owned() } else { done.without_regions.join(", ") },
             ));

@@ -1,9 +1,9 @@
 //! Statements that Regions sign, as saved reports hold them, and the public keys that verify them.
 
-use super::client::{Client, within};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kms_audit::{Signature, SigningKeyId};
+use kms_client::Client;
 use kms_crypto::SigningPublicKey;
 use kms_node::signatures::RegionKeys;
 use kms_proto::cluster::v1::ListSigningKeysRequest;
@@ -49,7 +49,7 @@ impl Signed {
 /// Fails when the Region does not answer.
 pub(super) async fn signing_keys(client: &Client, region: &RegionName) -> anyhow::Result<RegionKeys> {
     let mut service = client.residency(region)?;
-    let answer = within(region, client.answer_timeout(), service.list_signing_keys(ListSigningKeysRequest {})).await?;
+    let answer = client.ask(region, service.list_signing_keys(ListSigningKeysRequest {})).await?;
     let mut keys = RegionKeys::default();
     for key in answer.keys {
         // A key of a kind that this version does not know checks nothing.

@@ -1,11 +1,11 @@
 //! Claims about the command line: what it accepts, what it writes, how it ends.
 
-use super::cluster::ClusterFile;
 use super::*;
 use crate::exit::{Exit, Failure, exit_of};
 use anyhow::Context as _;
 use clap::CommandFactory as _;
 use kms_audit::{Damage, OpenError};
+use kms_client::cluster::ClusterFile;
 use kms_control::ControlError;
 use kms_core::control::RegionRole;
 use kms_node::config::{ConfigError, NodeConfig, Problem};
@@ -154,14 +154,6 @@ fn damage_is_permanent_and_a_device_that_fails_is_not() {
     check(StoreError::Poisoned.into(), Exit::Failed);
     check(StoreError::BarrierTimeout { seconds: 5 }.into(), Exit::Failed);
     check(OpenError::InUse.into(), Exit::Failed);
-}
-
-#[test]
-fn an_answer_takes_precedence_over_a_timeout() {
-    let silence = || Failure::unavailable("silence");
-    let refusal = || Failure::failed("refusal");
-    assert_eq!(refusal().or_more_telling(silence()).to_string(), "refusal");
-    assert_eq!(silence().or_more_telling(refusal()).to_string(), "refusal");
 }
 
 #[test]

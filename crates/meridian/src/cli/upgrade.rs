@@ -1,21 +1,12 @@
 //! `meridian upgrade`: whether the cluster uses the latest format, and switching that on at the end of an upgrade.
 
-mod plan;
-
-use super::client::{Client, within};
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
-use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
-use kms_proto::cluster::v1::FinishUpgradeRequest;
-use plan::{Plan, without_others};
-use serde_json::json;
-use std::time::Duration;
-use tokio::time::Instant;
-
-/// Pause before the Regions are asked again whether they have applied the new level.
-const POLL_PAUSE: Duration = Duration::from_millis(100);
+use kms_client::Client;
+use kms_client::upgrade::{self, Finished, Plan};
+use kms_types::RegionName;
 
 /// Show whether an upgrade is finished, and finish it.
 #[derive(Debug, Args)]
@@ -57,47 +48,34 @@ enum UpgradeCommand {
 }
 
 pub(crate) fn run(args: UpgradeArgs) -> anyhow::Result<()> {
-    let client = Client::new(args.cluster.find()?)?;
+    let client = args.cluster.connect()?;
     let runtime = super::runtime()?;
     match args.command {
         UpgradeCommand::Status => runtime.block_on(async {
-            let plan = Plan::make(&client, &[]).await?;
+            let plan = upgrade::plan(&client, &[]).await?;
             match args.output {
-                Format::Json => output::json(&plan.as_json())?,
-                Format::Table => output::line(plan.as_text()),
+                Format::Json => output::sorted_json(&plan)?,
+                Format::Table => output::line(text(&plan)),
             }
             Ok(())
         }),
         UpgradeCommand::Finish { without, yes } => {
-            for region in &without {
-                client.known(region)?;
-            }
+            let without = without.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
             runtime.block_on(finish(&client, &without, yes, args.output))
         }
     }
 }
 
-async fn finish(client: &Client, without: &[String], yes: bool, format: Format) -> anyhow::Result<()> {
-    let plan = Plan::make(client, without).await?;
-    let (region, present) = plan.described_by()?;
-    let (level, raised) = match plan.target() {
-        // A former call may have ended before all Regions had applied the level.
-        None => (present, false),
-        Some(level) => {
-            output::note(plan.as_text());
-            if let Some(obstacles) = plan.obstacles() {
-                return Err(Failure::failed(format!("the upgrade cannot be finished yet: {obstacles}")).into());
-            }
-            confirm("Afterwards no Region can return to an earlier version. Finish the upgrade?", yes)?;
-            let request = FinishUpgradeRequest { level, without_regions: without_others(without, region) };
-            let mut upgrade = client.upgrade(region)?;
-            let finished = within(region, client.change_timeout(), upgrade.finish_upgrade(request)).await?;
-            (finished.level, finished.raised)
-        }
-    };
-    await_level(client, level, without).await?;
+async fn finish(client: &Client, without: &[RegionName], yes: bool, format: Format) -> anyhow::Result<()> {
+    let plan = upgrade::plan(client, without).await?;
+    if !plan.finished {
+        output::note(text(&plan));
+        plan.check()?;
+        confirm(plan.question(), yes)?;
+    }
+    let finished @ Finished { level, raised } = upgrade::apply(client, &plan).await?;
     match format {
-        Format::Json => output::json(&json!({ "level": level, "raised": raised })),
+        Format::Json => output::sorted_json(&finished),
         Format::Table => {
             let already = if raised { "" } else { " already" };
             output::line(format_args!("The upgrade is finished{already}: format level {level} is in force."));
@@ -106,25 +84,12 @@ async fn finish(client: &Client, without: &[String], yes: bool, format: Format) 
     }
 }
 
-/// Waits until every Region that has to answer has applied the level.
-async fn await_level(client: &Client, level: u32, without: &[String]) -> anyhow::Result<()> {
-    let until = Instant::now() + client.change_timeout();
-    loop {
-        let answers = client.statuses(|_| false).await?;
-        let lacks = answers.iter().filter(|(region, answer)| {
-            let applied = answer.as_ref().ok().and_then(|status| status.format_level);
-            applied < Some(level) && !without.iter().any(|other| other == region.as_str())
-        });
-        let waiting: Vec<&str> = lacks.map(|(region, _)| region.as_str()).collect();
-        if waiting.is_empty() {
-            return Ok(());
-        }
-        if Instant::now() >= until {
-            let waiting = waiting.join(", ");
-            let text =
-                format!("format level {level} is in force, but these Regions have not applied it yet: {waiting}");
-            return Err(Failure::unavailable(text).into());
-        }
-        tokio::time::sleep(POLL_PAUSE).await;
-    }
+fn text(plan: &Plan) -> String {
+    let level = |level: Option<u32>| level.map_or_else(|| "-".to_owned(), |level| level.to_string());
+    let rows = plan.regions.iter().map(|(region, answer)| match answer {
+        Ok(it) => vec![region.to_string(), it.version.clone(), level(it.readable_level), level(it.level)],
+        Err(_) => [region.as_str(), "unreachable", "-", "-"].map(str::to_owned).to_vec(),
+    });
+    let table = output::table(&["REGION", "VERSION", "READS LEVEL", "LEVEL IN FORCE"], rows);
+    format!("{table}\n\n{}", plan.sentences().join("\n"))
 }

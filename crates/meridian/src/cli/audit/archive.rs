@@ -1,10 +1,10 @@
 //! `meridian audit archive`.
 
-use crate::cli::client::{Client, failure, within};
 use crate::cli::runtime;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
+use kms_client::{Client, ClientError};
 use kms_proto::cluster::v1::{ArchiveAuditRequest, ArchivedAudit};
 use kms_types::RegionName;
 use serde_json::json;
@@ -63,9 +63,9 @@ async fn archive(
     let directory = directory.to_str().ok_or_else(|| Failure::usage("the name of the folder is not UTF-8"))?.to_owned();
     let mut audit = client.audit(region)?;
     let request = ArchiveAuditRequest { directory, before_day };
-    let mut messages = within(region, client.answer_timeout(), audit.archive_audit(request)).await?;
+    let mut messages = client.ask(region, audit.archive_audit(request)).await?;
     // No deadline: a long day takes minutes, and keep-alive detects a Region that fails.
-    while let Some(message) = messages.message().await.map_err(|status| failure(region, &status))? {
+    while let Some(message) = messages.message().await.map_err(|status| ClientError::from_status(region, &status))? {
         if message.copied_day.is_empty() {
             return Ok(message.archived);
         }

@@ -2,11 +2,11 @@
 
 use super::cloudtrail::RecordsFile;
 use super::records::{self, FilterArgs};
-use crate::cli::client::{Client, failure, within};
 use crate::cli::runtime;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::{Day, Event, Found};
+use kms_client::{Client, ClientError};
 use kms_proto::cluster::v1::{AuditFilter, AuditPage, SearchAuditRequest, TailAuditRequest};
 use kms_types::RegionName;
 use std::time::Duration;
@@ -75,12 +75,14 @@ pub(super) fn follow(client: &Client, count: usize, args: &FilterArgs, format: F
         let mut following = JoinSet::new();
         for region in wanted(client, args)? {
             let (mut audit, request, sender) = (client.audit(&region)?, request.clone(), sender.clone());
-            let patience = client.answer_timeout();
+            let client = client.clone();
             following.spawn(async move {
                 let ended = async {
-                    let mut pages = within(&region, patience, audit.tail_audit(request)).await?;
+                    let mut pages = client.ask(&region, audit.tail_audit(request)).await?;
                     // No deadline: there may be no new record for long, and keep-alive detects a Region that fails.
-                    while let Some(page) = pages.message().await.map_err(|status| failure(&region, &status))? {
+                    while let Some(page) =
+                        pages.message().await.map_err(|status| ClientError::from_status(&region, &status))?
+                    {
                         for record in page.records {
                             if sender.send(record).await.is_err() {
                                 return Ok(());
@@ -121,7 +123,7 @@ async fn last_of(
     filter: AuditFilter,
 ) -> anyhow::Result<Vec<String>> {
     let request = TailAuditRequest { filter: Some(filter), count: bounded(count), follow: false };
-    let mut pages = within(region, client.answer_timeout(), client.audit(region)?.tail_audit(request)).await?;
+    let mut pages = client.ask(region, client.audit(region)?.tail_audit(request)).await?;
     let mut records = Vec::new();
     while let Some(page) = next(region, &mut pages).await? {
         records.extend(page.records);
@@ -143,7 +145,7 @@ async fn each_in(
     while count < limit {
         let left = bounded(limit - count);
         let request = SearchAuditRequest { filter: Some(filter.clone()), limit: left, after: after.take() };
-        let mut pages = within(region, client.answer_timeout(), audit.search_audit(request)).await?;
+        let mut pages = client.ask(region, audit.search_audit(request)).await?;
         while let Some(page) = next(region, &mut pages).await? {
             count += page.records.len();
             page.records.into_iter().try_for_each(&mut take)?;
@@ -159,7 +161,7 @@ async fn each_in(
 
 async fn next(region: &RegionName, pages: &mut Streaming<AuditPage>) -> Result<Option<AuditPage>, Failure> {
     match tokio::time::timeout(PAGE_TIMEOUT, pages.message()).await {
-        Ok(page) => page.map_err(|status| failure(region, &status)),
+        Ok(page) => page.map_err(|status| ClientError::from_status(region, &status).into()),
         Err(_elapsed) => Err(Failure::unavailable(format!("Region {region} did not answer in time"))),
     }
 }

@@ -3,11 +3,11 @@
 use super::cloudtrail::RecordsFile;
 use super::places::Source;
 use super::reconcile::key_of;
-use crate::cli::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_audit::{Day, Event, Filter, Found, Search, WantedOutcome, tail as last_of};
+use kms_client::text::time;
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::{RegionName, Timestamp};
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! `meridian audit verify`.
 
 use super::places::Logs;
-use crate::cli::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::{Evidence, Report, verify};
+use kms_client::text::time;
 use kms_types::RegionName;
 use serde_json::{Value, json};
 

@@ -3,13 +3,14 @@
 
 use super::journal::Journal;
 use super::verdict::seconds;
-use crate::cli::client::Client;
 use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest};
 use crate::dev::runtime_file::RuntimeFile;
 use crate::exit::Failure;
 use anyhow::Context as _;
 use clap::ValueEnum;
-use kms_proto::cluster::v1::{StatusRequest, StatusResponse};
+use kms_client::Client;
+use kms_client::status::RegionStatus;
+use kms_proto::cluster::v1::StatusRequest;
 use kms_types::RegionName;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -229,10 +230,10 @@ impl Fault {
 }
 
 /// Returns the status of a Region; `None` if it does not answer.
-pub(super) async fn status(client: &Client, region: &RegionName) -> anyhow::Result<Option<StatusResponse>> {
+pub(super) async fn status(client: &Client, region: &RegionName) -> anyhow::Result<Option<RegionStatus>> {
     let mut operator = client.operator(region)?;
     let answer = tokio::time::timeout(STATUS_TIMEOUT, operator.status(StatusRequest {})).await;
-    Ok(answer.ok().and_then(Result::ok).map(tonic::Response::into_inner))
+    Ok(answer.ok().and_then(Result::ok).map(|answer| answer.into_inner().into()))
 }
 
 async fn ask(runtime: &RuntimeFile, request: &ChaosRequest) -> anyhow::Result<()> {

@@ -7,8 +7,8 @@
 use super::journal::Journal;
 use super::registers::Register;
 use super::samples::{Sample, Samples, Work};
-use crate::cli::client::failure;
 use futures::FutureExt as _;
+use kms_client::ClientError;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::{PutPolicyRequest, UserName};
 use kms_proto::kms::v1::kms_client::KmsClient;
@@ -195,7 +195,7 @@ impl Callers {
         let began = self.journal.now();
         let error = match tokio::time::timeout(timeout, call).await {
             Ok(Ok(())) => None,
-            Ok(Err(status)) => Some(failure(called.name(), &status).to_string()),
+            Ok(Err(status)) => Some(ClientError::from_status(called.name(), &status).to_string()),
             Err(_elapsed) => Some(format!("Region {} did not answer in time", called.name())),
         };
         let is_answered = error.is_none();

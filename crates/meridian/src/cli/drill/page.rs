@@ -4,7 +4,7 @@ use super::figures::{CallFigures, RegionFigures};
 use super::report::Report;
 use super::timeline::{Timeline, time as time_of};
 use super::verdict::seconds;
-use crate::cli::describe::time;
+use kms_client::text::time;
 use kms_types::RegionName;
 use std::fmt::{self, Write as _};
 use std::time::Duration;

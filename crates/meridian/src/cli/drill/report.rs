@@ -5,7 +5,6 @@ use super::journal::Step;
 use super::page;
 use super::stage::Stage;
 use super::verdict::{Changes, Ciphertexts, Findings, Promise, seconds};
-use crate::cli::client::within;
 use crate::cli::signed::Signed;
 use crate::output::{self, Format};
 use anyhow::Context as _;
@@ -181,7 +180,7 @@ impl Report {
             page_sha256: Sha256::digest(&page).to_vec(),
         };
         let mut drills = stage.operator.drills(&region)?;
-        let answer = within(&region, stage.operator.answer_timeout(), drills.sign_report(request)).await;
+        let answer = stage.operator.ask(&region, drills.sign_report(request)).await;
         let answer = answer.context("the report is written, but not signed")?;
         let signed = Signed::new(&region, &answer.statement, &answer.signing_key_id, &answer.signature);
         let signature = serde_json::to_string_pretty(&SavedSignature { format: FORMAT, signed })?;

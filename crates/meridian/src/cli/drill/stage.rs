@@ -4,14 +4,14 @@
 use super::journal::Journal;
 use super::load::{Load, Target};
 use super::{Settings, fault};
-use crate::cli::client::{Client, StatusAnswer, within};
-use crate::cli::cluster::principal_files;
-use crate::cli::cluster::{Cluster, ClusterArgs};
-use crate::cli::keys::{describe_key, summary};
+use crate::cli::cluster::{ClusterArgs, principal_files};
 use crate::dev::runtime_file::{self, RuntimeFile};
 use crate::exit::Failure;
 use crate::output;
-use kms_proto::cluster::v1::{CreateUserRequest, DescribeKeyResponse, UserName};
+use kms_client::keys::{self, Description};
+use kms_client::status::StatusAnswer;
+use kms_client::{Client, Cluster, RaftRole, Role};
+use kms_proto::cluster::v1::{CreateUserRequest, UserName};
 use kms_types::{KeyArn, KeyRef, RegionName};
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ pub(super) struct DrilledKey {
 }
 
 impl DrilledKey {
-    fn of(described: &DescribeKeyResponse) -> anyhow::Result<Self> {
-        let key = summary(described)?;
+    fn of(described: &Description) -> anyhow::Result<Self> {
+        let key = &described.key;
         let wrong = |what: &str| Failure::failed(format!("{} {what}", key.key_id));
         if !key.multi_region {
             return Err(wrong("is not a multi-Region key").into());
@@ -83,10 +83,10 @@ impl Stage {
         let development = if cluster.names_file() { None } else { runtime_file::read(cluster.port())? };
         let found = cluster.find()?;
         let tls = principal_files(settings.principal.as_deref(), development.as_ref(), &found.tls.ca)?;
-        let (operator, principal) = (Client::new(found.clone())?, Client::new(Cluster { tls, ..found })?);
-        let statuses = operator.statuses(|_| false).await?;
+        let (operator, principal) = (cluster.connect_to(found.clone())?, cluster.connect_to(Cluster { tls, ..found })?);
+        let statuses = operator.statuses().await?;
         check_health(&statuses)?;
-        let (_, described) = describe_key(&operator, None, &settings.key).await?;
+        let described = keys::describe(&operator, &settings.key).await?;
         let key = DrilledKey::of(&described)?;
 
         let journal = Arc::new(Journal::new());
@@ -94,7 +94,7 @@ impl Stage {
         let suffix = suffix.get(..8).unwrap_or_default();
         let mut targets = Vec::new();
         for (region, status) in &statuses {
-            if status.as_ref().is_ok_and(|status| status.role == "witness") {
+            if status.as_ref().is_ok_and(|status| status.role == Role::Witness) {
                 continue;
             }
             targets.push(Target {
@@ -119,7 +119,7 @@ impl Stage {
         for called in &callers.regions {
             let Some(key) = &called.target.key else { continue };
             let call = async { callers.encrypt(&called.target, key).await.map(tonic::Response::new) };
-            within(called.name(), self.operator.answer_timeout(), call).await?;
+            self.operator.ask(called.name(), call).await?;
         }
         for called in &callers.regions {
             let request = CreateUserRequest {
@@ -128,7 +128,7 @@ impl Stage {
                 ..Default::default()
             };
             let mut users = called.target.users.clone();
-            within(called.name(), self.operator.change_timeout(), users.create_user(request)).await?;
+            self.operator.change(called.name(), users.create_user(request)).await?;
         }
         Ok(())
     }
@@ -141,7 +141,7 @@ impl Stage {
             for through in regions {
                 let mut users = through.target.users.clone();
                 let call = users.delete_user(called.target.user.clone());
-                match within(through.name(), self.operator.change_timeout(), call).await {
+                match self.operator.change(through.name(), call).await {
                     Ok(_) => last = None,
                     Err(failure) if failure.is_unavailable() => {
                         last = Some(failure);
@@ -188,7 +188,7 @@ fn check_health(answers: &[StatusAnswer]) -> Result<(), Failure> {
             Err(failure) => return refuse(format!("{failure}")),
             Ok(status) if status.joining => return refuse(format!("Region {region} takes no part in elections")),
             Ok(status) => {
-                has_leader |= status.raft_role == "leader";
+                has_leader |= status.raft_role == RaftRole::Leader;
                 if let Some(peer) = status.peers.iter().find(|peer| !peer.reachable) {
                     return refuse(format!("Region {region} does not reach {}", peer.region));
                 }
@@ -201,25 +201,26 @@ fn check_health(answers: &[StatusAnswer]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_proto::cluster::v1::{PeerStatus, StatusResponse};
+    use kms_client::status::{PeerStatus, RegionStatus};
+    use kms_client::{ClientError, ErrorKind};
 
     #[test]
     fn a_drill_needs_a_healthy_cluster() {
         let region = |name: &str| RegionName::parse(name).unwrap();
-        let leader = StatusResponse { raft_role: "leader".to_owned(), ..Default::default() };
+        let leader = RegionStatus { raft_role: RaftRole::Leader, ..Default::default() };
         let peer = PeerStatus { region: "us-east-1".to_owned(), ..Default::default() };
         let refusal =
-            |status: StatusResponse| check_health(&[(region("eu-west-1"), Ok(status))]).map_err(|f| f.to_string());
+            |status: RegionStatus| check_health(&[(region("eu-west-1"), Ok(status))]).map_err(|f| f.to_string());
         assert_eq!(refusal(leader.clone()), Ok(()));
         let cases = [
-            (StatusResponse { joining: true, ..leader.clone() }, "takes no part"),
-            (StatusResponse { peers: vec![peer], ..leader }, "does not reach us-east-1"),
-            (StatusResponse::default(), "no Region leads"),
+            (RegionStatus { joining: true, ..leader.clone() }, "takes no part"),
+            (RegionStatus { peers: vec![peer], ..leader }, "does not reach us-east-1"),
+            (RegionStatus::default(), "no Region leads"),
         ];
         for (status, expected) in cases {
             assert!(refusal(status).unwrap_err().contains(expected), "{expected}");
         }
-        let silent = (region("eu-west-1"), Err(Failure::unavailable("silence")));
+        let silent = (region("eu-west-1"), Err(ClientError::new(ErrorKind::Unavailable, "silence")));
         assert!(check_health(&[silent]).unwrap_err().to_string().starts_with("silence"));
     }
 }

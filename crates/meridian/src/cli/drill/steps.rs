@@ -5,10 +5,10 @@ use super::figures::RegionFigures;
 use super::load::{POLICIES, decrypt, number_in};
 use super::stage::Stage;
 use super::verdict::{Changes, Ciphertexts, Findings, Goal};
-use crate::cli::client::failure;
-use crate::cli::keys::summary;
-use kms_proto::cluster::v1::{ActivateRotationRequest, DescribeKeyRequest, DescribeKeyResponse, SyncRequest};
-use kms_proto::kms::v1::{PromoteRequest, RotateKeyOnDemandRequest};
+use kms_client::keys::{self, Description};
+use kms_client::{Client, ClientError, promote};
+use kms_proto::cluster::v1::{ActivateRotationRequest, SyncRequest};
+use kms_proto::kms::v1::RotateKeyOnDemandRequest;
 use kms_types::RegionName;
 use std::future::Future;
 use std::sync::Arc;
@@ -29,18 +29,13 @@ pub(super) type Outcome = Result<Duration, String>;
 
 /// Makes a Region the primary Region of the key. Tries again until it is.
 pub(super) async fn promote(stage: &Stage, to: &RegionName, until: Instant) -> Outcome {
-    let mut keys = stage.operator.keys(to).map_err(|error| error.to_string())?;
     loop {
-        let request = PromoteRequest {
-            key_id: stage.key.id(),
-            to_region: to.to_string(),
-            plan_hash: String::new(),
-            unreviewed: true,
-        };
-        let refusal = match answered(to, keys.promote(request)).await {
-            Ok(response) if response.result.is_some() => return Ok(stage.journal.now()),
-            Ok(_plan) => return Err(format!("Region {to} runs a version that promotes only after a review")),
-            Err(refusal) => refusal,
+        let refusal = match promote::attempt(&for_one_call(stage), &stage.key.id(), to).await {
+            Ok(promote::Outcome::Done(_)) => return Ok(stage.journal.now()),
+            Ok(promote::Outcome::Planned(_)) => {
+                return Err(format!("Region {to} runs a version that promotes only after a review"));
+            }
+            Err(refusal) => refusal.to_string(),
         };
         // An attempt without an answer may have taken effect.
         let described = describe(stage, to).await;
@@ -54,7 +49,7 @@ pub(super) async fn promote(stage: &Stage, to: &RegionName, until: Instant) -> O
 /// Rotates the key in its primary Region. With `without`, does not wait for that Region to install the new material.
 /// Returns once the primary Region encrypts with new material.
 pub(super) async fn rotate(stage: &Stage, at: &RegionName, without: Option<&RegionName>, until: Instant) -> Outcome {
-    let error = |error: anyhow::Error| error.to_string();
+    let error = |error: ClientError| error.to_string();
     let mut keys = stage.principal.keys(at).map_err(error)?;
     let mut operator = stage.operator.operator(at).map_err(error)?;
     loop {
@@ -108,7 +103,7 @@ async fn difference(stage: &Stage, is_rotated: bool, index: u64) -> Option<Strin
             Ok(described) => described,
             Err(reason) => return Some(reason),
         };
-        let Ok(key) = summary(&described) else { return Some(format!("Region {region} does not describe the key")) };
+        let key = &described.key;
         if !key.staged_material_id.is_empty() || is_rotated && !has_new_material(stage, &described) {
             return Some(format!("Region {region} has not ended the rotation"));
         }
@@ -205,7 +200,7 @@ async fn read_changes(
     registers: &[[super::registers::Register; 2]],
     most_lost: &mut [u64],
 ) -> Result<(), String> {
-    let error = |error: anyhow::Error| error.to_string();
+    let error = |error: ClientError| error.to_string();
     let mut operator = stage.operator.operator(reader).map_err(error)?;
     answered(reader, operator.sync(SyncRequest::default())).await?;
     let mut users = stage.operator.identity(reader).map_err(error)?;
@@ -218,22 +213,26 @@ async fn read_changes(
     Ok(())
 }
 
-async fn describe(stage: &Stage, region: &RegionName) -> Result<DescribeKeyResponse, String> {
-    let mut operator = stage.operator.operator(region).map_err(|error| error.to_string())?;
-    answered(region, operator.describe_key(DescribeKeyRequest { key_id: stage.key.id() })).await
+async fn describe(stage: &Stage, region: &RegionName) -> Result<Description, String> {
+    keys::describe_in(&for_one_call(stage), region, &stage.key.id()).await.map_err(|error| error.to_string())
 }
 
-fn is_primary(described: &DescribeKeyResponse, region: &RegionName) -> bool {
-    summary(described).is_ok_and(|key| key.primary_region == region.as_str())
+/// Returns the operator's client with the deadline of a step's call. It reports no progress, because the journal does.
+fn for_one_call(stage: &Stage) -> Client {
+    stage.operator.with_timeout(ANSWER_TIMEOUT).with_progress(drop)
 }
 
-fn has_new_material(stage: &Stage, described: &DescribeKeyResponse) -> bool {
-    summary(described).is_ok_and(|key| key.current_material_id != stage.key.material)
+fn is_primary(described: &Description, region: &RegionName) -> bool {
+    described.key.primary_region == region.as_str()
+}
+
+fn has_new_material(stage: &Stage, described: &Description) -> bool {
+    described.key.current_material_id != stage.key.material
 }
 
 /// Returns whether no rotation has begun.
-fn is_as_before(stage: &Stage, described: &DescribeKeyResponse) -> bool {
-    !has_new_material(stage, described) && summary(described).is_ok_and(|key| key.staged_material_id.is_empty())
+fn is_as_before(stage: &Stage, described: &Description) -> bool {
+    !has_new_material(stage, described) && described.key.staged_material_id.is_empty()
 }
 
 /// Waits for an answer. A failure becomes a text, which ends up in the report.
@@ -243,7 +242,7 @@ async fn answered<T>(
 ) -> Result<T, String> {
     match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
-        Ok(Err(status)) => Err(failure(region, &status).to_string()),
+        Ok(Err(status)) => Err(ClientError::from_status(region, &status).to_string()),
         Err(_elapsed) => Err(format!("Region {region} did not answer in time")),
     }
 }

@@ -2,11 +2,11 @@
 
 use super::report::{PAGE, REPORT, SIGNATURE, SavedSignature};
 use crate::cli::cluster::{ClusterArgs, none_running};
-use crate::cli::describe::time;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::Verifier as _;
+use kms_client::text::time;
 use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_proto::control_codec::{DRILL_LABEL, DrillStatement, decode_drill_statement};
 use serde::Deserialize;

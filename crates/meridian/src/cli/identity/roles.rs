@@ -1,12 +1,14 @@
 //! Roles, and the keys that encrypt session tokens.
 
 use super::super::confirm::confirm;
-use super::super::describe::time;
 use super::documents::read;
 use super::view::{Listing, role_json, role_row};
 use super::{Target, tag, warn_if_forgotten};
 use crate::output::{self, Format};
 use clap::Subcommand;
+use futures::TryStreamExt as _;
+use kms_client::paging;
+use kms_client::text::time;
 use kms_policy::DocumentKind;
 use kms_proto::cluster::v1 as pb;
 use serde_json::{Value, json};
@@ -100,15 +102,14 @@ impl Target {
                 self.show_role(&self.changed(self.roles.clone().create_role(request)).await?)
             }
             RoleCommand::List => {
-                let (mut listing, mut after) = (Listing::new(self.output), None);
-                loop {
-                    let request = pb::ListRolesRequest { account: String::new(), paged: true, after: after.take() };
-                    let page = self.answered(self.roles.clone().list_roles(request)).await?;
-                    after = page.roles.last().and_then(|role| role.role.clone()).filter(|_| page.truncated);
-                    page.roles.iter().try_for_each(|role| listing.add(role_json(role), role_row(role)))?;
-                    if after.is_none() {
-                        break;
-                    }
+                let (mut listing, Self { client, region, roles, .. }) = (Listing::new(self.output), &self);
+                let mut pages = paging::pages(|after| async move {
+                    let request = pb::ListRolesRequest { account: String::new(), paged: true, after };
+                    let page = client.ask(region, roles.clone().list_roles(request)).await?;
+                    Ok(paging::after_last(page.roles, page.truncated, |role| role.role.clone()))
+                });
+                while let Some(page) = pages.try_next().await? {
+                    page.iter().try_for_each(|role| listing.add(role_json(role), role_row(role)))?;
                 }
                 listing.end(&["ROLE", "STATE", "LONGEST SESSION", "POLICIES"]);
                 Ok(())

@@ -4,6 +4,8 @@ use super::view::{Listing, key_json, key_table, user_json, user_row};
 use super::{Target, tag, warn_if_forgotten};
 use crate::output::{self, Format};
 use clap::Subcommand;
+use futures::TryStreamExt as _;
+use kms_client::paging;
 use kms_proto::cluster::v1 as pb;
 use serde_json::json;
 
@@ -87,15 +89,14 @@ impl Target {
                 self.show_user(&user)
             }
             UserCommand::List => {
-                let (mut listing, mut after) = (Listing::new(self.output), None);
-                loop {
-                    let request = pb::ListUsersRequest { account: String::new(), paged: true, after: after.take() };
-                    let page = self.answered(self.users.clone().list_users(request)).await?;
-                    after = page.users.last().and_then(|user| user.user.clone()).filter(|_| page.truncated);
-                    page.users.iter().try_for_each(|user| listing.add(user_json(user), user_row(user)))?;
-                    if after.is_none() {
-                        break;
-                    }
+                let (mut listing, Self { client, region, users, .. }) = (Listing::new(self.output), &self);
+                let mut pages = paging::pages(|after| async move {
+                    let request = pb::ListUsersRequest { account: String::new(), paged: true, after };
+                    let page = client.ask(region, users.clone().list_users(request)).await?;
+                    Ok(paging::after_last(page.users, page.truncated, |user| user.user.clone()))
+                });
+                while let Some(page) = pages.try_next().await? {
+                    page.iter().try_for_each(|user| listing.add(user_json(user), user_row(user)))?;
                 }
                 listing.end(&["USER", "STATE", "ACCESS KEYS", "POLICIES"]);
                 Ok(())

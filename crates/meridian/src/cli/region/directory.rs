@@ -4,18 +4,17 @@
 //! afterwards, so that a refused change leaves the files of the former node as they are.
 
 use super::inherited;
-use super::members::{present, role_of};
 use super::node_file::{NodeFile, NodeOptions};
-use crate::cli::client::Client;
-use crate::cli::cluster::{from_file, set_endpoint};
 use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY};
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
+use kms_client::Client;
+use kms_client::cluster::{Cluster, set_endpoint};
+use kms_client::members::{Member, MemberList};
 use kms_core::orders::host_and_port;
 use kms_files::files;
 use kms_node::config::{self, Peer};
-use kms_proto::cluster::v1::{ListMembersResponse, MemberStatus};
 use kms_tls::pki::Authority;
 use kms_types::{ClusterId, Partition, RegionName};
 use std::path::{Path, PathBuf};
@@ -50,14 +49,14 @@ impl Directory {
     pub(super) async fn prepare(
         (cluster_file, path): (&Path, PathBuf),
         client: &Client,
-        members: &ListMembersResponse,
+        members: &MemberList,
         node: Peer,
         options: NodeOptions,
     ) -> anyhow::Result<Self> {
-        let (base, cluster) = (base_of(cluster_file), from_file(cluster_file)?);
+        let (base, cluster) = (base_of(cluster_file), Cluster::from_file(cluster_file)?);
         let (host, port) =
             host_and_port(&node.address).context("the address of the Region is not known; name its host")?;
-        let others = present(members).filter(|member| member.region != node.region.as_str());
+        let others = members.present().filter(|member| member.region != node.region.as_str());
         let mut peers = others.map(|member| peer(member, client)).collect::<anyhow::Result<Vec<Peer>>>()?;
         peers.push(node.clone());
         let places = [path.clone(), base.join(node.region.as_str())];
@@ -83,7 +82,7 @@ impl Directory {
         }
         file.inherit(inherited::ask(client, members, &directory.node.region, base).await?, former.is_some());
         // A Region that is added again does not have the port of its former node.
-        let is_new = !present(members).any(|member| member.region == directory.node.region.as_str());
+        let is_new = members.serving(&directory.node.region).is_err();
         let mut options = options;
         options.grpc_port = options.grpc_port.or(is_new.then_some(port));
         file.apply(options);
@@ -141,12 +140,12 @@ impl Directory {
 ///
 /// # Errors
 /// Fails when its address is unknown.
-pub(super) fn peer(member: &MemberStatus, client: &Client) -> anyhow::Result<Peer> {
+pub(super) fn peer(member: &Member, client: &Client) -> anyhow::Result<Peer> {
     let region = RegionName::parse(&member.region)?;
     let recorded = Some(member.address.as_str()).filter(|address| !address.is_empty());
     let address = recorded.or_else(|| client.address_of(&region));
     let address = address.with_context(|| format!("the address of {region} is not known"))?.to_owned();
-    Ok(Peer { region, node_id: member.node_id, address, role: role_of(member) })
+    Ok(Peer { region, node_id: member.node_id, address, role: member.region_role() })
 }
 
 /// Reads the principals file, which is the same in every Region, from the directory of any of them.

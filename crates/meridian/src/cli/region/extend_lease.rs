@@ -1,9 +1,9 @@
 //! `meridian region extend-lease`: users and roles during a long outage of the other Regions.
 
-use crate::cli::client::{Client, within};
-use crate::cli::describe::time;
 use crate::output::{self, Format};
 use clap::Args;
+use kms_client::Client;
+use kms_client::text::time;
 use kms_core::lease::EXTENSION_MAX;
 use kms_node::config::parse_duration;
 use kms_proto::cluster::v1::ExtendLeaseRequest;
@@ -32,7 +32,7 @@ fn milliseconds(text: &str) -> Result<u64, &'static str> {
 pub(super) async fn run(client: &Client, args: &ExtendLeaseArgs, format: Format) -> anyhow::Result<()> {
     let region = client.known(&args.region)?;
     let (mut operator, request) = (client.operator(&region)?, ExtendLeaseRequest { duration_ms: args.duration_ms });
-    let ends_at = time(within(&region, client.change_timeout(), operator.extend_lease(request)).await?.ends_at_ms);
+    let ends_at = time(client.change(&region, operator.extend_lease(request)).await?.ends_at_ms);
     match (format, args.duration_ms) {
         (Format::Json, _) => return output::json(&json!({ "region": region.as_str(), "ends_at": ends_at })),
         (Format::Table, 0) => output::line(format_args!("The lease of {region} is no longer extended.")),

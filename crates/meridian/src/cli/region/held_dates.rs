@@ -1,11 +1,12 @@
 //! `meridian region held-dates`: deletions and expiries that a copy of a data directory has left.
 
-use crate::cli::client::{Client, within};
 use crate::cli::confirm::confirm;
-use crate::cli::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::Args;
+use futures::TryStreamExt as _;
+use kms_client::text::time;
+use kms_client::{Client, paging};
 use kms_proto::cluster::v1::{HeldDate, ListHeldDatesRequest, ResolveHeldDatesRequest};
 use kms_types::RegionName;
 use serde_json::json;
@@ -56,22 +57,18 @@ pub(super) async fn run(client: &Client, args: &HeldDatesArgs, format: Format) -
     let mut operator = client.operator(&region)?;
     for some in dates.chunks(DATES_PER_CALL) {
         let request = ResolveHeldDatesRequest { dates: some.to_vec(), apply: args.apply };
-        within(&region, client.change_timeout(), operator.resolve_held_dates(request)).await?;
+        client.change(&region, operator.resolve_held_dates(request)).await?;
     }
     output::note(format_args!("{region} has {done} these dates."));
     Ok(())
 }
 
-async fn list(client: &Client, region: &RegionName) -> anyhow::Result<Vec<HeldDate>> {
-    let (mut operator, mut dates) = (client.operator(region)?, Vec::new());
-    loop {
-        let request = ListHeldDatesRequest { after: dates.last().cloned() };
-        let page = within(region, client.answer_timeout(), operator.list_held_dates(request)).await?;
-        dates.extend(page.dates);
-        if !page.truncated {
-            return Ok(dates);
-        }
-    }
+async fn list(client: &Client, region: &RegionName) -> kms_client::Result<Vec<HeldDate>> {
+    let pages = paging::pages(|after| async move {
+        let page = client.ask(region, client.operator(region)?.list_held_dates(ListHeldDatesRequest { after })).await?;
+        Ok(paging::after_last(page.dates, page.truncated, |date| Some(date.clone())))
+    });
+    pages.try_concat().await
 }
 
 fn print(region: &RegionName, dates: &[HeldDate], format: Format) -> anyhow::Result<()> {

@@ -4,12 +4,13 @@
 //! only for a node of an earlier version, which does not report its settings.
 
 use super::node_file::NodeFile;
-use crate::cli::client::{Client, failure};
 use crate::exit::Failure;
 use crate::output;
 use futures::future::join_all;
+use kms_client::members::{Member, MemberList};
+use kms_client::{Client, ClientError, Role, Standing};
 use kms_node::config::Setting;
-use kms_proto::cluster::v1::{ListMembersResponse, ListSettingsRequest, MemberStatus, NodeSetting};
+use kms_proto::cluster::v1::{ListSettingsRequest, NodeSetting};
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -31,18 +32,18 @@ pub(super) struct Inherited {
 /// Fails when no Region reports its settings.
 pub(super) async fn ask(
     client: &Client,
-    members: &ListMembersResponse,
+    members: &MemberList,
     region: &RegionName,
     base: &Path,
 ) -> anyhow::Result<Inherited> {
-    let is_source = |member: &&MemberStatus| member.standing == "present" && member.reachable;
+    let is_source = |member: &&Member| member.standing == Standing::Present && member.reachable;
     let asked = members.members.iter().filter(is_source);
     let answers = join_all(asked.map(|member| async move { (member, of(client, member, region, base).await) })).await;
     let (mut sources, mut of_witnesses) = (Vec::new(), Vec::new());
     for (member, answer) in answers {
         match answer {
             Ok(settings) if member.region == region.as_str() => return Ok(Inherited { settings, are_own: true }),
-            Ok(settings) if member.role == "witness" => of_witnesses.push(settings),
+            Ok(settings) if member.role == Role::Witness => of_witnesses.push(settings),
             Ok(settings) => sources.push(settings),
             Err(error) => output::note(format_args!("The settings of {} are unknown: {error:#}", member.region)),
         }
@@ -64,7 +65,7 @@ pub(super) async fn ask(
 }
 
 /// Returns the settings of a member, for a node of the Region `target`.
-async fn of(client: &Client, member: &MemberStatus, target: &RegionName, base: &Path) -> anyhow::Result<Vec<Setting>> {
+async fn of(client: &Client, member: &Member, target: &RegionName, base: &Path) -> anyhow::Result<Vec<Setting>> {
     let region = client.known(&member.region)?;
     let mut service = client.members(&region)?;
     let answer = tokio::time::timeout(client.answer_timeout() / 2, service.list_settings(ListSettingsRequest {})).await;
@@ -76,7 +77,7 @@ async fn of(client: &Client, member: &MemberStatus, target: &RegionName, base: &
                 || anyhow::anyhow!("it runs an earlier version, and {} has no copy of its node.toml", base.display());
             copy.ok_or_else(missing)?.settings().export()?
         }
-        Err(status) => return Err(failure(&region, &status).into()),
+        Err(status) => return Err(ClientError::from_status(&region, &status).into()),
     };
     settings.retain(|setting: &Setting| Setting::is_passed_on(&setting.key));
     for setting in &mut settings {

@@ -1,27 +1,22 @@
 //! The node that is to serve a Region: a directory to copy to its machine, or a process of a development cluster.
 
 use super::directory::{Directory, base_of, peer};
-use super::members::role_of;
 use super::node_file::{NodeFile, NodeOptions};
-use crate::cli::client::Client;
-use crate::cli::cluster::{ClusterArgs, none_running, set_endpoint};
+use crate::cli::cluster::{ClusterArgs, none_running};
 use crate::cli::node_directory::{DEFAULTS, NodeSettings, ROOT_KEY, host_name, region_name};
 use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest, RegionStatus};
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
+use kms_client::Client;
+use kms_client::cluster::set_endpoint;
+use kms_client::members::{Member, MemberList, Supervision};
 use kms_core::control::RegionRole;
 use kms_core::orders::{Asked, host_and_port};
 use kms_node::config::Peer;
-use kms_proto::cluster::v1::{ListMembersResponse, MemberStatus};
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-/// Longest time without progress: people copy files to real machines meanwhile.
-const PATIENCE_ON_MACHINES: Duration = Duration::from_secs(60 * 60);
-const PATIENCE_IN_DEVELOPMENT: Duration = Duration::from_secs(60);
 
 /// Where and how the directory for a real machine is written.
 #[derive(Debug, Args)]
@@ -61,11 +56,11 @@ impl<'a> Site<'a> {
         cluster.file().map_or(Site::Development(cluster.port()), Site::Machines)
     }
 
-    /// Returns the longest time without progress of a change.
-    pub(super) const fn patience(self) -> Duration {
+    /// Returns who starts and ends the nodes.
+    pub(super) const fn supervision(self) -> Supervision {
         match self {
-            Self::Development(_) => PATIENCE_IN_DEVELOPMENT,
-            Self::Machines(_) => PATIENCE_ON_MACHINES,
+            Self::Development(_) => Supervision::Automatic,
+            Self::Machines(_) => Supervision::Manual,
         }
     }
 
@@ -104,7 +99,7 @@ impl<'a> Site<'a> {
     ///
     /// # Errors
     /// Fails when the development cluster does not answer.
-    pub(super) async fn next_node_id(self, region: &RegionName, members: &ListMembersResponse) -> anyhow::Result<u64> {
+    pub(super) async fn next_node_id(self, region: &RegionName, members: &MemberList) -> anyhow::Result<u64> {
         let Self::Development(port) = self else { return Ok(members.next_node_id) };
         match call(port, ChaosRequest::Status).await? {
             ChaosReply::Status { regions, .. } => {
@@ -135,7 +130,7 @@ impl<'a> Site<'a> {
                     other => Err(unexpected(other)),
                 }
             }
-            Self::Machines(file) => set_endpoint(file, region, None),
+            Self::Machines(file) => Ok(set_endpoint(file, region, None)?),
         }
     }
 }
@@ -185,7 +180,7 @@ impl PlacementArgs {
         &self,
         file: &Path,
         client: &Client,
-        members: &ListMembersResponse,
+        members: &MemberList,
         node: Peer,
     ) -> anyhow::Result<Directory> {
         Directory::prepare((file, self.path(file, &node.region)), client, members, node, self.options).await
@@ -200,13 +195,13 @@ impl PlacementArgs {
         &self,
         (site, place): (Site<'_>, &Place),
         client: &Client,
-        (members, member): (&ListMembersResponse, &MemberStatus),
+        (members, member): (&MemberList, &Member),
         needs_directory: bool,
     ) -> anyhow::Result<()> {
         let (region, host) = place;
         let Site::Machines(file) = site else {
             // A crash may have prevented the start.
-            return site.start(region, member.node_id, role_of(member)).await.map(drop);
+            return site.start(region, member.node_id, member.region_role()).await.map(drop);
         };
         let path = self.path(file, region);
         let found = NodeFile::read(&path)?;

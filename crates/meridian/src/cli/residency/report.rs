@@ -1,13 +1,13 @@
 //! The residency report: each Region's signed statement, checked against the list of Regions, and their combined
 //! result.
 
-use super::super::client::{Client, within};
-use super::super::describe::time;
 use super::super::signed::{Signed, signing_keys};
 use super::any_region;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use kms_audit::Verifier as _;
+use kms_client::Client;
+use kms_client::text::time;
 use kms_core::control::{Holding, KeyHistory};
 use kms_files::text_file;
 use kms_node::signatures::RegionKeys;
@@ -41,7 +41,7 @@ pub(super) async fn report(client: &Client, key: &str, format: Format) -> anyhow
     for region in client.regions() {
         let mut service = client.residency(region)?;
         let request = pb::StateHistoryRequest { key_id: key.to_owned() };
-        match within(region, client.answer_timeout(), service.state_history(request)).await {
+        match client.ask(region, service.state_history(request)).await {
             Ok(answer) => {
                 signed.push(Signed::new(region, &answer.statement, &answer.signing_key_id, &answer.signature));
             }
@@ -49,13 +49,13 @@ pub(super) async fn report(client: &Client, key: &str, format: Format) -> anyhow
                 unsigned.push(region.to_string());
                 last = Some(match last {
                     None => failure,
-                    Some(before) => Failure::or_more_telling(before, failure),
+                    Some(before) => kms_client::ClientError::or_more_telling(before, failure),
                 });
             }
         }
     }
     if signed.is_empty() {
-        return Err(last.unwrap_or_else(|| Failure::unavailable("no Region answers")).into());
+        return Err(last.map_or_else(|| Failure::unavailable("no Region answers"), Failure::from).into());
     }
     let statements = check(&keys, client.cluster_id(), None, &signed)?;
     let newest = newest(&statements)?;

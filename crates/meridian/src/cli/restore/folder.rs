@@ -12,11 +12,11 @@ pub(super) use backup::InMemory;
 pub(super) use report::FolderReport;
 
 use super::sending::Terms;
-use crate::cli::client::{Client, within};
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
 use contents::Contents;
+use kms_client::Client;
 use kms_core::backup_folder::state_after_restore;
 use kms_core::regional::{Amendment, Lifecycle, RegionalState};
 use kms_crypto::BackupIdentity;
@@ -170,8 +170,7 @@ impl<'a> Folder<'a> {
                 bytes += next.len();
                 request.amendments.push(next);
             }
-            within(region, self.client.change_timeout(), self.client.backup_folder(region)?.amend_keys(request))
-                .await?;
+            self.client.change(region, self.client.backup_folder(region)?.amend_keys(request)).await?;
         }
         Ok(self.report(&amendments))
     }
@@ -194,7 +193,7 @@ impl<'a> Folder<'a> {
         opened_status(self.client, region).await?;
         let mut service = self.client.backup_folder(region)?;
         let confirming = service.confirm_restore(pb::ConfirmRestoreRequest { generations });
-        let confirmed = within(region, self.client.change_timeout(), confirming).await;
+        let confirmed = self.client.change(region, confirming).await;
         confirmed.map(drop).context("everything has returned, but the Region did not record that; repeat the command")
     }
 
@@ -260,5 +259,5 @@ async fn describe(
 ) -> anyhow::Result<pb::DescribeBackupFolderResponse> {
     let mut service = client.backup_folder(region)?;
     let describing = service.describe_backup_folder(pb::DescribeBackupFolderRequest { signatures });
-    Ok(within(region, client.answer_timeout(), describing).await?)
+    Ok(client.ask(region, describing).await?)
 }

@@ -3,9 +3,9 @@
 use super::file::{BackupFile, Next};
 use super::plan::Plan;
 use super::survey::Survey;
-use crate::cli::client::{Client, within};
 use crate::exit::Failure;
 use crate::output;
+use kms_client::Client;
 use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
@@ -191,10 +191,9 @@ impl Sending<'_> {
             landmarks: self.shared().map(|shared| encode_shared(&shared.landmarks(batch.epochs))),
         };
         let (region, mut service) = (self.region, self.client.backup(self.region)?);
-        let deadline = self.client.change_timeout();
         let answer = match agreed {
-            Some(_) => within(region, deadline, service.restore_keys(request)).await?,
-            None => within(region, deadline, service.plan_restore(request)).await?,
+            Some(_) => self.client.change(region, service.restore_keys(request)).await?,
+            None => self.client.change(region, service.plan_restore(request)).await?,
         };
         if has_shared && !answer.compares_material {
             return Err(Failure::failed(format!(
@@ -252,7 +251,7 @@ impl Sending<'_> {
             let mut keys = self.client.region_keys(through)?;
             let request =
                 DescribeSealingKeyRequest { region: self.region.to_string(), is_current: true, with_loss: false };
-            match within(through, self.client.change_timeout(), keys.describe_sealing_key(request)).await {
+            match self.client.change(through, keys.describe_sealing_key(request)).await {
                 Ok(answer) if !answer.unconfirmed_fingerprint.is_empty() => {
                     let text = "has new keys that no operator has confirmed; see `meridian region trust --help`";
                     return Err(Failure::failed(format!("{} {text}", self.region)).into());
@@ -261,7 +260,7 @@ impl Sending<'_> {
                 Err(error) => failure = Some(error),
             }
         }
-        Err(failure.unwrap_or_else(|| Failure::failed("the cluster has no Region")).into())
+        Err(failure.map_or_else(|| Failure::failed("the cluster has no Region"), Failure::from).into())
     }
 }
 

@@ -1,9 +1,9 @@
 //! Reads a whole backup once: what it has, and whether it is undamaged. Needs no cluster.
 
 use super::file::{BackupFile, Next};
-use crate::cli::describe::time;
 use crate::exit::Failure;
 use crate::output::{self, Format};
+use kms_client::text::time;
 use kms_core::backup::SharedBackup;
 use kms_crypto::BackupIdentity;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader};

@@ -1,13 +1,15 @@
 //! The part of `drill restore` that returns the Region's single-Region keys from its backup folder.
 
 use crate::cli::bench::node::Node;
-use crate::cli::client::within;
 use crate::cli::cluster::ClusterArgs;
 use crate::cli::drill::stage::Stage;
 use crate::dev::backups;
+use futures::TryStreamExt as _;
+use kms_client::FolderState;
+use kms_client::keys::{self, KeySummary};
+use kms_client::status::RegionStatus;
 use kms_node::config::NodeConfig;
 use kms_node::node::backup_folder::files::RegionFiles;
-use kms_proto::cluster::v1::{KeySummary, ListKeysRequest, StatusResponse};
 use kms_proto::kms::v1::{DecryptRequest, EncryptRequest};
 use kms_types::RegionName;
 use std::collections::BTreeMap;
@@ -48,13 +50,13 @@ impl Folder {
 
     /// Checks, before the disk is lost, that this is the Region's folder, that it is current, and that the private key
     /// opens it.
-    pub(in crate::cli::drill) async fn check(&self, status: &StatusResponse) -> Result<(), String> {
+    pub(in crate::cli::drill) async fn check(&self, status: &RegionStatus) -> Result<(), String> {
         let (region, directory) = (&status.region, self.directory.display());
-        let own = status.backup_folder.as_ref().filter(|folder| folder.state == "current");
+        let own = status.backup_folder.as_ref().filter(|folder| folder.state == FolderState::Current);
         let own = own.ok_or_else(|| format!("{region} has no current backup folder; see `meridian status`"))?;
         let all = RegionFiles::all(&self.directory).map_err(|error| format!("{directory}: {error}"))?;
         let mut listed = all.iter().flat_map(|files| files.list().unwrap_or_default());
-        if !listed.any(|file| file.generation.to_string() == own.generation) {
+        if !listed.any(|file| Some(file.generation.to_string()) == own.generation) {
             return Err(format!("{directory} is not the folder to which {region} writes"));
         }
         self.run(vec!["--verify".into()]).await
@@ -105,7 +107,7 @@ impl Keys {
             let request =
                 EncryptRequest { key_id: key_id.clone(), plaintext: key_id.clone().into(), ..Default::default() };
             // The principal need not have access to the keys of applications.
-            if let Ok(answer) = within(region, stage.operator.answer_timeout(), client.encrypt(request)).await {
+            if let Ok(answer) = stage.operator.ask(region, client.encrypt(request)).await {
                 ciphertexts.insert(key_id.clone(), answer.ciphertext_blob);
             }
         }
@@ -121,7 +123,7 @@ impl Keys {
         let mut client = stage.principal.keys(region)?;
         for (key_id, ciphertext) in &self.ciphertexts {
             let request = DecryptRequest { ciphertext_blob: ciphertext.clone(), ..Default::default() };
-            let answer = within(region, stage.operator.answer_timeout(), client.decrypt(request)).await?;
+            let answer = stage.operator.ask(region, client.decrypt(request)).await?;
             anyhow::ensure!(answer.plaintext == key_id.as_bytes(), "the key {key_id} decrypts to another plaintext");
         }
         let (keys, decrypted) = (self.before.len(), self.ciphertexts.len());
@@ -148,15 +150,7 @@ async fn create_own(stage: &Stage, region: &RegionName) -> anyhow::Result<Option
 
 /// Returns the single-Region keys, except those whose deletion is scheduled: a short day may end during the drill.
 async fn list(stage: &Stage, region: &RegionName) -> anyhow::Result<BTreeMap<String, KeySummary>> {
-    let (mut operator, mut keys) = (stage.operator.operator(region)?, BTreeMap::new());
-    let mut request = ListKeysRequest::default();
-    loop {
-        let page = within(region, stage.operator.answer_timeout(), operator.list_keys(request.clone())).await?;
-        request.after_key_id = page.keys.last().map(|key| key.key_id.clone()).unwrap_or_default();
-        let compared = page.keys.into_iter().filter(|key| !key.multi_region && key.key_state != "PendingDeletion");
-        keys.extend(compared.map(|key| (key.key_id.clone(), key)));
-        if !page.truncated {
-            return Ok(keys);
-        }
-    }
+    let all = keys::pages(&stage.operator, region, false).try_concat().await?;
+    let compared = all.into_iter().filter(|key| !key.multi_region && key.key_state != "PendingDeletion");
+    Ok(compared.map(|key| (key.key_id.clone(), key)).collect())
 }

@@ -1,7 +1,7 @@
 //! What the plan and the report of a restore say about a folder, and about the existing rows that it amends.
 
 use super::contents::Contents;
-use crate::cli::describe::time;
+use kms_client::text::time;
 use kms_core::regional::{Amendment, KeyRecord, Lifecycle, RowChange};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

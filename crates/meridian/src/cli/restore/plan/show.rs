@@ -1,11 +1,11 @@
 //! Prints the plan or the report of a restore.
 
 use super::{Names, Plan};
-use crate::cli::describe::time;
 use crate::cli::restore::folder::FolderReport;
 use crate::cli::restore::sending::Terms;
 use crate::cli::restore::survey::Survey;
 use crate::output::{self, Format};
+use kms_client::text::time;
 use kms_proto::cluster::v1::ItemFate;
 use serde_json::{Value, json};
 

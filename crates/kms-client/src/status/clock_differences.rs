@@ -1,6 +1,6 @@
 //! Differences between the Regions' wall clocks, as their status answers have them.
 
-use kms_proto::cluster::v1::{PeerStatus, StatusResponse};
+use super::{PeerStatus, RegionStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 const SHOWN_ABOVE: Duration = Duration::from_secs(1);
 
 /// Returns a sentence for every Region whose clock is ahead of others by more than a second.
-pub(super) fn sentences<'a>(statuses: impl Iterator<Item = &'a StatusResponse>) -> Vec<String> {
+pub(super) fn sentences<'a>(statuses: impl Iterator<Item = &'a RegionStatus>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let mut ahead_of: BTreeMap<&str, Vec<(&str, u64)>> = BTreeMap::new();
     for status in statuses {
@@ -42,7 +42,7 @@ fn is_shown(peer: &PeerStatus, ahead_ms: i64) -> bool {
 mod tests {
     use super::*;
 
-    fn status(region: &str, peers: &[(&str, i64)]) -> StatusResponse {
+    fn status(region: &str, peers: &[(&str, i64)]) -> RegionStatus {
         let peer = |(region, ahead): &(&str, i64)| PeerStatus {
             region: (*region).to_owned(),
             reachable: true,
@@ -50,7 +50,7 @@ mod tests {
             clock_ahead_ms: Some(*ahead),
             ..PeerStatus::default()
         };
-        StatusResponse { region: region.to_owned(), peers: peers.iter().map(peer).collect(), ..Default::default() }
+        RegionStatus { region: region.to_owned(), peers: peers.iter().map(peer).collect(), ..Default::default() }
     }
 
     #[test]

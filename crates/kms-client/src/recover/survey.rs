@@ -1,35 +1,30 @@
 //! Who is left after the loss of a majority, and which survivor leads the new group.
 
-use crate::exit::Failure;
+use crate::{ClientError, Result};
 use kms_core::survivors::{self, Answer, EntryId, Unclear};
 use kms_proto::cluster::v1::{AffectedKey, LogPosition, SurveyResponse, SurveyedMember};
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
 
 /// Digits of a plan's hash: few enough to type, and enough that two plans differ.
 const HASH_DIGITS: usize = 16;
 
 /// What the answers of the Regions show.
 #[derive(Debug)]
-pub(super) enum Finding {
+pub(super) enum Situation {
     /// The Regions that answer have a leader or can elect one.
     Majority(Vec<String>),
     /// No majority is left.
-    Lost(Box<Plan>),
+    Lost(Box<NewGroup>),
 }
 
 /// A new group of the Regions that answer.
 #[derive(Debug)]
-pub(super) struct Plan {
+pub(super) struct NewGroup {
     /// The survivor with the furthest log, which leads the new group.
     pub(super) leader: SurveyResponse,
     pub(super) others: Vec<SurveyResponse>,
     /// The members to give up, with what is known of them. None if all answer, but too many are in doubt.
     pub(super) lost: Vec<SurveyedMember>,
-    /// Keys whose primary Region, or all of whose Regions, are lost.
-    pub(super) keys: Vec<AffectedKey>,
-    /// Why each silent Region did not answer this command.
-    pub(super) causes: BTreeMap<String, String>,
 }
 
 /// Returns a rank by which positions in the log are compared.
@@ -37,12 +32,12 @@ fn rank(position: Option<&LogPosition>) -> Option<(u64, u64, u64)> {
     position.map(|at| (at.term, at.leader, at.index))
 }
 
-impl Finding {
+impl Situation {
     /// Evaluates the answers of all Regions that answered.
     ///
     /// # Errors
     /// Fails when no Region answers, or when a survivor reaches a Region that does not answer this command.
-    pub(super) fn of(answers: Vec<SurveyResponse>) -> Result<Self, Failure> {
+    pub(super) fn of(answers: Vec<SurveyResponse>) -> Result<Self> {
         let found = survivors::find(&answers.iter().map(as_answer).collect::<Vec<_>>());
         let of = |node_id: &u64| answers.iter().find(|answer| answer.node_id == *node_id).cloned();
         match found.map_err(|unclear| explain(unclear, &answers))? {
@@ -53,7 +48,7 @@ impl Finding {
                 let mut others: Vec<SurveyResponse> = survivors.iter().filter_map(of).collect();
                 let lost = lost.iter().filter_map(|node_id| last_known(*node_id, &answers)).collect();
                 let leader = others.remove(0);
-                Ok(Self::Lost(Box::new(Plan { leader, others, lost, keys: Vec::new(), causes: BTreeMap::new() })))
+                Ok(Self::Lost(Box::new(NewGroup { leader, others, lost })))
             }
         }
     }
@@ -71,14 +66,14 @@ fn as_answer(survey: &SurveyResponse) -> Answer {
     }
 }
 
-fn explain(unclear: Unclear, answers: &[SurveyResponse]) -> Failure {
+fn explain(unclear: Unclear, answers: &[SurveyResponse]) -> ClientError {
     let name = |node_id| last_known(node_id, answers).map_or_else(|| format!("node {node_id}"), |member| member.region);
     match unclear {
-        Unclear::NoAnswer => Failure::unavailable("no member of the cluster answers"),
+        Unclear::NoAnswer => ClientError::unavailable("no member of the cluster answers"),
         Unclear::AllEmpty => {
-            Failure::failed("no Region that answers knows the members of the cluster: their stores are empty")
+            ClientError::failed("no Region that answers knows the members of the cluster: their stores are empty")
         }
-        Unclear::Reached { node_id, by } => Failure::unavailable(format!(
+        Unclear::Reached { node_id, by } => ClientError::unavailable(format!(
             "{} does not answer this command, but {} reaches it: it is not lost",
             name(node_id),
             name(by)
@@ -99,7 +94,7 @@ fn last_known(node_id: u64, answers: &[SurveyResponse]) -> Option<SurveyedMember
     Some(member)
 }
 
-impl Plan {
+impl NewGroup {
     /// Returns the surviving Regions, the new leader first.
     pub(super) fn survivors(&self) -> impl Iterator<Item = &SurveyResponse> {
         std::iter::once(&self.leader).chain(&self.others)
@@ -113,16 +108,6 @@ impl Plan {
     /// Returns the names of the survivors whose stores are in doubt. The new leader fills them.
     pub(super) fn refilled_regions(&self) -> Vec<String> {
         self.others.iter().filter(|other| !other.doubt_reason.is_empty()).map(|other| other.region.clone()).collect()
-    }
-
-    /// Describes what the plan does, after the name of the new leader.
-    pub(super) fn action(&self) -> String {
-        let (lost, refilled) = (self.lost_regions().join(", "), self.refilled_regions().join(", "));
-        match (lost.is_empty(), refilled.is_empty()) {
-            (true, _) => format!("leads and fills {refilled}"),
-            (false, true) => format!("leads a new group without {lost}"),
-            (false, false) => format!("leads a new group without {lost}, and fills {refilled}"),
-        }
     }
 
     /// Returns the lost and refilled members that had entries which no survivor has, each with their number.
@@ -186,10 +171,10 @@ mod tests {
         SurveyResponse { region: name(node_id), node_id, last, members, ..SurveyResponse::default() }
     }
 
-    fn plan(answers: Vec<SurveyResponse>) -> Plan {
-        match Finding::of(answers).unwrap() {
-            Finding::Lost(plan) => *plan,
-            Finding::Majority(living) => panic!("a majority: {living:?}"),
+    fn plan(answers: Vec<SurveyResponse>) -> NewGroup {
+        match Situation::of(answers).unwrap() {
+            Situation::Lost(plan) => *plan,
+            Situation::Majority(living) => panic!("a majority: {living:?}"),
         }
     }
 
@@ -208,10 +193,10 @@ mod tests {
     #[test]
     fn there_is_nothing_to_recover_while_a_majority_or_a_missing_region_lives() {
         let two = vec![answer(3, 1, at(2, 9), &[]), answer(3, 3, at(2, 9), &[])];
-        assert!(matches!(Finding::of(two).unwrap(), Finding::Majority(living) if living.len() == 2));
-        let reached = Finding::of(vec![answer(3, 1, at(2, 9), &[3])]).unwrap_err();
+        assert!(matches!(Situation::of(two).unwrap(), Situation::Majority(living) if living.len() == 2));
+        let reached = Situation::of(vec![answer(3, 1, at(2, 9), &[3])]).unwrap_err();
         assert!(reached.to_string().contains("us-east-1 reaches it"), "{reached}");
-        assert!(Finding::of(Vec::new()).unwrap_err().is_unavailable());
+        assert!(Situation::of(Vec::new()).unwrap_err().is_unavailable());
     }
 
     #[test]
@@ -220,7 +205,7 @@ mod tests {
         survivor.group_epoch = 1;
         let former = answer(3, 2, at(5, 30), &[]);
         assert!(
-            matches!(Finding::of(vec![former, survivor]).unwrap(), Finding::Majority(living) if living == ["us-east-1"])
+            matches!(Situation::of(vec![former, survivor]).unwrap(), Situation::Majority(living) if living == ["us-east-1"])
         );
     }
 

@@ -1,8 +1,8 @@
 //! Whether the Regions form one group that can commit changes, from the answers of all of them.
 
-use super::StatusAnswer;
-use crate::cli::fault_tolerance::Voters;
-use kms_proto::cluster::v1::StatusResponse;
+use super::{RegionStatus, StatusAnswer};
+use crate::fault_tolerance::Voters;
+use crate::{Doubt, RaftRole};
 
 /// The state of the control log's group.
 pub(super) struct Group {
@@ -16,25 +16,25 @@ pub(super) struct Group {
     pub(super) strangers: Vec<String>,
     /// Regions that give no vote because their disks are empty.
     empty: Vec<String>,
-    /// Regions of which nothing is known: neither this command nor the best informed Region reaches them.
+    /// Regions of which nothing is known: neither this client nor the best informed Region reaches them.
     unknown: Vec<String>,
 }
 
 /// Returns the Region that knows most: the newest leader, or else the one that has applied most.
-pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&StatusResponse> {
+pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&RegionStatus> {
     let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     // A deposed leader that is cut off may still call itself one; the later term is right.
     answered.max_by_key(|it| (it.group_epoch, leads(it).then_some(it.term), it.applied_index))
 }
 
-fn leads(status: &StatusResponse) -> bool {
-    status.raft_role == "leader"
+fn leads(status: &RegionStatus) -> bool {
+    status.raft_role == RaftRole::Leader
 }
 
 impl Group {
     pub(super) fn of(answers: &[StatusAnswer]) -> Self {
         let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-        let names = |wanted: &dyn Fn(&StatusResponse) -> bool| -> Vec<String> {
+        let names = |wanted: &dyn Fn(&RegionStatus) -> bool| -> Vec<String> {
             answered.iter().filter(|status| wanted(status)).map(|status| status.region.clone()).collect()
         };
         let best = best_informed(answers);
@@ -42,7 +42,7 @@ impl Group {
         let voting = || peers.iter().filter(|peer| peer.voter);
         let is_reached = |region: &str| peers.iter().any(|peer| peer.region == region && peer.reachable);
         let is_silent = |region: &str| !answered.iter().any(|status| status.region == region);
-        // The leader need not answer this command. Its followers know it.
+        // The leader need not answer this client. Its followers know it.
         let leader = best.and_then(|best| {
             let follows = is_reached(&best.leader_region) && is_silent(&best.leader_region);
             if leads(best) { Some(best.region.clone()) } else { follows.then(|| best.leader_region.clone()) }
@@ -63,7 +63,7 @@ impl Group {
             leader,
             cut_off: cut_off.collect(),
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
-            empty: names(&|status| status.doubt == "new-disk"),
+            empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
             unknown: unknown.map(str::to_owned).collect(),
         }
     }
@@ -143,7 +143,7 @@ impl Group {
 
 /// Returns whether a Region that answers is in another group than the leader. A Region that is joining has not learnt
 /// the members yet.
-fn is_stranger(status: &StatusResponse, leader: &StatusResponse) -> bool {
+fn is_stranger(status: &RegionStatus, leader: &RegionStatus) -> bool {
     let seen = leader.peers.iter().find(|peer| peer.node_id == status.node_id && peer.region == status.region);
     let knows_leader = status.joining || status.peers.iter().any(|peer| peer.node_id == leader.node_id);
     // A deposed leader steps down as soon as it hears of the later term.

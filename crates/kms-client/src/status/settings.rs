@@ -1,20 +1,21 @@
 //! Settings that differ between the Regions that answer. Regions of earlier versions report none.
 
-use crate::cli::client::StatusAnswer;
+use super::{StatusAnswer, answered};
+use crate::Role;
 use std::collections::BTreeMap;
 
 /// The Regions that have each value of each key that differs.
-type Differences<'a> = BTreeMap<&'a str, BTreeMap<&'a str, Vec<&'a str>>>;
+pub type Differences = BTreeMap<String, BTreeMap<String, Vec<String>>>;
 
 /// Returns the keys that have several values.
-pub(super) fn differences(answers: &[StatusAnswer]) -> Differences<'_> {
+pub(super) fn differences(answers: &[StatusAnswer]) -> Differences {
     let mut values = Differences::new();
-    for (region, status) in answers.iter().filter_map(|(region, answer)| Some((region, answer.as_ref().ok()?))) {
+    for (region, status) in answered(answers) {
         // A witness has no keys and no callers.
         for (key, value) in
-            status.settings.iter().filter(|(key, _)| status.role != "witness" || key.starts_with("raft."))
+            status.settings.iter().filter(|(key, _)| status.role != Role::Witness || key.starts_with("raft."))
         {
-            values.entry(key).or_default().entry(value).or_default().push(region.as_str());
+            values.entry(key.clone()).or_default().entry(value.clone()).or_default().push(region.to_string());
         }
     }
     values.retain(|_, values| values.len() > 1);
@@ -23,7 +24,7 @@ pub(super) fn differences(answers: &[StatusAnswer]) -> Differences<'_> {
 
 /// Returns a sentence for each key that differs.
 pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
-    let sentence = |(key, values): (&str, BTreeMap<&str, Vec<&str>>)| {
+    let sentence = |(key, values): (String, BTreeMap<String, Vec<String>>)| {
         let parts: Vec<String> = values.iter().map(|(value, at)| format!("{value} in {}", at.join(", "))).collect();
         format!("The setting {key} differs between Regions: {}.", parts.join("; "))
     };
@@ -33,14 +34,14 @@ pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_proto::cluster::v1::StatusResponse;
+    use crate::status::RegionStatus;
     use kms_types::RegionName;
 
     fn answer(region: &str, role: &str, settings: &[(&str, &str)]) -> StatusAnswer {
         let settings = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         (
             RegionName::parse(region).unwrap(),
-            Ok(StatusResponse { role: role.to_owned(), settings, ..Default::default() }),
+            Ok(RegionStatus { role: role.to_owned().into(), settings, ..Default::default() }),
         )
     }
 

@@ -1,40 +1,24 @@
-//! What `meridian status` reports about backup folders, and about keys that are in no backup.
+//! Sentences about backup folders, and about keys that are in no backup.
 
-use crate::cli::client::StatusAnswer;
-use kms_proto::cluster::v1::StatusResponse;
-use serde_json::{Value, json};
+use super::{RegionStatus, StatusAnswer};
+use crate::FolderState;
 
 /// Returns the sentences about all Regions that have answered.
 pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
     answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).flat_map(of_region).collect()
 }
 
-/// Returns the reason for exit code 69: Regions that cannot write to their folders.
+/// Returns the problem of Regions that cannot write to their folders.
 pub(super) fn problem(answers: &[StatusAnswer]) -> Option<String> {
     let failing = answers.iter().filter_map(|(region, answer)| {
         let folder = answer.as_ref().ok()?.backup_folder.as_ref()?;
-        (folder.state == "failed" || !folder.full_backup_fault.is_empty()).then_some(region.as_str())
+        (folder.state == FolderState::Failed || folder.full_backup_fault.is_some()).then_some(region.as_str())
     });
     let failing: Vec<&str> = failing.collect();
     (!failing.is_empty()).then(|| format!("these Regions cannot write their backup folder: {}", failing.join(", ")))
 }
 
-/// Returns the member `backup_folder` of a Region in JSON output.
-pub(super) fn json(status: &StatusResponse) -> Value {
-    let text = |text: &String| (!text.is_empty()).then(|| text.clone());
-    status.backup_folder.as_ref().map_or(Value::Null, |folder| {
-        json!({
-            "directory": folder.directory,
-            "state": folder.state,
-            "refusal": text(&folder.refusal),
-            "full_backup_fault": text(&folder.full_backup_fault),
-            "generation": text(&folder.generation),
-            "unrestored_generations": folder.unrestored_generations,
-        })
-    })
-}
-
-fn of_region(status: &StatusResponse) -> Vec<String> {
+fn of_region(status: &RegionStatus) -> Vec<String> {
     let (region, mut sentences) = (&status.region, Vec::new());
     if let Some(keys) = status.keys_without_backup.filter(|keys| *keys > 0) {
         let advice = if status.backup_folder.is_some() { "" } else { " Set [backup] directory in its node.toml." };
@@ -42,16 +26,14 @@ fn of_region(status: &StatusResponse) -> Vec<String> {
     }
     let Some(folder) = &status.backup_folder else { return sentences };
     let directory = &folder.directory;
-    if !folder.refusal.is_empty() {
+    if let Some(refusal) = &folder.refusal {
         sentences.push(format!(
-            "{region} cannot write its backup folder {directory}: {}. It refuses new keys and key material, and its \
-             other changes are in no backup until it has caught up.",
-            folder.refusal
+            "{region} cannot write its backup folder {directory}: {refusal}. It refuses new keys and key material, \
+             and its other changes are in no backup until it has caught up."
         ));
-    } else if !folder.full_backup_fault.is_empty() {
-        let fault = &folder.full_backup_fault;
+    } else if let Some(fault) = &folder.full_backup_fault {
         sentences.push(format!("{region} cannot write a full backup to its backup folder {directory}: {fault}."));
-    } else if folder.state != "current" {
+    } else if folder.state != FolderState::Current {
         sentences.push(format!("{region} is writing a full backup to its backup folder {directory}."));
     }
     if !folder.unrestored_generations.is_empty() {

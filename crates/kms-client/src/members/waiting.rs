@@ -1,53 +1,63 @@
 //! Waiting for the leader of the control log, which carries out changes of the members.
 
-use super::members::Members;
-use crate::cli::client::Client;
-use crate::exit::Failure;
-use crate::output;
-use kms_proto::cluster::v1::{MemberStatus, StatusRequest};
+use super::{Member, Reader};
+use crate::{Client, ClientError, Event, Result, Standing};
 use kms_types::RegionName;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Pause between two polls.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Shortest time between two lines of progress.
+/// Shortest time between two reports of progress.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest wait for a node's report about a snapshot.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Prints what a command waits for, and gives up when nothing changes any more.
+/// Who starts and ends the nodes of a cluster. That decides how long a change of the members may stand still.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Supervision {
+    /// A program does, as in a development cluster. A change may stand still for a minute.
+    Automatic,
+    /// Operators do, and copy files meanwhile. A change may stand still for an hour.
+    Manual,
+}
+
+/// Reports what a procedure waits for, and gives up when nothing changes any more.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// Longest time without a change.
     patience: Duration,
     text: String,
     changed_at: Instant,
-    printed_at: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 impl Progress {
-    pub(super) fn new(patience: Duration) -> Self {
-        Self { patience, text: String::new(), changed_at: Instant::now(), printed_at: None }
+    pub(crate) fn new(supervision: Supervision) -> Self {
+        let patience = match supervision {
+            Supervision::Automatic => Duration::from_secs(60),
+            Supervision::Manual => Duration::from_secs(60 * 60),
+        };
+        Self { patience, text: String::new(), changed_at: Instant::now(), reported_at: None }
     }
 
-    /// Prints `text` if it is new, and pauses until the next poll.
+    /// Reports `text` if it is new, and pauses until the next poll.
     ///
     /// # Errors
-    /// Fails when the text has not changed for too long, or when the time of `--timeout` is over.
-    pub(super) async fn wait(&mut self, client: &Client, text: String) -> anyhow::Result<()> {
-        let is_due = self.printed_at.is_none_or(|at| at.elapsed() >= LINE_INTERVAL);
+    /// Fails when the text has not changed for too long, or when the client's deadline has passed.
+    pub(crate) async fn wait(&mut self, client: &Client, text: String) -> Result<()> {
+        let is_due = self.reported_at.is_none_or(|at| at.elapsed() >= LINE_INTERVAL);
         if text != self.text {
             self.changed_at = Instant::now();
             if is_due {
-                output::note(format_args!("{text} …"));
-                self.printed_at = Some(Instant::now());
+                client.report(Event::Step(text.clone()));
+                self.reported_at = Some(Instant::now());
             }
             self.text = text;
         }
         if client.is_out_of_time() || self.changed_at.elapsed() > self.patience {
             let text = format!("still not done: {}. Repeat the command to continue", self.text);
-            return Err(Failure::unavailable(text).into());
+            return Err(ClientError::unavailable(text));
         }
         tokio::time::sleep(PAUSE).await;
         Ok(())
@@ -58,25 +68,24 @@ impl Progress {
 ///
 /// # Errors
 /// Fails when the node is removed meanwhile, or when there is no progress.
-pub(super) async fn until_voter(
+pub(crate) async fn until_voter(
     client: &Client,
     region: &RegionName,
     node_id: u64,
-    patience: Duration,
-) -> anyhow::Result<MemberStatus> {
-    let (mut members, mut progress) = (Members::new(client, Some(region)), Progress::new(patience));
+    supervision: Supervision,
+) -> Result<Member> {
+    let (mut members, mut progress) = (Reader::new(client, Some(region)), Progress::new(supervision));
     loop {
         let text = match members.ask().await {
             Ok(answer) => {
-                let member = answer.members.iter().find(|member| member.node_id == node_id);
-                let Some(member) = member else {
+                let Some(member) = answer.node(node_id) else {
                     // This Region may be cut off, so the next poll chooses again.
-                    members = Members::new(client, Some(region));
+                    members = Reader::new(client, Some(region));
                     progress.wait(client, format!("node {node_id} is not known in every Region yet")).await?;
                     continue;
                 };
-                if member.standing == "removed" {
-                    return Err(Failure::failed(format!("node {node_id} of {region} is no longer a member")).into());
+                if member.standing == Standing::Removed {
+                    return Err(ClientError::failed(format!("node {node_id} of {region} is no longer a member")));
                 }
                 let receiving = if member.voter { None } else { snapshot(client, region).await };
                 match missing(member, answer.last_log_index, receiving) {
@@ -84,16 +93,16 @@ pub(super) async fn until_voter(
                     Some(text) => text,
                 }
             }
-            Err(error) => format!("{error:#}"),
+            Err(error) => error.to_string(),
         };
         progress.wait(client, text).await?;
     }
 }
 
 /// Returns what a member still lacks to be complete.
-fn missing(member: &MemberStatus, last_index: u64, receiving: Option<(u64, u64)>) -> Option<String> {
+fn missing(member: &Member, last_index: u64, receiving: Option<(u64, u64)>) -> Option<String> {
     const KIB: u64 = 1024;
-    let MemberStatus { region, applied_index, .. } = member;
+    let Member { region, applied_index, .. } = member;
     match (member.voter, member.reachable, receiving) {
         (true, true, _) if member.joining => Some(format!("{region} answers, and waits until a leader has filled it")),
         (true, true, _) if member.registered => None,
@@ -112,9 +121,7 @@ fn missing(member: &MemberStatus, last_index: u64, receiving: Option<(u64, u64)>
 
 /// Returns received and total bytes of the snapshot that a node receives, if it does and answers.
 async fn snapshot(client: &Client, region: &RegionName) -> Option<(u64, u64)> {
-    let mut operator = client.operator(region).ok()?;
-    let answer = tokio::time::timeout(REPORT_TIMEOUT, operator.status(StatusRequest {})).await.ok()?;
-    let status = answer.ok()?.into_inner();
+    let status = client.with_timeout(REPORT_TIMEOUT).status_of(region).await.ok()?;
     status.snapshot_received_bytes.zip(status.snapshot_total_bytes)
 }
 
@@ -124,13 +131,13 @@ mod tests {
 
     #[test]
     fn a_member_is_complete_when_it_votes_and_can_get_keys() {
-        let member = |reachable, voter, registered| MemberStatus {
+        let member = |reachable, voter, registered| Member {
             region: "eu-west-1".to_owned(),
             applied_index: 5,
             reachable,
             voter,
             registered,
-            ..MemberStatus::default()
+            ..Member::default()
         };
         let text = |member, receiving| missing(&member, 9, receiving).unwrap_or_default();
         assert!(text(member(false, false, false), None).contains("does not answer yet"));

@@ -1,18 +1,19 @@
 //! How many Regions a cluster may lose before changes of shared properties stop, now and during a change of its members.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// The voters of the control log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Voters {
-    pub(super) all: usize,
+pub struct Voters {
+    /// All of them.
+    pub all: usize,
     /// Those that answer and take part in elections.
-    pub(super) living: usize,
+    pub living: usize,
 }
 
 /// A change of the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(crate) enum Change {
     /// A node joins, and votes once it has caught up.
     Join,
     Leave {
@@ -27,21 +28,24 @@ pub(super) enum Change {
 }
 
 /// How many Regions may be lost before, during and after a change; `None` where no majority is left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MayLose {
-    before: Option<usize>,
-    during: Option<usize>,
-    after: Option<usize>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct MayLose {
+    /// Before the change.
+    pub before: Option<usize>,
+    /// At its weakest step.
+    pub during: Option<usize>,
+    /// When it is complete.
+    pub after: Option<usize>,
 }
 
 impl Voters {
     /// Returns how many Regions may be lost before no majority is left; `None` when none is left now.
-    pub(super) const fn may_lose(self) -> Option<usize> {
+    pub const fn may_lose(self) -> Option<usize> {
         self.living.checked_sub(self.all / 2 + 1)
     }
 
     /// Returns how many Regions may be lost in the course of a change.
-    pub(super) fn through(self, change: Change) -> MayLose {
+    pub(crate) fn through(self, change: Change) -> MayLose {
         let joined = |voters: Self| Self { all: voters.all.saturating_add(1), living: voters.living.saturating_add(1) };
         let silent = |lives: bool| Self { living: self.living.saturating_sub(usize::from(lives)), ..self };
         let left = |lives: bool| Self { all: self.all.saturating_sub(1), ..silent(lives) };
@@ -59,13 +63,13 @@ impl Voters {
 
 impl MayLose {
     /// Describes a cluster whose members stay as they are.
-    pub(super) const fn unchanged(voters: Voters) -> Self {
+    pub(crate) const fn unchanged(voters: Voters) -> Self {
         let now = voters.may_lose();
         Self { before: now, during: now, after: now }
     }
 
     /// Returns a sentence for operators.
-    pub(super) fn sentence(self) -> String {
+    pub fn sentence(self) -> String {
         let number = |may_lose: Option<usize>| match may_lose {
             Some(number) => number.to_string(),
             None => "none, as no majority answers".to_owned(),
@@ -77,10 +81,6 @@ impl MayLose {
             number(during),
             number(after)
         )
-    }
-
-    pub(super) fn json(self) -> Value {
-        json!({ "before": self.before, "during": self.during, "after": self.after })
     }
 }
 

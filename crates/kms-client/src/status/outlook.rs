@@ -1,15 +1,14 @@
 //! What the cluster can still lose, from the answers of its Regions.
 
-use super::StatusAnswer;
 use super::group::Group;
 use super::redundancy::Redundancy;
-use crate::cli::clock_differences;
-use crate::cli::describe::time;
-use kms_proto::cluster::v1::StatusResponse;
+use super::{RegionStatus, StatusAnswer, clock_differences};
+use crate::Doubt;
+use crate::text::time;
 
 /// How much more the cluster can lose, and what keeps it from being whole.
 pub(super) struct Outlook {
-    /// Regions that answered this command.
+    /// Regions that have answered.
     pub(super) answering: usize,
     pub(super) group: Group,
     pub(super) redundancy: Redundancy,
@@ -43,7 +42,7 @@ pub(super) struct Outlook {
 impl Outlook {
     pub(super) fn of(answers: &[StatusAnswer], redundancy: Redundancy) -> Self {
         let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-        let of_regions = |matches: &dyn Fn(&StatusResponse) -> bool| -> Vec<String> {
+        let of_regions = |matches: &dyn Fn(&RegionStatus) -> bool| -> Vec<String> {
             answered.iter().filter(|status| matches(status)).map(|status| status.region.clone()).collect()
         };
         let not_installed = answered.iter().filter(|status| status.keys_not_installed > 0);
@@ -124,7 +123,7 @@ impl Outlook {
 }
 
 /// Describes each file that the Region could not use at its last reload.
-fn reload_faults(status: &StatusResponse) -> impl Iterator<Item = String> {
+fn reload_faults(status: &RegionStatus) -> impl Iterator<Item = String> {
     let region = &status.region;
     let faults = status.reload_faults.iter();
     faults
@@ -132,7 +131,7 @@ fn reload_faults(status: &StatusResponse) -> impl Iterator<Item = String> {
 }
 
 /// Describes what a Region that lost its disk no longer has; `None` if it has not lost it.
-fn store_lost(status: &StatusResponse) -> Option<String> {
+fn store_lost(status: &RegionStatus) -> Option<String> {
     let (region, lost) = (&status.region, time(status.store_lost_at_ms?));
     Some(format!(
         "{region} came with an empty store ({lost}): its single-Region keys, aliases, grants and imported key material \
@@ -141,7 +140,7 @@ fn store_lost(status: &StatusResponse) -> Option<String> {
 }
 
 /// Describes the last backup of a Region; `None` if there is none, and no key that needs one.
-fn last_backup(status: &StatusResponse) -> Option<String> {
+fn last_backup(status: &RegionStatus) -> Option<String> {
     let region = &status.region;
     match status.last_backup_at_ms {
         Some(made) => Some(format!("The last backup of {region} is of {}.", time(made))),
@@ -151,14 +150,14 @@ fn last_backup(status: &StatusResponse) -> Option<String> {
 }
 
 /// Returns the format level in force and the highest one that a Region reads; `None` if they are the same.
-fn unfinished_upgrade(answered: &[&StatusResponse]) -> Option<(u32, u32)> {
+fn unfinished_upgrade(answered: &[&RegionStatus]) -> Option<(u32, u32)> {
     let level = answered.iter().filter_map(|status| status.format_level).max()?;
     let latest = answered.iter().filter_map(|status| status.readable_format_level).max()?;
     (level < latest).then_some((level, latest))
 }
 
 /// Describes how much of a snapshot the Region has received; `None` if it receives none.
-fn receiving(status: &StatusResponse) -> Option<String> {
+fn receiving(status: &RegionStatus) -> Option<String> {
     const KIB: u64 = 1024;
     let (received, total) = (status.snapshot_received_bytes?, status.snapshot_total_bytes?);
     Some(format!(
@@ -170,19 +169,19 @@ fn receiving(status: &StatusResponse) -> Option<String> {
 }
 
 /// Explains why a Region takes no part in elections, and what an operator can do.
-fn doubt(status: &StatusResponse) -> String {
-    let (region, reason) = (&status.region, &status.doubt_reason);
-    match status.doubt.as_str() {
-        "" => format!("{region} takes no part in elections until it has caught up with the control log."),
-        "older-store" => format!(
+fn doubt(status: &RegionStatus) -> String {
+    let (region, reason) = (&status.region, status.doubt_reason.as_deref().unwrap_or_default());
+    match status.doubt {
+        None => format!("{region} takes no part in elections until it has caught up with the control log."),
+        Some(Doubt::OlderStore) => format!(
             "{region} takes no part in elections: {reason}. If the cluster was restored as a whole, run `meridian region \
              accept-restored`."
         ),
-        _ => format!("{region} takes no part in elections: {reason}."),
+        Some(_) => format!("{region} takes no part in elections: {reason}."),
     }
 }
 
-fn held_dates(status: &StatusResponse) -> Option<String> {
+fn held_dates(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.held_date_count);
     (count > 0).then(|| {
         format!(
@@ -195,21 +194,22 @@ fn held_dates(status: &StatusResponse) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_proto::cluster::v1::PeerStatus;
+    use crate::status::PeerStatus;
+    use crate::{ClientError, RaftRole};
     use kms_types::RegionName;
 
     const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
 
     /// Returns the status of three Regions. The first one leads and reaches the others.
-    fn answers(change: impl Fn(&mut [StatusResponse])) -> Vec<StatusAnswer> {
+    fn answers(change: impl Fn(&mut [RegionStatus])) -> Vec<StatusAnswer> {
         let mut statuses: Vec<_> = REGIONS
             .iter()
-            .map(|region| StatusResponse {
+            .map(|region| RegionStatus {
                 region: (*region).to_owned(),
                 node_id: peer_status(region).node_id,
-                raft_role: if *region == REGIONS[0] { "leader" } else { "follower" }.to_owned(),
+                raft_role: if *region == REGIONS[0] { RaftRole::Leader } else { RaftRole::Follower },
                 peers: REGIONS.iter().filter(|peer| *peer != region).map(|peer| peer_status(peer)).collect(),
-                ..StatusResponse::default()
+                ..RegionStatus::default()
             })
             .collect();
         change(&mut statuses);
@@ -254,7 +254,7 @@ mod tests {
             let outlook = outlook_of(&answers(|statuses| {
                 statuses[0].term = 5;
                 statuses[1] =
-                    StatusResponse { raft_role: "leader".to_owned(), term, peers: Vec::new(), ..statuses[1].clone() };
+                    RegionStatus { raft_role: RaftRole::Leader, term, peers: Vec::new(), ..statuses[1].clone() };
             }));
             assert!(outlook.problem().unwrap().contains("not in the group"), "term {term}");
         }
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn regions_that_only_this_command_does_not_reach_still_count() {
         let mut answers = answers(|statuses| statuses[2].leader_region = REGIONS[0].to_owned());
-        let silence = |answer: &mut StatusAnswer| answer.1 = Err(crate::exit::Failure::unavailable("silent"));
+        let silence = |answer: &mut StatusAnswer| answer.1 = Err(ClientError::unavailable("silent"));
         answers[..2].iter_mut().for_each(silence);
         assert!(outlook_of(&answers).sentences()[0].starts_with("Control changes work with 3 of 3"));
         answers.iter_mut().for_each(silence);
@@ -284,10 +284,10 @@ mod tests {
     #[test]
     fn empty_disks_without_a_majority_are_named_with_the_way_out() {
         let outlook = outlook_of(&answers(|statuses| {
-            statuses[0].raft_role = "candidate".to_owned();
+            statuses[0].raft_role = RaftRole::Candidate;
             statuses[0].applied_index = 9;
             statuses[0].peers.iter_mut().for_each(|peer| peer.joining = true);
-            statuses[1..].iter_mut().for_each(|status| (status.joining, status.doubt) = (true, "new-disk".to_owned()));
+            statuses[1..].iter_mut().for_each(|status| (status.joining, status.doubt) = (true, Some(Doubt::NewDisk)));
         }));
         let sentences = outlook.sentences().join("\n");
         assert!(sentences.contains("1 of 3 Regions take part") && sentences.contains("recover plan"), "{sentences}");
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn the_leader_of_the_later_term_is_right() {
         let outlook = outlook_of(&answers(|statuses| {
-            statuses[1].raft_role = "leader".to_owned();
+            statuses[1].raft_role = RaftRole::Leader;
             statuses[1].term = 7;
             statuses[1].peers[0].reachable = false;
         }));
@@ -352,8 +352,8 @@ mod tests {
     fn a_restored_region_is_named_with_the_way_out() {
         let outlook = outlook_of(&answers(|statuses| {
             statuses[1].joining = true;
-            statuses[1].doubt = "older-store".to_owned();
-            statuses[1].doubt_reason = "its store may be an older copy".to_owned();
+            statuses[1].doubt = Some(Doubt::OlderStore);
+            statuses[1].doubt_reason = Some("its store may be an older copy".to_owned());
         }));
         let sentences = outlook.sentences().join("\n");
         let wanted = "eu-west-1 takes no part in elections: its store may be an older copy. If the cluster was restored as a \

@@ -1,27 +1,18 @@
 //! How many Regions the multi-Region keys can still lose.
 
 use super::{StatusAnswer, group};
-use crate::cli::client::{Client, within};
-use crate::cli::loss::list_of;
-use kms_proto::cluster::v1::{CountCopiesRequest, CountCopiesResponse};
+use crate::copies::{self, Copies};
+use crate::text::list_of;
+use crate::{Client, ClientError, Result};
+use kms_core::control::FormatLevel;
 
 /// The usable copies as one Region has counted them, or why they are unknown.
-pub(super) struct Redundancy(pub(super) Result<CountCopiesResponse, String>);
+pub(super) struct Redundancy(pub(super) Result<Copies>);
 
 impl Redundancy {
     /// Asks the Region that knows most.
     pub(super) async fn ask(client: &Client, answers: &[StatusAnswer]) -> Self {
-        let count = async {
-            let best = group::best_informed(answers).ok_or_else(|| anyhow::anyhow!("no Region answers"))?;
-            anyhow::ensure!(best.doubt.is_empty() || best.key_set_count > 0, "no Region that answers is up to date");
-            if best.readable_format_level < Some(kms_core::control::FormatLevel::COPIES.0) {
-                return Ok(CountCopiesResponse { least_copies: best.least_living_holders, ..Default::default() });
-            }
-            let region = client.known(&best.region)?;
-            let mut copies = client.copies(&region)?;
-            Ok(within(&region, client.answer_timeout(), copies.count_copies(CountCopiesRequest {})).await?)
-        };
-        Self(count.await.map_err(|cause| format!("{cause:#}")))
+        Self(count(client, answers).await)
     }
 
     /// Returns how many Regions may be lost; `None` if that is unknown or no key counts.
@@ -58,6 +49,17 @@ impl Redundancy {
     }
 }
 
+async fn count(client: &Client, answers: &[StatusAnswer]) -> Result<Copies> {
+    let best = group::best_informed(answers).ok_or_else(|| ClientError::unavailable("no Region answers"))?;
+    if best.doubt.is_some() && best.key_set_count == 0 {
+        return Err(ClientError::unavailable("no Region that answers is up to date"));
+    }
+    if best.readable_format_level < Some(FormatLevel::COPIES.0) {
+        return Ok(Copies { least_copies: best.least_living_holders, ..Copies::default() });
+    }
+    copies::count(client, &client.known(&best.region)?).await
+}
+
 fn headline(least_copies: Option<u64>) -> String {
     match least_copies {
         None => "Cryptography: no multi-Region key is in use.".to_owned(),
@@ -78,16 +80,16 @@ fn headline(least_copies: Option<u64>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_proto::cluster::v1::SilentRegion;
+    use crate::copies::SilentRegion;
 
     #[test]
     fn silence_is_unknown_and_not_a_fact_about_keys() {
-        let unknown = Redundancy(Err("no Region answers".to_owned()));
+        let unknown = Redundancy(Err(ClientError::unavailable("no Region answers")));
         assert_eq!(
             (unknown.sentences().join(""), unknown.spare()),
             ("Cryptography: unknown (no Region answers).".into(), None)
         );
-        let silent = Redundancy(Ok(CountCopiesResponse {
+        let silent = Redundancy(Ok(Copies {
             least_copies: Some(0),
             unknown_count: 1,
             unknown: vec!["mrk-1".to_owned()],

@@ -1,0 +1,192 @@
+//! The connections to the Regions of a cluster, and calls with a deadline.
+
+mod services;
+mod statuses;
+
+use crate::{ClientError, Cluster, ErrorKind, Event, Result};
+use futures::future::{Either, select};
+use kms_tls::{ClientTls, Credentials, patient_channel};
+use kms_types::{ClusterId, RegionName, with_causes};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+use tonic::{Response, Status};
+
+/// Longest wait for a Region's answer to a question.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest wait for a change that needs a majority, and for the first Region that answers: an election may be in
+/// progress, on a machine that has other work.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+/// After this time the client reports what it waits for.
+const NOTICE_AFTER: Duration = Duration::from_millis(1_500);
+
+/// One Region's answer, or the reason why it gave none.
+pub type Answer<T> = (RegionName, Result<T>);
+
+/// Connections to the Regions of one cluster. Clones are cheap and share the connections.
+#[derive(Clone)]
+pub struct Client {
+    shared: Arc<Shared>,
+    deadline: Option<Instant>,
+    progress: Arc<dyn Fn(Event) + Send + Sync>,
+}
+
+struct Shared {
+    cluster: Cluster,
+    tls: Arc<ClientTls>,
+    /// Each connection is made on its first use, and belongs to the tokio runtime of that call.
+    channels: Mutex<BTreeMap<RegionName, Channel>>,
+}
+
+impl Client {
+    /// Prepares connections; none is made yet.
+    ///
+    /// # Errors
+    /// Fails when the operator's certificate cannot be used.
+    pub fn new(cluster: Cluster) -> Result<Self> {
+        let wrong = |error: kms_tls::TlsError| ClientError::new(ErrorKind::Configuration, with_causes(&error));
+        let tls = Credentials::load(&cluster.tls).map_err(wrong)?.client_config().map_err(wrong)?;
+        let shared = Shared { cluster, tls: Arc::new(ClientTls::new(tls)), channels: Mutex::default() };
+        Ok(Self { shared: Arc::new(shared), deadline: None, progress: Arc::new(drop) })
+    }
+
+    /// Returns a clone whose calls share one deadline, `timeout` from now. Without a deadline, each question may take
+    /// 10 s and each change 30 s.
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { deadline: Some(Instant::now() + timeout), ..self.clone() }
+    }
+
+    /// Returns a clone that passes its progress to `callback`, which must not block for long.
+    #[must_use]
+    pub fn with_progress(&self, callback: impl Fn(Event) + Send + Sync + 'static) -> Self {
+        Self { progress: Arc::new(callback), ..self.clone() }
+    }
+
+    /// Returns the longest wait for the answer to a question.
+    pub fn answer_timeout(&self) -> Duration {
+        self.remaining().unwrap_or(ANSWER_TIMEOUT)
+    }
+
+    /// Returns the longest wait for a change.
+    pub fn change_timeout(&self) -> Duration {
+        self.remaining().unwrap_or(CHANGE_TIMEOUT)
+    }
+
+    /// Returns whether the deadline of [`Self::with_timeout`] has passed.
+    pub fn is_out_of_time(&self) -> bool {
+        self.remaining().is_some_and(|left| left.is_zero())
+    }
+
+    /// Returns the cluster's name.
+    pub fn cluster_id(&self) -> &ClusterId {
+        &self.shared.cluster.cluster_id
+    }
+
+    /// Returns the Regions in the order of the cluster file.
+    pub fn regions(&self) -> impl Iterator<Item = &RegionName> {
+        self.shared.cluster.endpoints.iter().map(|(region, _)| region)
+    }
+
+    /// Returns the Region with this name.
+    ///
+    /// # Errors
+    /// Fails when the cluster has no such Region.
+    pub fn known(&self, region: &str) -> Result<RegionName> {
+        self.regions().find(|known| known.as_str() == region).cloned().ok_or_else(|| {
+            let known: Vec<&str> = self.regions().map(RegionName::as_str).collect();
+            ClientError::failed(format!("there is no Region {region}; the cluster has {}", known.join(", ")))
+        })
+    }
+
+    /// Returns the `host:port` of a Region's gRPC services.
+    pub fn address_of(&self, region: &RegionName) -> Option<&str> {
+        self.shared.cluster.endpoints.iter().find(|(known, _)| known == region).map(|(_, address)| address.as_str())
+    }
+
+    /// Waits for the answer to a question, at most [`Self::answer_timeout`].
+    ///
+    /// # Errors
+    /// Fails with the Region's name and its refusal, or when it does not answer in time.
+    pub async fn ask<T>(
+        &self,
+        region: &RegionName,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T> {
+        self.within(region, self.answer_timeout(), call).await
+    }
+
+    /// Waits for a change, at most [`Self::change_timeout`].
+    ///
+    /// # Errors
+    /// Fails with the Region's name and its refusal, or when it does not answer in time.
+    pub async fn change<T>(
+        &self,
+        region: &RegionName,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T> {
+        self.within(region, self.change_timeout(), call).await
+    }
+
+    pub(crate) async fn within<T>(
+        &self,
+        region: &RegionName,
+        timeout: Duration,
+        call: impl Future<Output = Result<Response<T>, Status>>,
+    ) -> Result<T> {
+        match select(pin!(call), pin!(self.wait_for_answer(region, timeout))).await {
+            Either::Left((Ok(response), _)) => Ok(response.into_inner()),
+            Either::Left((Err(status), _)) => Err(ClientError::from_status(region, &status)),
+            Either::Right(_) => Err(ClientError::silence(region)),
+        }
+    }
+
+    pub(crate) fn report(&self, event: Event) {
+        (self.progress)(event);
+    }
+
+    /// Returns the Regions in order, without `except`.
+    pub(crate) fn regions_except(&self, except: Option<&RegionName>) -> Vec<RegionName> {
+        self.regions().filter(|region| Some(*region) != except).cloned().collect()
+    }
+
+    fn remaining(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Returns after `timeout`, and reports the wait if that is long.
+    async fn wait_for_answer(&self, region: &RegionName, timeout: Duration) {
+        let end = tokio::time::sleep(timeout);
+        if timeout > NOTICE_AFTER {
+            tokio::time::sleep(NOTICE_AFTER).await;
+            self.report(Event::Waiting(vec![region.clone()]));
+        }
+        end.await;
+    }
+
+    /// Returns the connection to a Region. A lost one is made again by the next call.
+    fn channel(&self, region: &RegionName) -> Result<Channel> {
+        let mut channels = self.shared.channels.lock();
+        if let Some(channel) = channels.get(region) {
+            return Ok(channel.clone());
+        }
+        let address =
+            self.address_of(region).ok_or_else(|| ClientError::failed(format!("there is no Region {region}")))?;
+        let channel =
+            patient_channel(address, region, self.cluster_id(), &self.shared.tls).map_err(ClientError::caused_by)?;
+        channels.insert(region.clone(), channel.clone());
+        Ok(channel)
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { shared, deadline, .. } = self;
+        f.debug_struct("Client").field("cluster", &shared.cluster).field("deadline", deadline).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,139 @@
+//! Asks Regions for their status, and so finds those that answer.
+
+use super::NOTICE_AFTER;
+use crate::status::{RegionStatus, StatusAnswer, answered, any_answered};
+use crate::{Client, ClientError, Event, Result, Role};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use kms_proto::cluster::v1::StatusRequest;
+use kms_proto::cluster::v1::cluster_client::ClusterClient;
+use kms_types::RegionName;
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Status;
+
+/// Longest wait for a Region to start when nothing listens at any address of the cluster.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+/// A silent Region is given up after this time, or after a multiple of what the slowest answer took, if that is longer.
+const SILENT_TIMEOUT: Duration = Duration::from_secs(3);
+const SILENT_MULTIPLE: u32 = 4;
+/// Pause before a Region is asked again that could not be reached.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+impl Client {
+    /// Asks one Region for its status, once.
+    ///
+    /// # Errors
+    /// Fails when the Region does not answer.
+    pub async fn status_of(&self, region: &RegionName) -> Result<RegionStatus> {
+        Ok(self.ask(region, self.operator(region)?.status(StatusRequest {})).await?.into())
+    }
+
+    /// Asks every Region at once for its status. Regions that take much longer than the others are given up. The
+    /// answers are in the cluster's order.
+    ///
+    /// # Errors
+    /// Fails for an address that cannot be dialled.
+    pub async fn statuses(&self) -> Result<Vec<StatusAnswer>> {
+        self.statuses_until(&[]).await
+    }
+
+    /// Returns the Region `preferred` if it answers, or another one that does.
+    ///
+    /// # Errors
+    /// Fails when no Region answers within the time that an election may take.
+    pub async fn living(&self, preferred: &RegionName) -> Result<RegionName> {
+        let answers = self.statuses_once_started(std::slice::from_ref(preferred)).await?;
+        // A witness answers too, but knows no keys.
+        let best =
+            answered(&answers).min_by_key(|(region, status)| (*region != preferred, status.role == Role::Witness));
+        Ok(best.map_or(preferred, |(region, _)| region).clone())
+    }
+
+    /// Returns [`Self::statuses_until`] as soon as at least one Region answers. Fails if none does within the time that
+    /// a start may take.
+    pub(crate) async fn statuses_once_started(&self, enough: &[RegionName]) -> Result<Vec<StatusAnswer>> {
+        let began = Instant::now();
+        let (patience, start) = (self.change_timeout(), self.remaining().unwrap_or(START_TIMEOUT));
+        loop {
+            let reason = match any_answered(self.statuses_until(enough).await?) {
+                Err(reason) if reason.is_unavailable() => reason,
+                settled => return settled,
+            };
+            if began.elapsed() >= patience.min(start) {
+                return Err(ClientError::unavailable(format!("no Region of the cluster answers: {reason}")));
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns [`Self::statuses`], but waits no longer once one of the Regions in `enough` has answered.
+    pub(crate) async fn statuses_until(&self, enough: &[RegionName]) -> Result<Vec<StatusAnswer>> {
+        let began = Instant::now();
+        let patience = self.change_timeout();
+        let mut asking = FuturesUnordered::new();
+        for region in self.regions() {
+            asking.push(ask_status(region.clone(), self.operator(region)?));
+        }
+        let (mut answers, mut give_up, mut notice) = (Vec::new(), began + patience, Some(began + NOTICE_AFTER));
+        loop {
+            let wake = notice.map_or(give_up, |notice| notice.min(give_up));
+            match tokio::time::timeout_at(wake, asking.next()).await {
+                Ok(Some((region, answer))) => {
+                    let (is_ok, is_enough) = (answer.is_ok(), answer.is_ok() && enough.contains(&region));
+                    answers.push((region, answer));
+                    if is_enough {
+                        break;
+                    }
+                    if is_ok {
+                        let others = (began.elapsed() * SILENT_MULTIPLE).max(SILENT_TIMEOUT).min(patience);
+                        give_up = began + others;
+                    }
+                }
+                Ok(None) => break,
+                Err(_elapsed) if Instant::now() >= give_up => break,
+                Err(_elapsed) => {
+                    notice = None;
+                    let silent = self.regions().filter(|region| !answers.iter().any(|(known, _)| known == *region));
+                    self.report(Event::Waiting(silent.cloned().collect()));
+                }
+            }
+        }
+        Ok(self.in_order(answers))
+    }
+
+    /// Returns an answer for each Region of the cluster, in its order.
+    fn in_order(&self, mut answers: Vec<StatusAnswer>) -> Vec<StatusAnswer> {
+        let one = |region: &RegionName| match answers.iter().position(|(known, _)| known == region) {
+            Some(index) => answers.swap_remove(index),
+            None => (region.clone(), Err(ClientError::silence(region))),
+        };
+        self.regions().map(one).collect()
+    }
+}
+
+/// Asks a Region for its status again and again while it is too busy to take the connection.
+async fn ask_status(region: RegionName, mut operator: ClusterClient) -> StatusAnswer {
+    let answer = loop {
+        match operator.status(StatusRequest {}).await {
+            Ok(response) => break Ok(response.into_inner().into()),
+            Err(status) if is_passing(&status) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(status) => break Err(ClientError::from_status(&region, &status)),
+        }
+    };
+    (region, answer)
+}
+
+/// Returns whether a call failed because a connection took too long or broke, as opposed to a refusal by the Region or
+/// its machine.
+fn is_passing(status: &Status) -> bool {
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        if let Some(error) = error.downcast_ref::<std::io::Error>() {
+            use std::io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, TimedOut, UnexpectedEof};
+            return matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | TimedOut | UnexpectedEof);
+        }
+        cause = error.source();
+    }
+    false
+}

@@ -1,0 +1,119 @@
+//! The one error of this crate.
+
+use kms_types::{RegionName, with_causes};
+use tonic::{Code, Status};
+
+/// The result of everything in this crate that can fail.
+pub type Result<T, E = ClientError> = std::result::Result<T, E>;
+
+/// What a caller can do about a [`ClientError`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The request was refused or did not succeed.
+    Failed,
+    /// The caller's arguments contradict each other or the cluster.
+    InvalidArgument,
+    /// The cluster file, or a file that it names, is wrong.
+    Configuration,
+    /// A Region or a majority cannot be reached. A later attempt may succeed, and this one may have taken effect.
+    Unavailable,
+    /// A Region reports a defect or a failure of its machine.
+    Internal,
+}
+
+/// Why a call did not succeed. The message is meant for operators, and includes the causes.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct ClientError {
+    kind: ErrorKind,
+    message: String,
+    is_handshake: bool,
+}
+
+impl ClientError {
+    /// Creates an error of this kind.
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into(), is_handshake: false }
+    }
+
+    /// Converts the gRPC status with which a call to a Region has ended.
+    pub fn from_status(region: &RegionName, status: &Status) -> Self {
+        let kind = match status.code() {
+            Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::ResourceExhausted | Code::Aborted => {
+                ErrorKind::Unavailable
+            }
+            Code::Internal | Code::DataLoss | Code::Unknown => ErrorKind::Internal,
+            Code::Ok
+            | Code::InvalidArgument
+            | Code::NotFound
+            | Code::AlreadyExists
+            | Code::PermissionDenied
+            | Code::FailedPrecondition
+            | Code::OutOfRange
+            | Code::Unimplemented
+            | Code::Unauthenticated => ErrorKind::Failed,
+        };
+        let code = status.metadata().get("x-meridian-error").and_then(|value| value.to_str().ok());
+        let code = code.map(|code| format!("{code}: ")).unwrap_or_default();
+        // A status that was created on this machine has its reason in its sources.
+        let reason = std::error::Error::source(status).map_or_else(|| status.message().to_owned(), with_causes);
+        // HTTP/2 passes on only the text of rustls's error.
+        let is_handshake = ["invalid peer certificate", "received fatal alert"].iter().any(|it| reason.contains(it));
+        Self { kind, message: format!("Region {region}: {code}{reason}"), is_handshake }
+    }
+
+    /// Returns the kind of the error.
+    pub const fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    /// Returns whether the cluster could not be reached, rather than refusing the request.
+    pub const fn is_unavailable(&self) -> bool {
+        matches!(self.kind, ErrorKind::Unavailable)
+    }
+
+    /// Returns whether the Region runs, but one side does not accept the other's certificate.
+    pub const fn is_handshake(&self) -> bool {
+        self.is_handshake
+    }
+
+    /// Returns the more useful of two errors: a refusal rather than a missing answer.
+    #[must_use]
+    pub fn or_more_telling(self, other: Self) -> Self {
+        if other.is_unavailable() && !self.is_unavailable() { self } else { other }
+    }
+
+    pub(crate) fn failed(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Failed, message)
+    }
+
+    pub(crate) fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(ErrorKind::Unavailable, message)
+    }
+
+    pub(crate) fn silence(region: &RegionName) -> Self {
+        Self::unavailable(format!("Region {region} did not answer in time"))
+    }
+
+    pub(crate) fn caused_by(cause: impl std::error::Error + 'static) -> Self {
+        Self::failed(with_causes(&cause))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_tells_more_than_a_missing_answer() {
+        let region = RegionName::parse("eu-west-1").unwrap();
+        let refusal = ClientError::from_status(&region, &Status::not_found("no such key"));
+        assert_eq!(
+            (refusal.kind(), refusal.to_string().as_str()),
+            (ErrorKind::Failed, "Region eu-west-1: no such key")
+        );
+        let silence = ClientError::silence(&region);
+        assert_eq!(refusal.clone().or_more_telling(silence.clone()), refusal);
+        assert_eq!(silence.or_more_telling(refusal.clone()), refusal);
+    }
+}

@@ -1,0 +1,36 @@
+//! A typed client for the operators of a cluster. It never prints, prompts or exits.
+//!
+//! A [`Client`] holds the connections. The modules [`status`], [`members`], [`keys`] and [`copies`] read. The modules
+//! [`promote`], [`rotation`], [`add`], [`replace`], [`remove`], [`trust`], [`recover`] and [`upgrade`] each have a
+//! `plan`, which changes nothing, and an `apply`, which carries out that plan. OVERVIEW.md has the rules.
+
+pub mod add;
+pub mod cluster;
+pub mod copies;
+pub mod fault_tolerance;
+pub mod keys;
+pub mod members;
+pub mod paging;
+pub mod promote;
+pub mod recover;
+pub mod remove;
+pub mod replace;
+pub mod rotation;
+pub mod status;
+pub mod text;
+pub mod trust;
+pub mod upgrade;
+
+mod client;
+mod error;
+mod event;
+#[cfg(test)]
+mod send_check;
+mod serialise;
+mod states;
+
+pub use client::{Answer, Client};
+pub use cluster::Cluster;
+pub use error::{ClientError, ErrorKind, Result};
+pub use event::Event;
+pub use states::{Doubt, FolderState, HolderState, RaftRole, Role, Standing};

@@ -1,0 +1,169 @@
+//! Gives a Region a new node with an empty disk. The caller prepares and starts that node.
+
+use crate::copies::{self, PlannedLoss};
+use crate::fault_tolerance::{Change, MayLose};
+use crate::members::{self, Member, MemberList, Progress, Reader, Supervision};
+use crate::{Client, Result, Role, serialise};
+use kms_core::orders::{self, Order};
+use kms_proto::cluster::v1::{AddMemberRequest, ReplaceMemberRequest};
+use kms_types::RegionName;
+use serde::Serialize;
+
+pub use kms_core::orders::Asked;
+
+/// The node that is to serve a Region.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct NewNode {
+    /// Its Region.
+    #[serde(serialize_with = "serialise::region")]
+    pub region: RegionName,
+    /// Its number, such as [`MemberList::next_node_id`].
+    pub node_id: u64,
+    /// The `host:port` of its gRPC services.
+    pub address: String,
+    /// Whether it gets a root key that the Region did not have.
+    pub new_root_key: bool,
+}
+
+/// A replacement that is not carried out yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Plan {
+    /// The new node.
+    #[serde(flatten)]
+    pub node: NewNode,
+    /// The number of the former node.
+    pub replaces: u64,
+    /// Multi-Region keys that are lost wholly or in part; `None` if the cluster's version cannot tell.
+    pub lost_keys: Option<Vec<String>>,
+    /// The Region's single-Region keys; `None` if they are unknown.
+    pub single_region_keys: Option<Vec<String>>,
+    /// How many Regions may be lost meanwhile.
+    pub may_lose: MayLose,
+    #[serde(skip)]
+    former: Member,
+    #[serde(skip)]
+    loss: Option<PlannedLoss>,
+    #[serde(skip)]
+    through: RegionName,
+}
+
+/// A replacement that an earlier call has made. Continue with [`wait`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Repetition {
+    /// The Region.
+    pub region: String,
+    /// The number of its new node, which stays.
+    pub node_id: u64,
+    /// Always `None`. In JSON it tells a repetition from a [`Plan`], which has the former node here.
+    replaces: Option<u64>,
+}
+
+/// A new node that votes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Replacement {
+    /// Its Region.
+    pub region: String,
+    /// Its number.
+    pub node_id: u64,
+    /// Whether it has new keys, which [`crate::trust`] confirms.
+    pub awaits_trust: bool,
+}
+
+/// Returns the replacement that `asked` repeats; `None` if it needs a [`plan`]. `members` are those that
+/// [`members::confirmed`] has returned.
+///
+/// # Errors
+/// Fails when the Region is no member, is being removed, or has another node than the one asked for.
+pub fn repetition(members: &MemberList, region: &RegionName, asked: Asked<'_>) -> Result<Option<Repetition>> {
+    let order = orders::replacement(&members.nodes_of(region), members.serving(region)?.voter, asked);
+    Ok(match order.map_err(|obstacle| members.refusal(obstacle, region))? {
+        Order::Repetition { node_id } => Some(Repetition { region: region.to_string(), node_id, replaces: None }),
+        Order::New { .. } => None,
+    })
+}
+
+/// Plans the replacement of the node that serves a Region by `node`. Changes nothing.
+///
+/// # Errors
+/// Fails when the Region is no member, or the Region that has listed the members does not answer.
+pub async fn plan(client: &Client, members: &MemberList, node: NewNode) -> Result<Plan> {
+    let (former, through) = (members.serving(&node.region)?.clone(), members.answered_by.clone());
+    let loss = copies::loss_of_disk(client, &through, &node.region, node.new_root_key).await?;
+    // A node that was given up after the loss of a majority has no vote left to lose.
+    let change = if former.voter { Change::Replace { lives: former.is_living_voter() } } else { Change::Join };
+    Ok(Plan {
+        node,
+        replaces: former.node_id,
+        lost_keys: loss.as_ref().map(|loss| loss.named(|key| key.lost)),
+        single_region_keys: loss.as_ref().and_then(PlannedLoss::single_region),
+        may_lose: members.voters().through(change),
+        former,
+        loss,
+        through,
+    })
+}
+
+/// Exchanges the nodes in the control log.
+///
+/// # Errors
+/// Fails when other keys than in the plan would be lost by now, or no majority answers.
+pub async fn apply(client: &Client, plan: &Plan) -> Result<()> {
+    let NewNode { region, node_id, address, new_root_key } = plan.node.clone();
+    let witness = plan.former.role == Role::Witness;
+    let request = ReplaceMemberRequest {
+        node_id: plan.replaces,
+        by: Some(AddMemberRequest { region: region.to_string(), node_id, address, witness }),
+        loss_hash: plan.loss.as_ref().map(|loss| loss.hash.clone()).unwrap_or_default(),
+        new_root_key,
+    };
+    client.change(&plan.through, client.members(&plan.through)?.replace_member(request)).await.map(drop)
+}
+
+/// Waits until the vote of the former node does not count any more. A supervisor must not end that node before,
+/// because the others may need its vote.
+///
+/// # Errors
+/// Fails when there is no progress.
+pub async fn wait_for_former(client: &Client, plan: &Plan) -> Result<()> {
+    let Member { region, node_id, reachable, .. } = &plan.former;
+    let mut reader = Reader::new(client, Some(&plan.node.region)).starting_at(&plan.through);
+    let mut progress = Progress::new(Supervision::Automatic);
+    while *reachable && reader.ask().await?.node(*node_id).is_some_and(|member| member.voter) {
+        progress
+            .wait(client, format!("the vote of the former node of {region} (number {node_id}) still counts"))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Waits until the new node votes. `client` should know the node's address, so that it can report how much of a
+/// snapshot the node has received.
+///
+/// # Errors
+/// Fails when the node is removed meanwhile, or when there is no progress.
+pub async fn wait(client: &Client, region: &RegionName, node_id: u64, supervision: Supervision) -> Result<Replacement> {
+    let Member { region, node_id, awaits_trust, .. } =
+        members::until_voter(client, region, node_id, supervision).await?;
+    Ok(Replacement { region, node_id, awaits_trust })
+}
+
+impl Plan {
+    /// Returns the question that an operator answers before [`apply`].
+    pub fn question(&self) -> String {
+        format!("Replace node {} of {}?", self.replaces, self.node.region)
+    }
+
+    /// Returns the plan as labelled lines.
+    pub fn facts(&self) -> Vec<(&'static str, String)> {
+        let Self { former, node, .. } = self;
+        let root_key = if node.new_root_key { "new; the former root.key is not here" } else { "as before" };
+        let mut facts = vec![
+            ("Node now", format!("{} at {}", former.node_id, former.address)),
+            ("Node then", format!("{} at {}", node.node_id, node.address)),
+            ("Root key", root_key.to_owned()),
+        ];
+        let unknown = || vec![("Would be lost", "unknown, the cluster runs an earlier version".to_owned())];
+        facts.extend(self.loss.as_ref().map_or_else(unknown, PlannedLoss::facts));
+        facts
+    }
+}

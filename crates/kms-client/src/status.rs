@@ -1,0 +1,144 @@
+//! The state of every Region, and the verdicts that follow from all of them.
+
+mod backup_folder;
+mod clock_differences;
+mod group;
+mod outlook;
+mod redundancy;
+mod region;
+mod settings;
+
+pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus};
+pub use settings::Differences;
+
+use crate::{Answer, Client, ClientError, Result, serialise};
+use kms_types::RegionName;
+use outlook::Outlook;
+use redundancy::Redundancy;
+use serde::Serialize;
+
+/// One Region's status, or the reason why it did not answer.
+pub type StatusAnswer = Answer<RegionStatus>;
+
+/// The state of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Status {
+    /// The answers, in the order of the cluster file.
+    #[serde(serialize_with = "serialise::answers")]
+    pub regions: Vec<StatusAnswer>,
+    /// How many Regions have answered.
+    pub regions_up: usize,
+    /// Whether a Region leads and a majority takes part in elections.
+    pub control_changes_work: bool,
+    /// How many more Regions may be lost before no majority is left.
+    pub can_lose_before_control_changes_stop: usize,
+    /// How many more Regions may be lost before a multi-Region key has no usable copy; `None` if that is unknown or no
+    /// key counts.
+    pub can_lose_before_cryptography_stops: Option<u64>,
+    /// Multi-Region keys with material of which no Region has a usable copy; `None` if that is unknown.
+    pub keys_without_usable_copy: Option<u64>,
+    /// Multi-Region keys with material that only silent Regions can have; `None` if that is unknown.
+    pub keys_with_unknown_copies: Option<u64>,
+    /// Regions that the leader does not reach.
+    pub cut_off_regions: Vec<String>,
+    /// Regions that answer and do not belong to the leader's group.
+    pub regions_in_other_groups: Vec<String>,
+    /// Settings that should be the same everywhere and are not.
+    pub differing_settings: Differences,
+    /// Regions that take no part in elections yet.
+    pub joining_regions: Vec<String>,
+    /// Sentences for operators: the verdict on control changes, those on cryptography, and then what needs attention.
+    pub outlook: Vec<String>,
+    /// Further sentences, about backup folders and settings.
+    #[serde(skip)]
+    pub notes: Vec<String>,
+    /// The Region that leads the control log.
+    #[serde(skip)]
+    pub leader: Option<String>,
+    /// The first reason why the cluster is not healthy; `None` if it is.
+    #[serde(skip)]
+    pub problem: Option<String>,
+}
+
+/// Reads the state of the cluster. Regions that do not answer are part of the result.
+///
+/// # Errors
+/// Fails for an address that cannot be dialled.
+pub async fn read(client: &Client) -> Result<Status> {
+    let answers = client.statuses().await?;
+    let redundancy = Redundancy::ask(client, &answers).await;
+    Ok(Status::of(answers, redundancy))
+}
+
+impl Status {
+    fn of(answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
+        let outlook = Outlook::of(&answers, redundancy);
+        let (group, counted) = (&outlook.group, outlook.redundancy.0.as_ref().ok());
+        Self {
+            regions_up: outlook.answering,
+            control_changes_work: group.leader.is_some() && group.spare().is_some(),
+            can_lose_before_control_changes_stop: group.spare().unwrap_or(0),
+            can_lose_before_cryptography_stops: outlook.redundancy.spare(),
+            keys_without_usable_copy: counted.map(|counted| counted.without_copy_count),
+            keys_with_unknown_copies: counted.map(|counted| counted.unknown_count),
+            cut_off_regions: group.cut_off.clone(),
+            regions_in_other_groups: group.strangers.clone(),
+            differing_settings: settings::differences(&answers),
+            joining_regions: outlook.joining.clone(),
+            outlook: outlook.sentences(),
+            notes: [backup_folder::sentences(&answers), settings::sentences(&answers)].concat(),
+            leader: group.leader.clone(),
+            problem: silence(&answers).or_else(|| outlook.problem()).or_else(|| backup_folder::problem(&answers)),
+            regions: answers,
+        }
+    }
+}
+
+/// Returns the Regions that have answered.
+pub(crate) fn answered(answers: &[StatusAnswer]) -> impl Iterator<Item = (&RegionName, &RegionStatus)> {
+    answers.iter().filter_map(|(region, answer)| Some((region, answer.as_ref().ok()?)))
+}
+
+/// Returns the answers if at least one Region gave one, and otherwise the most useful error.
+pub(crate) fn any_answered(answers: Vec<StatusAnswer>) -> Result<Vec<StatusAnswer>> {
+    if answered(&answers).next().is_some() {
+        return Ok(answers);
+    }
+    Err(most_telling(answers).unwrap_or_else(|| ClientError::unavailable("the cluster has no Region")))
+}
+
+/// Returns the most useful of the reasons why Regions did not answer.
+pub(crate) fn most_telling(answers: Vec<StatusAnswer>) -> Option<ClientError> {
+    answers.into_iter().filter_map(|(_, answer)| answer.err()).reduce(ClientError::or_more_telling)
+}
+
+/// Names the Regions that gave no status; `None` if all did.
+fn silence(answers: &[StatusAnswer]) -> Option<String> {
+    let kinds =
+        [(false, "these Regions do not answer"), (true, "these Regions run, but a certificate is not accepted")];
+    let sentences = kinds.into_iter().filter_map(|(is_handshake, text)| {
+        let failed = answers.iter().filter(|(_, it)| it.as_ref().is_err_and(|it| it.is_handshake() == is_handshake));
+        let regions: Vec<&str> = failed.map(|(region, _)| region.as_str()).collect();
+        (!regions.is_empty()).then(|| format!("{text}: {}", regions.join(", ")))
+    });
+    sentences.reduce(|first, second| format!("{first}; {second}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_silent_region_is_serialised_with_its_error_and_is_the_first_problem() {
+        let [us, eu] = ["us-east-1", "eu-west-1"].map(|name| RegionName::parse(name).unwrap());
+        let living = RegionStatus { region: us.to_string(), ..RegionStatus::default() };
+        let answers = vec![(us, Ok(living)), (eu.clone(), Err(ClientError::silence(&eu)))];
+        let status = Status::of(answers, Redundancy(Ok(Default::default())));
+        assert_eq!(status.problem.as_deref(), Some("these Regions do not answer: eu-west-1"));
+        let regions = &serde_json::to_value(&status).unwrap()["regions"];
+        assert_eq!((&regions[0]["region"], &regions[0]["reachable"]), (&json!("us-east-1"), &json!(true)));
+        let error = "Region eu-west-1 did not answer in time";
+        assert_eq!(regions[1], json!({ "region": "eu-west-1", "reachable": false, "error": error }));
+    }
+}

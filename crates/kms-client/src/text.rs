@@ -1,0 +1,42 @@
+//! Times and lists, as plans and verdicts write them.
+
+/// Most keys of one kind that a text names. JSON has all.
+const NAMED_MAX: usize = 10;
+
+/// Formats milliseconds since 1970 as a time in UTC, to the second.
+pub fn time(millis: u64) -> String {
+    let instant = i64::try_from(millis).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
+    instant.map_or_else(|| "-".to_owned(), |instant| instant.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
+}
+
+/// Formats a number of keys and the first of them.
+pub(crate) fn list(keys: &[String]) -> String {
+    list_of(keys.len() as u64, keys)
+}
+
+/// Formats a number of keys, of which `first` are known by name.
+pub(crate) fn list_of(count: u64, first: &[String]) -> String {
+    let named = first.get(..NAMED_MAX).unwrap_or(first);
+    match count.saturating_sub(named.len() as u64) {
+        0 if count == 0 => "none".to_owned(),
+        0 => format!("{count}: {}", named.join(", ")),
+        more => format!("{count}: {} and {more} more", named.join(", ")),
+    }
+}
+
+/// Returns `None` for an empty text, which is how Regions report an absent one.
+pub(crate) fn non_empty(text: String) -> Option<String> {
+    (!text.is_empty()).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_lists_are_cut() {
+        let keys: Vec<String> = (0..12).map(|n| n.to_string()).collect();
+        assert_eq!(list(&keys), "12: 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 and 2 more");
+        assert_eq!((list(&[]), list(&keys[..1])), ("none".to_owned(), "1: 0".to_owned()));
+    }
+}
