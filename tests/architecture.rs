@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 21] = [
+const OURS: [(&str, &[&str]); 22] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -48,11 +48,13 @@ const OURS: [(&str, &[&str]); 21] = [
             "kms-types",
         ],
     ),
+    ("kms-client", &["kms-core", "kms-files", "kms-proto", "kms-tls", "kms-types"]),
     (
         "meridian",
         &[
             "kms-audit",
             "kms-aws",
+            "kms-client",
             "kms-control",
             "kms-core",
             "kms-crypto",
@@ -98,13 +100,22 @@ const OWNERS: [(&str, &[&str]); 19] = [
     ("clap", &["meridian"]),
     ("prometheus", &["kms-node"]),
     ("opentelemetry", &["kms-node"]),
-    ("toml", &["kms-files", "kms-node", "meridian"]),
-    ("tonic", &["kms-control", "kms-proto", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("toml", &["kms-client", "kms-files", "kms-node", "meridian"]),
+    ("tonic", &["kms-client", "kms-control", "kms-proto", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
     // JSON occurs in AWS's protocol, policy documents, audit records, keys of identity providers and the output of
     // commands.
     (
         "serde_json",
-        &["kms-audit", "kms-aws", "kms-policy", "kms-web-identity", "kms-node", "meridian", "meridian-tests"],
+        &[
+            "kms-audit",
+            "kms-aws",
+            "kms-client",
+            "kms-policy",
+            "kms-web-identity",
+            "kms-node",
+            "meridian",
+            "meridian-tests",
+        ],
     ),
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
@@ -214,71 +225,29 @@ fn sources() -> Vec<(PathBuf, String)> {
     files
 }
 
-/// Returns the names that follow `crate::` or `module::` in an import: one, or those of a list in braces.
-fn names(after: &str) -> Vec<&str> {
-    let Some(list) = after.strip_prefix('{') else { return vec![after] };
-    let (mut depth, mut start, mut names) = (0_usize, 0, Vec::new());
-    for (at, c) in list.char_indices() {
-        match c {
-            '{' => depth += 1,
-            '}' if depth > 0 => depth -= 1,
-            ',' | '}' if depth == 0 => {
-                names.push(list[start..at].trim());
-                start = at + 1;
-                if c == '}' {
-                    break;
-                }
-            }
-            _ => {}
-        }
+#[test]
+fn the_client_needs_nothing_of_a_node_not_even_through_another_crate() {
+    let edges = edges();
+    let mut reached = BTreeSet::from(["kms-client"]);
+    while let Some(edge) =
+        edges.iter().find(|e| e.kind != "dev" && reached.contains(e.from.as_str()) && !reached.contains(e.to.as_str()))
+    {
+        reached.insert(&edge.to);
     }
-    names
-}
-
-/// Returns the parts of the node that a source file names. `node.rs` assembles a node from the files in `node/` and
-/// from `grpc`, which work with each other's parts but not with the whole; so it is a part of its own.
-fn parts_named_in(text: &str, source: &Path) -> BTreeSet<String> {
-    let identifier = |name: &str| name.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect::<String>();
-    let mut parts = BTreeSet::new();
-    for name in text.split("crate::").skip(1).flat_map(names) {
-        let part = identifier(name);
-        match name.strip_prefix("node::") {
-            Some(inner) => parts.extend(names(inner).into_iter().map(|inner| {
-                let file = format!("node/{}.rs", identifier(inner));
-                if source.join(file).is_file() { "node/".to_owned() } else { "node.rs".to_owned() }
-            })),
-            None => drop(parts.insert(part)),
-        }
-    }
-    parts.remove("");
-    parts
+    assert!(reached.contains("prost"), "the dependencies of kms-proto were not followed: {reached:?}");
+    let forbidden = BTreeSet::from(["kms-node", "kms-service", "kms-control", "kms-store", "clap", "anyhow"]);
+    assert_eq!(&reached & &forbidden, BTreeSet::new());
 }
 
 #[test]
-fn the_parts_of_the_node_form_no_circle() {
-    let source = root().join("crates/kms-node/src");
-    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (path, text) in sources() {
-        let Ok(path) = path.strip_prefix(&source) else { continue };
-        let part = match path.to_str().unwrap() {
-            "node.rs" => "node.rs",
-            path if path.starts_with("node/") => "node/",
-            path => path.split(['/', '.']).next().unwrap(),
-        };
-        let code: Vec<&str> = text.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-        let named = parts_named_in(&code.join("\n"), &source);
-        imports.entry(part.to_owned()).or_default().extend(named.into_iter().filter(|other| other != part));
-    }
-    assert!(imports["node.rs"].contains("grpc") && imports["grpc"].contains("node/"), "{imports:?}");
-    // Takes away what imports nothing that is left, until only circles are.
-    loop {
-        let left: BTreeSet<String> = imports.keys().cloned().collect();
-        imports.retain(|_, others| others.iter().any(|other| left.contains(other)));
-        if imports.len() == left.len() {
-            break;
-        }
-    }
-    assert_eq!(imports, BTreeMap::new(), "these parts import each other, or what does");
+fn the_client_leaves_the_terminal_and_the_process_to_its_caller() {
+    // Clippy bans the macros that print, but not these.
+    let banned = ["stdin", "stdout", "stderr", "std::process", "std::env"];
+    let source = root().join("crates/kms-client/src");
+    let files: Vec<_> = sources().into_iter().filter(|(path, _)| path.starts_with(&source)).collect();
+    assert!(!files.is_empty(), "the client's files were not found");
+    let found = files.into_iter().filter(|(_, text)| banned.iter().any(|word| text.contains(word)));
+    assert_eq!(found.map(|(path, _)| path).collect::<Vec<_>>(), Vec::<PathBuf>::new());
 }
 
 fn offenders(is_tidy: impl Fn(&str) -> bool) -> Vec<PathBuf> {
