@@ -87,9 +87,8 @@ def each_recipe_works_as_printed_while_a_region_is_frozen() -> None:
             sealed = encrypt(key_id, PLAIN)
             between = time.monotonic()
             equal(decrypt(key_id, sealed), PLAIN)
-            print(
-                f"   {recipe}: encrypts after {between - started:.2f} s, decrypts after {time.monotonic() - between:.2f} s"
-            )
+            ended = time.monotonic()
+        print(f"   {recipe}: encrypts after {between - started:.2f} s, decrypts after {ended - between:.2f} s")
 
 
 @claim

@@ -10,7 +10,7 @@ import sys
 
 from . import bases, sources
 
-PARTS = ["image", "compose", "chart"]
+PARTS = ["image", "compose", "chart", "debian"]
 
 
 def main(parts: list[str]) -> int:

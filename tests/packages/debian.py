@@ -1,0 +1,341 @@
+"""Installs the Debian package on machines with systemd and follows the pages: `python -m packages.debian PROGRAM`.
+
+Every `bash` block of the pages runs as printed, on the machine that its first line names. This file adds only what the
+pages say in prose, the faults that the runbooks start from, and checks. Each claim continues with the cluster that the
+one before has left.
+"""
+
+import os
+import re
+import sys
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness.checks import about, claim, equal, eventually, holds, run
+from harness.regions import AP, EU, US
+
+from .machines import CONFIRM, Machines, Reactions
+from .tools import ROOT, call
+
+PAGES = ("install.md", "operations.md", "security.md")
+ADMIN = "admin"
+SA = "sa-east-1"
+CLUSTER = "--cluster prod/cluster.toml"
+# The first line of a block, with whether it is for the Regions' machines, and the user.
+PLACES = {
+    "# On the administrator's machine, as root": (False, "root"),
+    "# On each Region's machine, as root": (True, "root"),
+}
+# The blocks that do not run, by heading and position below it.
+NOT_RUN = {
+    ("1. Build the package", 0): "the caller supplies the binary; `build_package` runs the second line outside",
+}
+# Version of the package that is installed first. It has the same binary, and sorts before every release.
+FORMER_VERSION = "0~former"
+
+hosts = {US: "kms-use1", EU: "kms-euw1", AP: "kms-apse1"}
+done: set[tuple[str, int]] = set()
+
+
+@dataclass(frozen=True)
+class Secret:
+    """A ciphertext of `PLAIN`, as base64, and its key."""
+
+    key: str
+    blob: str
+
+
+PLAIN = "YXR0YWNrIGF0IGRhd24="
+# By the Region whose single-Region key has encrypted.
+secrets: dict[str, Secret] = {}
+
+
+def read_blocks() -> dict[tuple[str, int], str]:
+    """Returns the `bash` blocks of the pages, by their heading and their position below it."""
+    found: dict[tuple[str, int], str] = {}
+    for page in PAGES:
+        text, heading = (ROOT / "docs" / page).read_text(), ""
+        for match in re.finditer(r"^#+ ([^\n]+)$|^ *```(\w*)\n(.*?)^ *```$", text, re.MULTILINE | re.DOTALL):
+            heading = match[1] or heading
+            if match[2] == "bash":
+                found[heading, sum(known == heading for known, _ in found)] = match[3]
+    return found
+
+
+BLOCKS = read_blocks()
+
+
+def follow(heading: str, *positions: int, regions: Sequence[str] = (), reactions: Reactions = CONFIRM) -> str:
+    """Runs the blocks below a heading, or some of them, and returns their output. `regions` narrows "each Region"."""
+    positions = positions or [position for known, position in BLOCKS if known == heading]
+    holds(positions, f"no page has a block below {heading}")
+    output = ""
+    for position in positions:
+        block = BLOCKS[heading, position]
+        first = block.splitlines()[0]
+        is_for_regions, user = PLACES[first] if first.startswith("#") else (False, ADMIN)
+        for host in [hosts[region] for region in regions or hosts] if is_for_regions else [ADMIN]:
+            with about(f"block {position} of {heading!r}"):
+                output += machines.run(host, block, user, reactions) + "\n"
+        done.add((heading, position))
+    return output
+
+
+def admin(script: str) -> str:
+    return machines.run(ADMIN, script, ADMIN)
+
+
+def kms(region: str, arguments: str) -> str:
+    """Calls a Region at its present machine, as the first administrator."""
+    options = f"--profile {US} --region {region} --endpoint-url https://{hosts[region]}.example.net:8710 --output text"
+    return admin(f"AWS_CONFIG_FILE=prod/aws.config aws kms {arguments} {options}")
+
+
+def encrypt(region: str, key: str | None = None) -> Secret:
+    key = key or kms(region, "create-key --query KeyMetadata.KeyId")
+    plaintext = f"fileb://plain.bin --key-id {key} --query CiphertextBlob"
+    admin(f"base64 -d <<<{PLAIN} >plain.bin")
+    return Secret(key, kms(region, f"encrypt --plaintext {plaintext}"))
+
+
+def decrypts(region: str, secret: Secret) -> None:
+    admin(f"base64 -d <<<{secret.blob} >secret.bin")
+    equal(kms(region, "decrypt --ciphertext-blob fileb://secret.bin --query Plaintext"), PLAIN, region)
+
+
+def healthy() -> None:
+    admin(f"until meridian status {CLUSTER}; do sleep 1; done")
+
+
+def main_pid(region: str) -> str:
+    return machines.run(hosts[region], "systemctl show --property MainPID --value meridian-node")
+
+
+@contextmanager
+def from_offline_storage(file: str) -> Iterator[None]:
+    admin(f"cp /media/offline/{file} {file}")
+    yield
+    admin(f"mv {file} /media/offline/{file}")
+
+
+def build_package(version: str | None) -> None:
+    """Builds the package, and gives it to the administrator."""
+    environment = {**os.environ, "DEB_VERSION": version or ""}
+    with tempfile.TemporaryDirectory() as directory:
+        package = Path(directory) / "meridian.deb"
+        call(ROOT / "deploy/debian/build", BINARY, package, env=environment)
+        machines.put(ADMIN, package, "meridian.deb")
+
+
+@claim
+def the_installation_page_gives_three_regions() -> None:
+    machines.create(ADMIN, *hosts.values())
+    build_package(FORMER_VERSION)
+    follow("1. Build the package", 1)
+    follow("2. Make the cluster")
+    follow("3. Install each machine")
+    for host in hosts.values():
+        machines.run(host, "systemctl is-active meridian-node")
+    follow("4. Use it")
+    follow("5. Take the secrets offline")
+    secrets.update({region: encrypt(region) for region in hosts})
+    for region, host in hosts.items():
+        equal(machines.run(host, f"ps -o user= -p {main_pid(region)}"), "meridian")
+        holds(not machines.succeeds(host, "runuser -u meridian -- cat /etc/meridian/root.key"), "root.key is root's")
+    complete = "source /usr/share/bash-completion/bash_completion; __load_completion meridian; complete -p meridian"
+    holds("_meridian" in admin(f"set +e; {complete}"), "bash finds the completions")
+
+
+@claim
+def renewed_certificates_are_used_without_a_restart() -> None:
+    def served() -> str:
+        fetch = f"ssl.get_server_certificate(('{hosts[EU]}.example.net', 8710))"
+        return admin(f'python3 -c "import ssl; print({fetch})"')
+
+    former, process = served(), main_pid(EU)
+    with from_offline_storage("prod/ca/ca-key.pem"):
+        follow("Renew certificates")
+    eventually("the node has the new certificate", lambda: served() != former)
+    equal(main_pid(EU), process)
+    healthy()
+
+
+@claim
+def the_advice_of_a_drill_keeps_the_node_down_until_it_asks_for_it() -> None:
+    def cut_off(advice: re.Match[str]) -> None:
+        machines.run(hosts[US], advice[1])
+        # Longer than RestartSec of the unit.
+        time.sleep(4)
+        equal(main_pid(US), "0", "the process of the killed node")
+
+    def bring_back(advice: re.Match[str]) -> None:
+        machines.run(hosts[US], advice[1])
+
+    heading = "On a cluster of several machines"
+    with from_offline_storage("prod/ca/ca-key.pem"):
+        follow(heading, 0)
+    reactions = {**CONFIRM, r"kill its node \((.*?)\)": cut_off, r"start its node \((.*?)\)": bring_back}
+    follow(heading, 1, reactions=reactions)
+    equal(
+        kms(US, "describe-key --key-id alias/drills --query KeyMetadata.MultiRegionConfiguration.PrimaryKey.Region"), EU
+    )
+    secrets["all"] = encrypt(US, "alias/drills")
+
+
+@claim
+def a_region_without_a_majority_extends_its_lease() -> None:
+    for region in (US, AP):
+        machines.run(hosts[region], "systemctl stop meridian-node")
+    holds("accepts users and roles until" in follow("A long outage of the other Regions"), "the lease is extended")
+    for region in (US, AP):
+        machines.run(hosts[region], "systemctl start meridian-node")
+    healthy()
+
+
+@claim
+def a_moved_data_directory_holds_its_dates_until_the_operator_decides() -> None:
+    key = kms(EU, "create-key --query KeyMetadata.KeyId")
+    kms(EU, f"schedule-key-deletion --key-id {key}")
+    move = "cd /var/lib; cp -a meridian copy; rm -r meridian; mv copy meridian"
+    machines.run(hosts[EU], f"systemctl stop meridian-node; {move}; systemctl start meridian-node")
+    healthy()
+    eventually("the date is held", lambda: key in admin(f"meridian region held-dates {EU} {CLUSTER}"))
+    holds("has applied these dates" in follow("A Region starts from a copy of its data directory"), "they are applied")
+
+
+@claim
+def a_lost_disk_is_restored_from_the_backup_folder() -> None:
+    machines.run(hosts[EU], "systemctl stop meridian-node; rm -r /var/lib/meridian; systemctl start meridian-node")
+    healthy()
+    holds(secrets[EU].key not in kms(EU, "list-keys"), "the single-Region key is lost")
+    with from_offline_storage("backup-keys/identity.key"):
+        follow("Keep a backup folder")
+    decrypts(EU, secrets[EU])
+
+
+@claim
+def the_timer_backs_up_every_region() -> None:
+    follow("Back up every day")
+    for region in hosts:
+        equal(machines.run(ADMIN, f"systemctl is-active meridian-backup@{region}.timer"), "active")
+        newest = f"$(ls /var/lib/meridian-backup/{region}-*.backup | tail -1)"
+        machines.run(ADMIN, f"install -o admin -m 0600 {newest} {region}.backup")
+
+
+@claim
+def a_new_authority_ends_the_former_operator_certificate() -> None:
+    admin("mkdir stolen; cp -r prod/{cluster.toml,operator.pem,operator-key.pem,ca} stolen")
+    follow("Replace the authority")
+    admin("mv prod/ca/ca-key.pem /media/offline/prod/ca")
+    healthy()
+    decrypts(AP, secrets[AP])
+    # The thief trusts the new authority, so only the nodes can refuse.
+    admin("cat prod/ca/ca.pem >>stolen/ca/ca.pem")
+    holds(
+        not machines.succeeds(ADMIN, "meridian region list --cluster stolen/cluster.toml --timeout 3s"), "it is refused"
+    )
+    holds("BackUpRegion" in follow("Review the cluster"), "the review shows the backups")
+
+
+@claim
+def a_lost_cluster_is_restored_on_new_machines() -> None:
+    machines.destroy(*hosts.values())
+    machines.create(*hosts.values())
+    admin("mv prod prod.lost; rm -r /media/offline/prod")
+    follow("2. Make the cluster", 1)
+    follow("3. Install each machine")
+    healthy()
+    with from_offline_storage("backup-keys/identity.key"):
+        follow("Restore a cluster that was lost as a whole")
+    for region in hosts:
+        decrypts(region, secrets[region])
+        decrypts(region, secrets["all"])
+    holds("user/drills" in admin(f"meridian identity user list {CLUSTER}"), "the user is restored")
+
+
+@claim
+def a_region_joins_on_a_machine_without_the_package() -> None:
+    hosts[SA] = "kms-sae1"
+    machines.create(hosts[SA])
+    follow("Add a Region", 0)
+    admin(f"scp /usr/bin/meridian {hosts[SA]}.example.net:meridian/")
+    follow("Without the package", 0, regions=[SA])
+    follow("3. Install each machine", 2, 3, regions=[SA])
+    holds("votes and can hold keys" in follow("Add a Region", 1), "the Region has joined")
+    secrets[SA] = encrypt(SA)
+
+
+@claim
+def a_region_moves_to_another_machine() -> None:
+    machines.destroy(hosts[EU])
+    hosts[EU] = "kms-euw1b"
+    machines.create(hosts[EU])
+    follow("Replace a node", 0)
+    follow("3. Install each machine", 1, 2, 3, regions=[EU])
+    follow("Replace a node", 1)
+    healthy()
+    decrypts(EU, secrets["all"])
+    secrets[EU] = encrypt(EU)
+
+
+def checksums(region: str, directories: str) -> str:
+    return machines.run(hosts[region], f"find {directories} -type f -printf '%u %m ' -exec sha256sum {{}} ';' | sort")
+
+
+@claim
+def an_upgrade_keeps_data_and_configuration_and_restarts_nothing() -> None:
+    build_package(None)
+    follow("1. Build the package", 1)
+    admin("".join(f"scp meridian.deb {host}.example.net:\n" for host in hosts.values()))
+    process = main_pid(US)
+    machines.run(hosts[US], "dpkg --install meridian.deb")
+    equal(main_pid(US), process, "the node's process after dpkg alone")
+    heading = "1. Replace the program in each Region"
+    for region, host in hosts.items():
+        configuration = checksums(region, "/etc/meridian")
+        follow(heading, regions=[region])
+        equal(checksums(region, "/etc/meridian"), configuration, region)
+        version = machines.run(host, "dpkg-query --show --showformat '${Version}' meridian")
+        equal(version, admin("meridian --version").split()[1])
+        decrypts(region, secrets[region])
+    follow("Without the package", 1, regions=[SA])
+    unit = machines.run(
+        hosts[SA], "systemctl is-enabled -q meridian-node; systemctl show -P FragmentPath meridian-node"
+    )
+    holds(unit.endswith("/lib/systemd/system/meridian-node.service"), unit)
+    follow("2. Return, if something is wrong", regions=[AP])
+    healthy()
+    follow(heading, regions=[AP])
+    follow("3. Finish")
+
+
+@claim
+def a_purge_deletes_no_keys() -> None:
+    host, kept = hosts[AP], "/etc/meridian /var/lib/meridian /var/backups/meridian"
+    configuration = checksums(AP, "/etc/meridian")
+    machines.run(host, "dpkg --remove meridian")
+    holds(not machines.succeeds(host, "pgrep -x meridian"), "the node has stopped")
+    files = checksums(AP, kept)
+    follow("Upgrade or remove the package", regions=[AP])
+    equal([checksums(AP, kept), checksums(AP, "/etc/meridian")], [files, configuration])
+    equal(machines.run(host, "find /usr/bin /lib/systemd /etc/systemd -name 'meridian' -o -name 'meridian-*'"), "")
+    machines.run(host, "dpkg --install meridian.deb; systemctl enable --now meridian-node")
+    healthy()
+    decrypts(AP, secrets[AP])
+    machines.run(ADMIN, "dpkg --purge meridian; ls /var/lib/meridian-backup/*.backup /etc/meridian-backup/cluster.toml")
+    holds(not machines.succeeds(ADMIN, f"systemctl is-active meridian-backup@{US}.timer"), "the timer has stopped")
+
+
+@claim
+def every_block_has_run_or_has_a_reason() -> None:
+    equal(sorted(BLOCKS.keys() - done), sorted(NOT_RUN), "the blocks that did not run")
+
+
+if __name__ == "__main__":
+    BINARY = sys.argv[1]
+    with Machines() as machines:
+        sys.exit(run(f"the Debian package, {BINARY}"))
