@@ -120,7 +120,7 @@ if __name__ == "__main__":
     try:
         code = run("Compose")
         if code:
-            print(attempt(*COMPOSE, "logs", "--tail=15", env=environment).stdout)
+            print(attempt(*COMPOSE, "logs", "--tail=5", env=environment).stdout)
     finally:
         attempt(*COMPOSE, "--profile=*", "down", "--volumes", "--timeout=1", "--rmi=local", env=environment)
     sys.exit(code)
