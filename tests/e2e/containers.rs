@@ -97,6 +97,22 @@ async fn health_distinguishes_a_ready_node_a_waiting_one_and_none() {
     eventually("the node is ready", || async { (run_in(&environment, &["health"]).code == 0).then_some(()) }).await;
 }
 
+#[tokio::test]
+async fn a_region_reports_the_version_and_commit_of_its_program() {
+    let printed = run(&["--version"]).done().stdout;
+    let version = printed.trim_end().strip_prefix("meridian ").unwrap();
+    // Sources without Git's files have no commit.
+    let commit = version.split_once(" (").map(|(_, commit)| commit.trim_end_matches(')'));
+    assert!(commit.is_some() || !Path::new(env!("CARGO_MANIFEST_DIR")).join("../.git").exists(), "{version}");
+    let cluster = Installed::start(&[US], &[]).await;
+    for command in [&["status"][..], &["upgrade", "status"]] {
+        let table = cluster.cli(command).await.done().stdout;
+        assert!(table.contains(version), "{table}");
+        let json = cluster.cli(&[command, &["--output", "json"]].concat()).await.json();
+        assert_eq!(json["regions"][0]["commit"].as_str(), commit, "{json}");
+    }
+}
+
 #[test]
 fn init_writes_for_containers_with_backups_and_profiles() {
     let work = tempfile::tempdir().unwrap();

@@ -52,6 +52,8 @@ pub struct RegionVersion {
     pub region: String,
     /// The version of its program.
     pub version: String,
+    /// The commit from which its program was built, if it reports one.
+    pub commit: Option<String>,
     /// The highest level that this version reads.
     pub readable_level: Option<u32>,
     /// The level that the Region has applied.
@@ -119,7 +121,13 @@ impl Plan {
             // A Region of the first release does not report it, but the others know it.
             let reported = members.iter().filter(|it| it.region == status.region).find_map(|it| it.readable_level);
             let (readable_level, level) = (status.readable_format_level.or(reported), status.format_level);
-            RegionVersion { region: region.to_string(), version: status.version, readable_level, level }
+            RegionVersion {
+                region: region.to_string(),
+                version: status.version,
+                commit: status.commit,
+                readable_level,
+                level,
+            }
         };
         let regions = answers.into_iter().map(|(region, it)| (region.clone(), it.map(|it| version(&region, it))));
         let finished = next_levels.is_empty();

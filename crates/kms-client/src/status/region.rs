@@ -105,6 +105,8 @@ pub struct RegionStatus {
     pub audit: AuditStatus,
     /// The version of its program.
     pub version: String,
+    /// The commit from which its program was built, if it reports one.
+    pub commit: Option<String>,
     /// Time since its start.
     pub uptime_ms: u64,
 }
@@ -235,6 +237,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             readable_format_level: status.readable_format_level,
             audit,
             version: status.version,
+            commit: non_empty(status.commit),
             uptime_ms: status.uptime_ms,
         }
     }

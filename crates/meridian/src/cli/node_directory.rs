@@ -19,7 +19,7 @@ pub(super) const NODE_TOML: &str = "node.toml";
 /// Data directory of a node with systemd.
 pub(super) const SYSTEMD_DATA_DIR: &str = systemd::DATA_DIR;
 /// Data directory of a node in a container. It is below its volume, whose top directory may belong to root.
-const CONTAINER_DATA_DIR: &str = "/var/lib/meridian/data";
+pub(super) const CONTAINER_DATA_DIR: &str = "/var/lib/meridian/data";
 /// The settings of a node without options.
 pub(super) const DEFAULTS: NodeSettings = NodeSettings {
     api_port: 8710,

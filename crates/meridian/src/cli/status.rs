@@ -88,6 +88,7 @@ fn print_table(answers: &[StatusAnswer]) {
                 format!("{reached} of {others}"),
                 audit(status),
                 uptime(status.uptime_ms),
+                version(&status.version, status.commit.as_deref()),
             ]
         }
         Err(_) => {
@@ -110,6 +111,7 @@ fn print_table(answers: &[StatusAnswer]) {
         "REACHES",
         "AUDIT",
         "UPTIME",
+        "VERSION",
     ];
     output::line(output::table(&header, rows));
     for (_, answer) in answers {
@@ -117,6 +119,11 @@ fn print_table(answers: &[StatusAnswer]) {
             output::note(failure);
         }
     }
+}
+
+/// Formats a version as `meridian --version` does.
+pub(super) fn version(number: &str, commit: Option<&str>) -> String {
+    commit.map_or_else(|| number.to_owned(), |commit| format!("{number} ({commit})"))
 }
 
 fn or_dash(text: &str) -> String {

@@ -2,6 +2,7 @@
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
+use super::status::version;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
 use kms_client::Client;
@@ -87,7 +88,12 @@ async fn finish(client: &Client, without: &[RegionName], yes: bool, format: Form
 fn text(plan: &Plan) -> String {
     let level = |level: Option<u32>| level.map_or_else(|| "-".to_owned(), |level| level.to_string());
     let rows = plan.regions.iter().map(|(region, answer)| match answer {
-        Ok(it) => vec![region.to_string(), it.version.clone(), level(it.readable_level), level(it.level)],
+        Ok(it) => vec![
+            region.to_string(),
+            version(&it.version, it.commit.as_deref()),
+            level(it.readable_level),
+            level(it.level),
+        ],
         Err(_) => [region.as_str(), "unreachable", "-", "-"].map(str::to_owned).to_vec(),
     });
     let table = output::table(&["REGION", "VERSION", "READS LEVEL", "LEVEL IN FORCE"], rows);

@@ -117,8 +117,8 @@ impl Directory {
         }
         set_endpoint(&self.cluster_file, &self.node.region, Some(&self.node.address))?;
         self.node_file.write(Some(&self.peers))?;
-        let systemd = self.node_file.is_for_systemd();
-        let installation = NodeSettings { systemd, ..DEFAULTS }.installation();
+        let (systemd, containers) = (self.node_file.is_for_systemd(), self.node_file.is_for_containers());
+        let installation = NodeSettings { systemd, containers, ..DEFAULTS }.installation();
         output::note(format_args!("Copy {} to {}.{installation}", self.path.display(), self.host));
         let copies = self.node_file.copied_files().join(" ");
         if !copies.is_empty() {

@@ -1,7 +1,7 @@
 //! The `node.toml` of a new node: what the Region's former file had, the cluster's settings, and the command's options.
 
 use super::inherited::Inherited;
-use crate::cli::node_directory::{NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
+use crate::cli::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
 use crate::exit::Failure;
 use anyhow::Context as _;
 use clap::Args;
@@ -26,7 +26,7 @@ pub(super) struct NodeOptions {
     /// Port of the gRPC services [default: as before, or 8720].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(super) grpc_port: Option<u16>,
-    /// Port of metrics and health, on loopback [default: as before, or 8730].
+    /// Port of metrics and health [default: as before, or 8730].
     #[arg(long, value_name = "PORT")]
     ops_port: Option<u16>,
     /// One-way latency between Regions in milliseconds; election timeouts are multiples of it [default: the cluster's
@@ -36,6 +36,9 @@ pub(super) struct NodeOptions {
     /// Write for a machine with systemd: a unit beside node.toml, data in /var/lib/meridian, the root key as a credential.
     #[arg(long)]
     systemd: bool,
+    /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
+    #[arg(long, conflicts_with = "systemd")]
+    containers: bool,
 }
 
 impl NodeOptions {
@@ -99,6 +102,11 @@ impl NodeFile {
         self.text("root_key.credential").is_some() || self.text("data_dir") == Some(SYSTEMD_DATA_DIR)
     }
 
+    /// Returns whether the node runs in the container image.
+    pub(super) fn is_for_containers(&self) -> bool {
+        self.text("data_dir") == Some(CONTAINER_DATA_DIR)
+    }
+
     /// Returns the backup folder.
     pub(super) fn backup_directory(&self) -> Option<&str> {
         self.text("backup.directory")
@@ -155,6 +163,12 @@ impl NodeFile {
         let times = ["raft.heartbeat_ms", "raft.election_timeout_min_ms", "raft.election_timeout_max_ms"];
         for (key, millis) in times.into_iter().zip(options.latency.into_iter().flat_map(raft_timing_ms)) {
             self.set(key, i64::try_from(millis).ok().map(Value::from));
+        }
+        if options.containers {
+            self.set("data_dir", Some(CONTAINER_DATA_DIR.into()));
+            if let Some((grpc, ops)) = self.address("grpc.listen").zip(self.address("ops.listen")) {
+                self.set("ops.listen", Some(SocketAddr::new(grpc.ip(), ops.port()).to_string().into()));
+            }
         }
         if options.systemd && !self.is_for_systemd() {
             self.set("data_dir", Some(SYSTEMD_DATA_DIR.into()));
@@ -310,6 +324,13 @@ mod tests {
         replaced.put(roots());
         assert_eq!(added.get("attestation.roots"), Some(&vec!["attestation-roots-1.pem"].into()));
         assert_eq!((added.copied_files(), replaced.copied_files()), (vec!["attestation-roots-1.pem"], vec![]));
+    }
+
+    #[test]
+    fn a_container_has_its_data_in_a_volume_and_its_health_on_every_address() {
+        let mut new = file("data_dir = 'data'\ngrpc.listen = '[::]:1'\nops.listen = '127.0.0.1:2'\n");
+        new.apply(NodeOptions { containers: true, ..NodeOptions::default() });
+        assert_eq!((new.is_for_containers(), new.text("ops.listen")), (true, Some("[::]:2")));
     }
 
     #[test]
