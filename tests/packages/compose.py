@@ -17,7 +17,7 @@ from harness.regions import AP, EU, US
 from harness.tour import follow_tour
 
 from . import bases
-from .sources import BUILD_SECONDS, CLONE, base_images
+from .sources import BUILD_SECONDS, BUILDER, CLONE, base_images
 from .tools import PORT, PREFIX, ROOT, attempt, call, from_conda
 
 PROJECT = f"{PREFIX}-compose"
@@ -46,8 +46,7 @@ environment = {
     "HOME": home.name,
     "AWS_EC2_METADATA_DISABLED": "true",
     "COMPOSE_PROJECT_NAME": PROJECT,
-    # The builder that made the image, whose stages are then reused.
-    "DOCKER_BUILDKIT": os.environ.get("DOCKER_BUILDKIT", "0"),
+    **BUILDER,
     "COMPOSE_BAKE": "false",
     "ENDPOINT_PORT": str(PORT),
     "PROMETHEUS_PORT": str(PORT + 1),

@@ -13,6 +13,8 @@ IMAGE = f"{PREFIX}/node"
 PREBUILT = os.environ.get("MERIDIAN_TEST_BINARY")
 # A release build on two busy cores.
 BUILD_SECONDS = 2 * 3600
+# Needs no plugin. Compose uses the same builder, and so reuses the stages.
+BUILDER = {"DOCKER_BUILDKIT": "0"}
 
 
 def base_images() -> dict[str, str]:
@@ -36,7 +38,7 @@ def program() -> Path:
     clone()
     arguments = [f"--build-arg={name}={image}" for name, image in base_images().items()]
     build = ["docker", "build", "--force-rm", "--file", "deploy/Dockerfile", "--tag", IMAGE, *arguments, "."]
-    call(*build, cwd=CLONE, seconds=BUILD_SECONDS)
+    call(*build, cwd=CLONE, env=os.environ | BUILDER, seconds=BUILD_SECONDS)
     container = call("docker", "create", IMAGE)
     try:
         call("docker", "cp", f"{container}:/usr/bin/meridian", WORK / "meridian")
