@@ -83,3 +83,34 @@ async fn an_older_copy_holds_its_dates_and_drops_destroyed_keys() {
     drop(cluster.cli(&["region", "held-dates", EU, "--discard", "--yes"]).await.done());
     assert_eq!(state(&cluster, &single).await, "Disabled");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_from_a_time_without_a_majority_takes_the_later_key_state() {
+    let mut cluster = Installed::start(&[EU, US, AP], &[]).await;
+    let key = create(&cluster, true).await;
+    for region in [US, AP, EU] {
+        cluster.kill(region);
+    }
+    cluster.start_again(EU).await;
+    drop(cluster.done(EU, "EnableKey", &json!({ "KeyId": key })).await);
+    let (data, copy) = (cluster.data_dir(EU), cluster.data_dir(EU).with_extension("copy"));
+    cluster.kill(EU);
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    for region in [US, AP, EU] {
+        cluster.start_again(region).await;
+    }
+    let is_reviewed = async || cluster.cli(&["region", "held-dates", EU]).await.code == 0;
+    eventually("the Region has compared its store", || async { is_reviewed().await.then_some(()) }).await;
+    drop(cluster.done(EU, "DisableKey", &json!({ "KeyId": key })).await);
+    eventually("the control log has the key state", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        status["regions"].as_array()?.iter().all(|region| region["pending_steps"] == 0).then_some(())
+    })
+    .await;
+
+    cluster.kill(EU);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    cluster.start_again(EU).await;
+    eventually("the key is disabled", || async { (state(&cluster, &key).await == "Disabled").then_some(()) }).await;
+}

@@ -29,6 +29,7 @@ mod wire;
 pub use config::{ControlConfig, Member};
 pub use error::ControlError;
 pub use log_store::LogStore;
+pub use marker::is_new_copy;
 pub use node::inventory::NoAnswer;
 pub use node::{
     ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, LogPosition, MemberPart, MemberStatus,

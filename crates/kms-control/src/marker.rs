@@ -55,6 +55,14 @@ pub(crate) fn examine(directory: &Path, store: &dyn Store) -> Result<Provenance,
     })
 }
 
+/// Returns whether the store is a copy on which no [`crate::ControlNode`] has started yet.
+///
+/// # Errors
+/// [`ControlError`] when the store fails or its record of the marker cannot be read.
+pub fn is_new_copy(directory: &Path, store: &dyn Store) -> Result<bool, ControlError> {
+    Ok(examine(directory, store)? != Provenance::Original)
+}
+
 /// Replaces the marker by a new file, so that copies made before are recognised. On a full disk the old one stays.
 ///
 /// # Errors

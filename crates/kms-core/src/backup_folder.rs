@@ -55,6 +55,8 @@ pub struct Fold {
     sum: Option<RegionalState>,
     /// Destroyed keys, which an older copy must not add again.
     destroyed: BTreeSet<KeyId>,
+    /// Single-Region keys that an older copy has added to the sum. The files with their destruction may be gone.
+    from_copy: BTreeSet<KeyId>,
 }
 
 impl Fold {
@@ -69,6 +71,8 @@ impl Fold {
     pub fn full(&mut self, state: RegionalState) {
         let before = std::mem::replace(&mut self.store, state);
         let had_full = std::mem::replace(&mut self.has_full, true);
+        let gone = before.keys_after(None).filter(|it| self.store.key(&it.key_id).is_none() && !is_released(it));
+        self.destroyed.extend(gone.map(|record| record.key_id));
         let Some(sum) = &mut self.sum else { return };
         if had_full {
             before.amendments_to(&self.store).into_iter().for_each(|amendment| replay(sum, amendment));
@@ -78,6 +82,7 @@ impl Fold {
             let is_new = sum.key(&record.key_id).is_none();
             replay_key(sum, None, record);
             if is_new {
+                self.from_copy.extend(Some(record.key_id).filter(|key_id| !key_id.is_multi_region()));
                 let names = self.store.aliases_of(&record.key_id);
                 for alias in names.filter_map(|name| self.store.alias(&record.account, name)) {
                     if sum.alias(&alias.account, &alias.name).is_none() {
@@ -96,9 +101,14 @@ impl Fold {
         if deleted.is_some_and(|record| is_released(record)) {
             self.sum.get_or_insert_with(|| self.store.clone());
         }
+        // A store destroys a key without a waiting period only if the control log has its destruction on record.
+        let is_recorded =
+            deleted.is_some_and(|it| self.from_copy.remove(&it.key_id) && !it.state().is_pending_deletion());
         match (&mut self.sum, change) {
             (Some(sum), RegionalChange::PutKey(record)) => replay_key(sum, self.store.key(&record.key_id), record),
-            (Some(sum), RegionalChange::DeleteKey(_)) => deleted.iter().for_each(|it| replay_destruction(sum, it)),
+            (Some(sum), RegionalChange::DeleteKey(_)) if !is_recorded => {
+                deleted.iter().for_each(|it| replay_destruction(sum, it))
+            }
             (Some(sum), other) => sum.absorb(other),
             (None, _) => {}
         }
@@ -137,7 +147,7 @@ impl Fold {
         let mut amendments = self.store.amendments_to(sum);
         amendments.retain(|amendment| match amendment {
             Amendment::Key(RowChange { from: Some(from), to: Some(to) }) => {
-                is_usable(from) && is_usable(to) && differs_for_callers(from, to)
+                is_usable(from) == is_usable(to) && differs_for_callers(from, to)
             }
             Amendment::Key(_) => false,
             Amendment::Alias(change) => change.from.is_some(),
@@ -174,8 +184,10 @@ pub fn missing_in(store: &RegionalState, mut key: KeyBackup) -> Option<KeyBackup
     key.grants.retain(|grant| store.grant(&grant.key_id, &grant.grant_id).is_none());
     let stored = store.key(&key.record.key_id).filter(|stored| stored.lifecycle != Lifecycle::Creating);
     let mut present = key.record.materials.iter().filter(|version| version.is_present());
+    // A replica that was still being created has no key state, and may have been about to start disabled.
+    let is_undecided = key.record.lifecycle == Lifecycle::Creating && present.clone().next().is_some();
     let is_complete = stored.is_some_and(|stored| present.all(|version| stored.has_material(&version.material_id)));
-    if !matches!(key.record.lifecycle, Lifecycle::Creating | Lifecycle::Enabled) {
+    if is_undecided || !matches!(key.record.lifecycle, Lifecycle::Creating | Lifecycle::Enabled) {
         // An amendment schedules the deletion again.
         let record = Arc::make_mut(&mut key.record);
         record.lifecycle = Lifecycle::Disabled;
@@ -186,10 +198,15 @@ pub fn missing_in(store: &RegionalState, mut key: KeyBackup) -> Option<KeyBackup
 
 /// Returns the amendment for a key that a restore has just returned, if the key was not enabled. A restore itself
 /// returns a key whose deletion was scheduled as disabled.
+///
+/// `existed` says that the restore has only completed the key. It is then at most disabled, because its owner may have
+/// cancelled the deletion since.
 #[must_use]
-pub fn state_after_restore(last: &Arc<KeyRecord>) -> Option<Amendment> {
+pub fn state_after_restore(last: &Arc<KeyRecord>, existed: bool) -> Option<Amendment> {
     let is_withdrawn = !matches!(last.lifecycle, Lifecycle::Creating | Lifecycle::Enabled);
-    is_withdrawn.then(|| Amendment::Key(RowChange { from: None, to: Some(Arc::clone(last)) }))
+    let lifecycle = if existed { Lifecycle::Disabled } else { last.lifecycle };
+    let to = || Some(Arc::new(KeyRecord { lifecycle, ..KeyRecord::clone(last) }));
+    is_withdrawn.then(|| Amendment::Key(RowChange { from: None, to: to() }))
 }
 
 /// Ignores what a restore of material changes, and when each store has installed a version.

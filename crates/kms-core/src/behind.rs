@@ -90,6 +90,8 @@ impl Baseline {
 
     /// Excludes properties from the corrections, because callers have set them since the last review. The states alone
     /// do not show that after a restart, or if the caller has set the value that the copy had.
+    ///
+    /// Changes from before a copy was made do not count, because the original store may have made later ones.
     pub fn keep(&mut self, set_by_callers: impl IntoIterator<Item = (KeyId, Property)>) {
         self.set_by_callers.extend(set_by_callers);
     }

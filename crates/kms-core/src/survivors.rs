@@ -56,7 +56,7 @@ pub enum Finding {
 pub enum Unclear {
     /// No member has answered.
     NoAnswer,
-    /// All nodes that answer have empty logs.
+    /// All nodes that answer have empty logs, or are new and have not replayed the log up to their own entry.
     AllEmpty,
     /// A member is silent, but a survivor reaches it.
     Reached {
@@ -95,10 +95,13 @@ pub fn rank(node_id: u64, last: Option<EntryId>, in_doubt: bool) -> impl Ord {
 pub fn find(answers: &[Answer]) -> Result<Finding, Unclear> {
     let mut answers: Vec<&Answer> = answers.iter().collect();
     answers.sort_by_key(|answer| Reverse((answer.group_epoch, rank(answer.node_id, answer.last, answer.in_doubt))));
-    let voters = &answers.first().ok_or(Unclear::NoAnswer)?.voters;
-    if voters.is_empty() {
-        return Err(Unclear::AllEmpty);
+    if answers.is_empty() {
+        return Err(Unclear::NoAnswer);
     }
+    // A new node that replays the log knows only earlier members. It has no vote among them, so it cannot lead.
+    let is_replaying = |answer: &&Answer| answer.in_doubt && !answer.voters.contains(&answer.node_id);
+    let mut answers: Vec<&Answer> = answers.into_iter().skip_while(is_replaying).collect();
+    let voters = &answers.first().filter(|answer| !answer.voters.is_empty()).ok_or(Unclear::AllEmpty)?.voters;
     // A node that was removed or given up earlier is no member.
     answers.retain(|answer| voters.contains(&answer.node_id));
     let survivors: Vec<u64> = answers.iter().map(|answer| answer.node_id).collect();
@@ -157,6 +160,16 @@ mod tests {
         let older = |index| Answer { in_doubt: true, ..full(3, 1, index) };
         assert_eq!(find(&[older(9), full(3, 3, 9)]), Ok(without_majority(&[3, 1], &[2])));
         assert_eq!(find(&[older(10), full(3, 3, 9)]), Ok(without_majority(&[1, 3], &[2])));
+    }
+
+    #[test]
+    fn a_new_node_that_replays_the_log_does_not_name_the_voters() {
+        let replaying = Answer { in_doubt: true, ..full(3, 4, 9) };
+        let older = Answer { in_doubt: true, ..full(2, 1, 5) };
+        assert_eq!(find(&[replaying.clone(), older, empty(3)]), Ok(without_majority(&[1], &[2])));
+        assert_eq!(find(&[replaying.clone(), empty(1)]), Err(Unclear::AllEmpty), "an empty node must not lead");
+        let member = Answer { voters: [1, 2, 4].into(), ..full(3, 1, 20) };
+        assert_eq!(find(&[replaying, member]), Ok(without_majority(&[1, 4], &[2])));
     }
 
     #[test]

@@ -508,6 +508,7 @@ async fn start_control(
     // Ends before the request that makes the proposal, so that its caller gets the known outcome.
     let within_request = millis(config.limits.api_request_timeout) / 5 * 4;
     settings.propose_deadline_ms = settings.propose_deadline_ms.min(within_request);
+    review::changed::forget_if_copied(&config.data_dir, store.as_ref())?;
     let node = ControlNode::start(
         settings,
         kms_control::ControlPorts {

@@ -81,6 +81,11 @@ pub trait RegionalLog: Send + Sync + std::fmt::Debug {
     /// Applies a command. Returns once it is on stable storage and published.
     fn submit(&self, body: RegionalBody) -> PortFuture<'_, Result<RegionalOutcome, RegionalLogError>>;
 
+    /// Returns whether the store is about to be given up, so that [`Self::submit`] refuses new material.
+    fn is_closed(&self) -> PortFuture<'_, bool> {
+        Box::pin(std::future::ready(false))
+    }
+
     /// Reads the wrapped bytes of a material version from the store.
     ///
     /// # Errors

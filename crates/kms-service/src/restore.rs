@@ -6,7 +6,7 @@ mod shared;
 
 pub use shared::RestoredItem;
 
-use crate::{AuditDetails, KmsError, Progress, Service};
+use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
 use kms_core::backup::KeyBackup;
 use kms_core::control::{Refusal, SealedBox};
 use kms_core::regional::RegionalRefusal;
@@ -72,6 +72,11 @@ impl Restore<'_> {
         let KeyPlan { mut report, mut step } = self.plan(sealed);
         let mut materials = BTreeMap::new();
         for _ in 0..STEPS_MAX {
+            // Also after the last step: the consent to a removal may have been checked before that step was committed.
+            if self.service.regional().is_closed().await {
+                let obstacle = Some(Obstacle::Refused(RegionalLogError::Leaving.to_string()));
+                return Ok(KeyReport { obstacle, ..report });
+            }
             let Some(next) = step else { return Ok(report) };
             if next.needs_material() && materials.is_empty() {
                 materials = self.open(sealed)?;

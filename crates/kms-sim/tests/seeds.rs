@@ -2,24 +2,35 @@
 //! backups and operators' commands. `OVERVIEW.md` lists what is checked.
 //!
 //! A failure prints its seed and the command that repeats exactly this run with everything that happens in it.
-//! `MERIDIAN_SEEDS=20000 cargo test -p kms-sim --test seeds` runs more.
+//! `MERIDIAN_SEEDS=20000 cargo test -p kms-sim --test seeds` runs more. The variable also takes a list with ranges,
+//! such as `7,100-200`.
 #![expect(clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 use kms_sim::run::{Counts, run, traced};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Seeds of an ordinary run, from 1.
 const SEEDS: u64 = 1_000;
-/// Failed seeds after which the test ends.
-const FAILURES_MAX: usize = 20;
 /// Lines before a failure that are shown at once.
 const LINES: usize = 40;
 
-fn number(name: &str) -> Option<u64> {
-    let value = std::env::var_os(name)?;
-    Some(value.to_str().and_then(|value| value.parse().ok()).expect("a number"))
+fn variable(name: &str) -> Option<String> {
+    Some(std::env::var_os(name)?.into_string().expect("UTF-8"))
+}
+
+fn number(text: &str) -> u64 {
+    text.trim().parse().expect("a number")
+}
+
+/// Returns the seeds of a list with ranges. A single number means all seeds up to it.
+fn seeds_in(text: &str) -> Vec<u64> {
+    if !text.contains([',', '-']) {
+        return (1..=number(text)).collect();
+    }
+    let ranges = text.split_terminator(',').map(|part| part.split_once('-').unwrap_or((part, part)));
+    ranges.flat_map(|(first, last)| number(first)..=number(last)).collect()
 }
 
 #[expect(clippy::print_stderr, reason = "the test runner shows it with --nocapture, and when a test fails")]
@@ -29,7 +40,7 @@ fn say(line: &str) {
 
 #[test]
 fn clusters_keep_their_promises_through_all_faults() {
-    if let Some(seed) = number("MERIDIAN_SEED") {
+    if let Some(seed) = variable("MERIDIAN_SEED").as_deref().map(number) {
         let (lines, failed) = match traced(seed) {
             Ok(lines) => (lines, false),
             Err(lines) => (lines, true),
@@ -38,19 +49,19 @@ fn clusters_keep_their_promises_through_all_faults() {
         assert!(!failed, "seed {seed} failed");
         return;
     }
-    let seeds = number("MERIDIAN_SEEDS").unwrap_or(SEEDS);
-    let next = AtomicU64::new(1);
+    let seeds = variable("MERIDIAN_SEEDS").map_or_else(|| (1..=SEEDS).collect(), |text| seeds_in(&text));
+    let next = AtomicUsize::new(0);
     let results = Mutex::new((Counts::new(), BTreeMap::new()));
     let work = || {
-        for seed in std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed)).take_while(|seed| *seed <= seeds) {
+        for seed in std::iter::from_fn(|| seeds.get(next.fetch_add(1, Ordering::Relaxed)).copied()) {
             let result = run(seed);
             let (counts, failures) = &mut *results.lock().expect("no seed has panicked");
             match result {
                 Ok(counted) => counted.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count),
-                Err(broken) => drop(failures.insert(seed, broken)),
-            }
-            if failures.len() >= FAILURES_MAX {
-                return;
+                Err(broken) => {
+                    say(&format!("seed {seed}: {broken}"));
+                    failures.insert(seed, broken);
+                }
             }
         }
     };
@@ -58,9 +69,10 @@ fn clusters_keep_their_promises_through_all_faults() {
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
     let (counts, failures) = results.into_inner().expect("no seed has panicked");
     if let Some((seed, broken)) = failures.first_key_value() {
-        failures.iter().for_each(|(seed, broken)| say(&format!("seed {seed}: {broken}")));
+        say(&format!("failed seeds: {}", failures.keys().map(u64::to_string).collect::<Vec<_>>().join(",")));
         fail(*seed, broken);
     }
+    let seeds = seeds.len() as u64;
     say(&format!("{seeds} seeds: {counts:?}"));
     let rare: Vec<_> = NOTABLE.iter().filter(|what| counts.get(*what).is_none_or(|count| *count < 5)).collect();
     assert!(rare.is_empty() || seeds < SEEDS, "hardly any of {rare:?}");

@@ -58,7 +58,12 @@ impl ControlState {
         self.histories.get(key_id).is_some_and(|history| {
             let mut ends = history.holdings.iter().filter(|it| it.region == *region).filter_map(|it| it.ended);
             let registered_at = self.region(region).map(|entry| entry.registered_at);
-            let has_returned = ends.clone().any(|(mark, _)| Some(mark.at) < registered_at);
+            // A Region also registers again after the loss of its root key, so the time alone proves no departure.
+            let has_returned = ends.clone().map(|(mark, _)| mark).max().is_some_and(|last| {
+                let is_deleted =
+                    self.journal.get(&last.index).is_some_and(|it| it.change == SharedChange::RemoveReplica);
+                Some(last.at) < registered_at && !is_deleted
+            });
             history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
                 || has_returned && self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set))
         })

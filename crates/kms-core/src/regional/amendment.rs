@@ -111,11 +111,19 @@ impl KeyRecord {
         let only_later = later.materials.iter().filter(|version| self.material(&version.material_id).is_none());
         let merged = self.materials.iter().chain(only_later).filter_map(|version| {
             let id = &version.material_id;
-            let Some(common) = base.material(id) else { return Some(version) };
+            let Some(common) = base.material(id) else { return Some(version.clone()) };
             let picked = pick(self.material(id), Some(common), later.material(id));
-            picked.or(Some(version).filter(|version| !version.is_pending()))
+            let mut merged = picked.or(Some(version).filter(|version| !version.is_pending()))?.clone();
+            // A store that lacks imported material also follows its rotation. That is no deletion of the material.
+            let held = |record: &Self| record.material(id)?.import.as_ref().map(|it| (it.present, it.expires_at));
+            if let (Some(import), Some(own), Some(base), Some(later)) =
+                (&mut merged.import, held(self), held(base), held(later))
+            {
+                (import.present, import.expires_at) = pick(own, base, later);
+            }
+            Some(merged)
         });
-        merged.cloned().collect()
+        merged.collect()
     }
 
     /// Restores the invariants of a single-Region key that two lines of changes can break together.

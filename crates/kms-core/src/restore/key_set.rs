@@ -196,7 +196,12 @@ impl Restorer {
     ) -> Option<Obstacle> {
         let adds_version = body.versions.iter().any(|version| set.material(&version.material_id).is_none());
         let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
-        let has_proof = set.materials.is_empty() || set.materials.iter().any(|it| record.has_material(&it.material_id));
+        // A key set that has returned from a backup lacks the versions that this backup lacked. Its history has them.
+        let holdings = control.history(&set.key_id).into_iter().flat_map(|history| &history.holdings);
+        let former =
+            holdings.filter(|it| matches!(it.ended, Some((_, HoldingEnd::KeyGivenUp)))).map(|it| &it.material_id);
+        let mut known = set.materials.iter().map(|it| &it.material_id).chain(former);
+        let has_proof = set.materials.is_empty() || known.any(|id| record.has_material(id));
         if needs_proof && !has_proof {
             Some(Obstacle::OtherKey)
         } else if adds_version && !control.may_add_versions(set, &self.region) {

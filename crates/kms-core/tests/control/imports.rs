@@ -373,3 +373,14 @@ fn an_excluded_region_still_expects_its_import() {
     assert_eq!(replica.steps(), ["report 2 true"]);
     assert_eq!(replica.record().state(), KeyState::Enabled);
 }
+
+#[test]
+fn new_keys_of_a_region_do_not_let_it_restore_a_replica_that_was_deleted() {
+    let mut log = Log::with_external_key(KeySpec::SymmetricDefault);
+    log.does(&a(), offer(1));
+    log.reports(&b(), 1, true);
+    log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
+    let body = RegisterRegion { sealing_public_key: vec![2], role: RegionRole::Full, signing_public_key: Vec::new() };
+    log.does(&b(), ControlBody::RegisterRegion(body));
+    assert!(!log.state.may_join(&key(), &b()));
+}

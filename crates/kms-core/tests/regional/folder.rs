@@ -7,7 +7,8 @@ use kms_core::backup::KeyBackup;
 use kms_core::backup_folder::{Fold, keys_without_backup, missing_in, state_after_restore};
 use kms_core::control::{ControlState, InitialProperties};
 use kms_core::regional::{
-    Adoption, Amend, Amendment, InstallMaterial, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange,
+    Adoption, Amend, Amendment, ImportedMaterial, InstallMaterial, Lifecycle, RegionalBody, RegionalChange,
+    RegionalState, RowChange,
 };
 use kms_types::{DayLength, ImportType, KeyId, KeyState, NameEpoch, RotationType};
 use std::collections::BTreeMap;
@@ -189,8 +190,72 @@ fn a_waiting_period_that_has_ended_starts_again() {
     let mut lost = Region::with_keys(1);
     lost.does(delete_at(key(1), Some(999)));
     let mut region = Region::with_keys(1);
-    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap()).unwrap()));
+    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap(), false).unwrap()));
     assert_eq!(region.key(1).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(8_000), window_days: 7 });
+}
+
+#[test]
+fn a_key_that_a_restore_only_completes_is_disabled_and_not_deleted_again() {
+    let mut lost = Region::with_keys(1);
+    lost.does(delete_at(key(1), Some(5_000)));
+    let mut region = Region::with_keys(1);
+    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap(), true).unwrap()));
+    assert_eq!(region.key(1).lifecycle, Lifecycle::Disabled);
+}
+
+#[test]
+fn an_older_copy_does_not_return_a_key_that_was_destroyed_while_the_folder_was_away() {
+    let mut site = Recorded::new(Region::with_keys(1));
+    let copy = site.region.state.clone();
+    site.fold.full(RegionalState::default());
+    site.continue_on(copy);
+    assert_eq!(site.fold.last().key_count(), 0);
+}
+
+#[test]
+fn a_destruction_on_record_removes_a_key_that_only_an_older_copy_has_brought_into_the_folder() {
+    for keys_before in [0, 1] {
+        let mut site = Recorded::new(Region::with_keys(keys_before));
+        site.continue_on(Region::with_keys(1).state);
+        site.does(RegionalBody::DestroyRecorded(key(1)));
+        // An earlier generation has the key only if an operator has brought it back.
+        assert_eq!(site.fold.last().key_count(), usize::from(keys_before));
+    }
+}
+
+#[test]
+fn a_replica_that_waits_for_its_material_gets_its_last_policy() {
+    let mut site = Recorded::new(Region::with_keys(0));
+    site.does(super::create_replica(multi()));
+    site.does(policy(multi(), "strict"));
+    site.continue_on(RegionalState::default());
+    site.does(super::create_replica(multi()));
+    site.amend();
+    let replica = site.region.state.key(&multi()).unwrap();
+    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Creating));
+}
+
+#[test]
+fn a_replica_that_was_still_being_created_returns_disabled() {
+    let mut lost = Region::with_keys(0);
+    lost.does(super::create_replica(multi()));
+    let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: false, disabled: false };
+    lost.does(RegionalBody::InstallMaterial(body));
+    let key = KeyBackup::all(&lost.state, &ControlState::default()).remove(0);
+    assert_eq!(missing_in(&RegionalState::default(), key).unwrap().record.lifecycle, Lifecycle::Disabled);
+}
+
+#[test]
+fn a_rotation_in_an_older_copy_does_not_delete_material_that_was_imported_since() {
+    let record = |present, pending| {
+        let mut record = Region::with_keys(1).key(1).clone();
+        record.key_id = multi();
+        record.materials[0].import =
+            Some(Box::new(ImportedMaterial { present, pending, expires_at: None, description: String::new() }));
+        record
+    };
+    assert_eq!(record(true, true).merged(&record(false, true), &record(false, false)), record(true, false));
+    assert_eq!(record(true, false).merged(&record(true, true), &record(false, false)), record(false, false));
 }
 
 #[test]

@@ -13,7 +13,7 @@ use kms_types::{KeyId, KeyMaterialId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
@@ -97,7 +97,8 @@ impl ClosableLog {
         self.control.state().member(self.node_id).is_some_and(|entry| entry.standing != MemberStanding::Present)
     }
 
-    async fn submit_new_material(&self, body: RegionalBody) -> Result<RegionalOutcome, RegionalLogError> {
+    /// Returns a guard that keeps the store open, or `None` if it is closed.
+    async fn keep_open(&self) -> Option<RwLockReadGuard<'_, Option<Instant>>> {
         let closed_at = *self.closure.since.read().await;
         if let Some(closed_at) = closed_at.filter(|at| at.elapsed() >= DECIDED_AFTER)
             && self.control.read_barrier(CONFIRM_DEADLINE).await.is_ok()
@@ -106,9 +107,11 @@ impl ClosableLog {
             self.closure.open_after(closed_at).await;
         }
         let since = self.closure.since.read().await;
-        if since.is_some() || self.is_leaving() {
-            return Err(RegionalLogError::Leaving);
-        }
+        (since.is_none() && !self.is_leaving()).then_some(since)
+    }
+
+    async fn submit_new_material(&self, body: RegionalBody) -> Result<RegionalOutcome, RegionalLogError> {
+        let _open = self.keep_open().await.ok_or(RegionalLogError::Leaving)?;
         self.log.submit(body).await
     }
 }
@@ -117,6 +120,10 @@ impl RegionalLog for ClosableLog {
     fn submit(&self, body: RegionalBody) -> PortFuture<'_, Result<RegionalOutcome, RegionalLogError>> {
         let is_new = body.adds_material() || matches!(body, RegionalBody::RestoreKey(_));
         if is_new { Box::pin(self.submit_new_material(body)) } else { self.log.submit(body) }
+    }
+
+    fn is_closed(&self) -> PortFuture<'_, bool> {
+        Box::pin(async { self.keep_open().await.is_none() })
     }
 
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError> {

@@ -3,7 +3,7 @@
 use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, SharedBackup};
 use kms_core::control::identity::PrincipalChange;
-use kms_core::control::{ControlBody, FormatLevel, RecoveryBody};
+use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody};
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
@@ -303,6 +303,50 @@ async fn a_backup_without_material_of_a_key_cannot_obtain_it() {
     assert_eq!(refused.obstacle, Some(Obstacle::OtherKey));
     after.settle().await;
     after.describe(THERE, &key_id).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn backups_without_a_common_version_both_return_to_a_key_that_was_given_up() {
+    let cluster = two_regions(0);
+    let key_id = cluster.multi_region_key(HERE).await;
+    let old = cluster.encrypt(HERE, &key_id, "old").await.unwrap();
+    let older = back_up(&cluster).await.remove(0);
+    cluster.advance_days(1);
+    cluster.rotate(HERE, &key_id).await.unwrap();
+    cluster.settle().await;
+    let new = cluster.encrypt(HERE, &key_id, "new").await.unwrap();
+    // As after the loss of a root key, the Region has only the later version.
+    let mut newer = back_up(&cluster).await.remove(0);
+    Arc::make_mut(&mut newer.key.record).materials.remove(0);
+
+    let member = NewMember { node_id: 1, region: region(HERE), address: "host:1".to_owned(), witness: false };
+    let give_up = MembershipBody::GiveUpKeys { node_id: 1, keys: [KeyId::parse(&key_id).unwrap()].into() };
+    for change in [MembershipBody::Record(vec![member]), give_up] {
+        assert!(cluster.propose(HERE, ControlBody::Membership(change)));
+    }
+    cluster.settle().await;
+    cluster.advance_days(1);
+    for backup in [&newer, &older] {
+        let restore = cluster.at(HERE).restore_from(terms(&cluster));
+        assert_eq!(restore.restore(&AuditDetails::default(), backup).await.unwrap().obstacle, None);
+    }
+    assert_eq!(cluster.decrypt(HERE, &old).await.unwrap(), "old");
+    assert_eq!(cluster.decrypt(HERE, &new).await.unwrap(), "new");
+}
+
+#[tokio::test]
+async fn a_key_does_not_count_as_restored_if_its_store_is_closed_before_or_after_a_step() {
+    let before = two_regions(0);
+    let key_id = KeyId::parse(&before.multi_region_key(HERE).await).unwrap();
+    let backup = back_up(&before).await.remove(0);
+    for steps in [0, 1] {
+        let after = two_regions(1);
+        after.regional(HERE).close_after(steps);
+        let restore = after.at(HERE).restore_from(in_new_cluster(&before));
+        let obstacle = restore.restore(&AuditDetails::default(), &backup).await.unwrap().obstacle.unwrap();
+        assert!(obstacle.to_string().contains("removed or replaced"), "{obstacle}");
+        assert_eq!(after.at(HERE).published().read(|_, control| control.key_set(&key_id).is_some()), steps == 1);
+    }
 }
 
 #[tokio::test]

@@ -29,6 +29,8 @@ pub(super) enum Withdrawal {
 pub(super) struct Withdrawn {
     what: Withdrawal,
     is_suspended: bool,
+    /// The cluster that has acknowledged it.
+    cluster: u64,
 }
 
 impl World {
@@ -36,13 +38,36 @@ impl World {
         self.allow(at, key_id, |it| {
             *it == what || matches!((it, &what), (Withdrawal::Policy(_), Withdrawal::Policy(_)))
         });
-        self.ledger().withdrawals.entry((at, key_id)).or_default().push(Withdrawn { what, is_suspended: false });
+        let withdrawn = Withdrawn { what, is_suspended: false, cluster: self.cluster };
+        self.ledger().withdrawals.entry((at, key_id)).or_default().push(withdrawn);
+    }
+
+    /// Records a withdrawal that a site has acknowledged. An older copy may acknowledge it for a replica that was deleted.
+    /// That does not bind a later replica, which has its own policy.
+    pub(super) fn withdraw_from_resource(&mut self, at: usize, key_id: KeyId, what: Withdrawal) {
+        let is_held = self.latest.state.key_set(&key_id).is_some_and(|set| set.is_held_by(&self.sites[at].region));
+        if !is_held || self.resource(at, &key_id).is_some() {
+            self.withdraw(at, key_id, what);
+        } else if let Withdrawal::Policy(policies) = what {
+            policies.iter().for_each(|policy| self.allow_policy(at, key_id, policy, None));
+        }
     }
 
     /// Ends withdrawals, because a client or an operator has decided so.
     pub(super) fn allow(&mut self, at: usize, key_id: KeyId, ends: impl Fn(&Withdrawal) -> bool) {
+        self.allow_except(at, key_id, None, ends);
+    }
+
+    /// Ends withdrawals, except those that the cluster `except` has acknowledged.
+    pub(super) fn allow_except(
+        &mut self,
+        at: usize,
+        key_id: KeyId,
+        except: Option<u64>,
+        ends: impl Fn(&Withdrawal) -> bool,
+    ) {
         if let Some(all) = self.ledger().withdrawals.get_mut(&(at, key_id)) {
-            all.retain(|it| !ends(&it.what));
+            all.retain(|it| !ends(&it.what) || except == Some(it.cluster));
         }
     }
 
@@ -63,12 +88,12 @@ impl World {
         }
     }
 
-    /// Accepts the policy of a backup besides the last one.
-    pub(super) fn allow_policy(&mut self, at: usize, saved: &KeyRecord) {
-        let all = self.ledger().withdrawals.get_mut(&(at, saved.key_id)).into_iter().flatten();
-        for withdrawn in all {
+    /// Accepts a policy besides the last one, unless the cluster `except` has acknowledged that.
+    pub(super) fn allow_policy(&mut self, at: usize, key_id: KeyId, policy: &str, except: Option<u64>) {
+        let all = self.ledger().withdrawals.get_mut(&(at, key_id)).into_iter().flatten();
+        for withdrawn in all.filter(|it| except != Some(it.cluster)) {
             if let Withdrawal::Policy(policies) = &mut withdrawn.what {
-                policies.push(saved.policy.to_string());
+                policies.push(policy.to_owned());
             }
         }
     }

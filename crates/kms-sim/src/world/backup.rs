@@ -36,8 +36,8 @@ pub(crate) struct Folder {
     last_write: u64,
     /// The cluster and the store that made that write, and its time.
     writer: Option<(u64, BackupOrigin)>,
-    /// Every version that the folder has ever been given.
-    versions: BTreeSet<Version>,
+    /// Every version that the folder must be able to return.
+    pub(super) versions: BTreeSet<Version>,
     /// Keys that clients have changed since the folder went away.
     unwritten: BTreeSet<KeyId>,
     /// Keys with changes that the folder will never have, or cannot tell from outdated rows.
@@ -62,7 +62,7 @@ pub(super) fn is_usable_in(store: &RegionalState, key_id: &KeyId) -> bool {
 
 /// Returns the versions that a key resource has, except imported material that waits for its rotation. A restore skips
 /// that, because it may have been withdrawn.
-fn settled(record: &KeyRecord) -> impl Iterator<Item = Version> {
+pub(super) fn settled(record: &KeyRecord) -> impl Iterator<Item = Version> {
     versions(record).filter(|(_, id)| record.material(id).is_some_and(|it| !it.is_pending()))
 }
 
@@ -125,8 +125,13 @@ impl World {
     /// Writes the changes of a command to the folder.
     pub(super) fn record(&mut self, at: usize, body: &RegionalBody, changes: &[RegionalChange]) {
         let Some(folder) = &mut self.sites[at].folder else { return };
+        let is_adoption = matches!(body, RegionalBody::AdoptProperties(_));
         for change in changes {
             match (change, folder.is_away) {
+                // The next full backup shows it like a caller's change, which replaces that of an earlier generation.
+                (RegionalChange::PutKey(record), true) if is_adoption && folder.unrestored.is_some() => {
+                    folder.missed.insert(record.key_id);
+                }
                 (RegionalChange::PutKey(record), true) => drop(folder.unwritten.insert(record.key_id)),
                 (RegionalChange::DeleteGrant(key_id, _), true) => drop(folder.unwritten.insert(*key_id)),
                 (_, true) => {}

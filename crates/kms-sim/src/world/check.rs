@@ -118,6 +118,8 @@ impl World {
                                 sent.command.region
                             ));
                         }
+                        // The other withdrawals end with the resource, also in the backup folder.
+                        self.allow(at, key_id, |_| true);
                         self.withdraw(at, key_id, Withdrawal::Destroyed);
                         for version in old.iter().flat_map(|set| &set.materials) {
                             self.note_destroyed(at, (key_id, version.material_id));

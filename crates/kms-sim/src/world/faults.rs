@@ -1,6 +1,7 @@
 //! Crashes, and disks that are lost or replaced by an older copy.
 
 use super::{Disk, World};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What a Region loses together with its disk.
@@ -40,10 +41,11 @@ impl World {
         });
     }
 
-    /// Copies a disk. The node finds out that it starts from the copy, as it does with a copied directory.
+    /// Copies a disk. The node finds out that it starts from the copy, as it does with a copied directory. It then forgets
+    /// what callers had set before.
     pub(crate) fn copy_disk(&mut self, at: usize) {
         let site = &mut self.sites[at];
-        site.copy = Some(Arc::new(Disk { is_copy: true, ..site.disk.clone() }));
+        site.copy = Some(Arc::new(Disk { is_copy: true, set_by_callers: BTreeSet::new(), ..site.disk.clone() }));
     }
 
     /// Replaces a disk by its older copy. Returns `false` if there is none.

@@ -28,12 +28,14 @@ pub(crate) struct Ledger {
     pub(super) destroyed: BTreeSet<(usize, Version)>,
     /// Multi-Region keys that were deleted on request.
     pub(super) deleted: BTreeSet<KeyId>,
-    /// Imported keys that got other material after a restore, so that a later restore refuses a backup as one of another key.
+    /// Keys that share no material with a backup since a restore, so that this backup is refused as one of another key.
     pub(super) diverged: BTreeSet<KeyId>,
     /// When a copy of a version last vanished, by a fault or on request.
     pub(super) harmed: BTreeMap<Version, Timestamp>,
     /// Versions whose last copy in the cluster has vanished for a valid reason. A backup may have returned them since.
     pub(super) lost: BTreeSet<Version>,
+    /// When the command of a restore last brought a version back into the cluster.
+    pub(super) returned: BTreeMap<Version, Timestamp>,
     /// Keys whose loss an operator has agreed to by name.
     pub(super) given_up: BTreeSet<KeyId>,
     /// Nodes that an operator gave up although they could not list their single-Region keys.
@@ -69,22 +71,28 @@ impl World {
         }
         let now = self.now;
         match body {
-            RegionalBody::CreateKey(body) => self.withdraw(at, key_id, Withdrawal::Policy(vec![body.policy])),
-            RegionalBody::PutKeyPolicy(_, policy, _) => self.withdraw(at, key_id, Withdrawal::Policy(vec![policy])),
-            RegionalBody::DisableKey(_) => self.withdraw(at, key_id, Withdrawal::Disabled),
-            RegionalBody::DeleteGrant { grant_id, .. } => self.withdraw(at, key_id, Withdrawal::Grant(grant_id)),
+            RegionalBody::CreateKey(body) => {
+                self.withdraw_from_resource(at, key_id, Withdrawal::Policy(vec![body.policy]))
+            }
+            RegionalBody::PutKeyPolicy(_, policy, _) => {
+                self.withdraw_from_resource(at, key_id, Withdrawal::Policy(vec![policy]))
+            }
+            RegionalBody::DisableKey(_) => self.withdraw_from_resource(at, key_id, Withdrawal::Disabled),
+            RegionalBody::DeleteGrant { grant_id, .. } => {
+                self.withdraw_from_resource(at, key_id, Withdrawal::Grant(grant_id))
+            }
             RegionalBody::EnableKey(_) => {
                 self.allow(at, key_id, |it| matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed));
             }
             RegionalBody::ScheduleDeletion(_) => {
                 self.ledger().deletions.insert((at, key_id), now);
-                self.withdraw(at, key_id, Withdrawal::Disabled);
+                self.withdraw_from_resource(at, key_id, Withdrawal::Disabled);
             }
             RegionalBody::CancelDeletion(_) => drop(self.ledger().deletions.remove(&(at, key_id))),
             RegionalBody::DeleteImportedMaterial { material_id: Some(material_id), .. } => {
                 self.ledger().import_ends.insert((at, (key_id, material_id)), now);
                 if before.is_some_and(|record| record.material(&material_id).is_some_and(|it| !it.is_pending())) {
-                    self.withdraw(at, key_id, Withdrawal::Import(material_id));
+                    self.withdraw_from_resource(at, key_id, Withdrawal::Import(material_id));
                 }
             }
             RegionalBody::ImportMaterial(body) => {

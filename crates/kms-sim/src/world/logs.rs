@@ -1,5 +1,6 @@
 //! The two logs. Every command passes the real codecs on its way, and the ledger checks its effect.
 
+use super::losses::is_restore;
 use super::{Sent, World};
 use kms_core::LogPosition;
 use kms_core::behind::Property;
@@ -67,13 +68,18 @@ impl World {
     /// Returns whether a Region accepts a command. It accepts no new material while its backup folder is away, or
     /// while its store is about to be given up.
     fn admits(&self, at: usize, body: &RegionalBody) -> bool {
-        let site = &self.sites[at];
-        let is_leaving = site.view.state.member(site.node_id).is_some_and(|it| it.standing != MemberStanding::Present);
-        let is_closed = site.disk.closed.is_some() || is_leaving;
+        let (site, is_closed) = (&self.sites[at], self.is_closed(at));
         match body {
             RegionalBody::RestoreKey(_) => !is_closed,
             _ => !(body.adds_material() && (is_closed || site.folder.as_ref().is_some_and(|it| it.is_away))),
         }
+    }
+
+    /// Returns whether a Region's store is about to be given up.
+    pub(super) fn is_closed(&self, at: usize) -> bool {
+        let site = &self.sites[at];
+        let is_leaving = site.view.state.member(site.node_id).is_some_and(|it| it.standing != MemberStanding::Present);
+        site.disk.closed.is_some() || is_leaving
     }
 
     /// Commits a command. Returns its outcome, or `None` if the leader accepts no message from the node.
@@ -86,8 +92,11 @@ impl World {
             return Ok(None);
         }
         let body = &sent.command.body;
-        let may_lose = matches!(body, ControlBody::Membership(_) | ControlBody::RemoveReplica { .. });
-        let material = may_lose.then(|| self.material_of_the_cluster());
+        let may_lose = matches!(
+            body,
+            ControlBody::Membership(_) | ControlBody::RemoveReplica { .. } | ControlBody::DeleteKeySet { .. }
+        );
+        let material = (may_lose || is_restore(body)).then(|| self.material_of_the_cluster());
         let before = Arc::clone(&self.latest.state);
         self.latest.index += 1;
         let position = LogPosition { term: 1, index: self.latest.index };
@@ -105,6 +114,18 @@ impl World {
             ControlBody::Recovery(RecoveryBody::ReportUnopened { .. }) => {
                 let at = self.site(&sent.command.region).unwrap();
                 self.sites[at].hurt = true;
+            }
+            ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)) => {
+                // A version that was active before is active at once, and the holders install it afterwards.
+                let is_sealed_to = |region: &_| body.versions.iter().any(|version| version.boxes.contains_key(region));
+                self.sites.iter_mut().for_each(|site| site.hurt |= is_sealed_to(&site.region));
+            }
+            ControlBody::WithdrawImportedMaterial { key_id, material_id, .. } => {
+                // DeleteImportedKeyMaterial deletes material that waits for its rotation in every Region.
+                for at in 0..self.sites.len() {
+                    let (now, version) = (self.now, (*key_id, *material_id));
+                    self.ledger().import_ends.insert((at, version), now);
+                }
             }
             ControlBody::DeleteKeySet { key_id } => drop(self.ledger().deleted.insert(*key_id)),
             _ => {}

@@ -5,7 +5,7 @@ use super::access::Withdrawal;
 use super::ledger::Version;
 use super::requests::WINDOW_DAYS;
 use super::{SealingKey, World};
-use kms_core::control::{ControlBody, KeySet, MemberStanding, MembershipBody};
+use kms_core::control::{ControlBody, KeySet, MemberStanding, MembershipBody, RecoveryBody};
 use kms_core::regional::{KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState};
 use kms_core::steady_clock::STEP;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
@@ -14,6 +14,12 @@ use std::collections::BTreeSet;
 /// Returns the versions whose material a key resource has.
 pub(super) fn versions(record: &KeyRecord) -> impl Iterator<Item = Version> {
     record.materials.iter().filter(|it| it.is_present()).map(|it| (record.key_id, it.material_id))
+}
+
+/// Returns whether a restore proposes such commands.
+pub(super) const fn is_restore(body: &ControlBody) -> bool {
+    use RecoveryBody::{ResealMaterial, RestoreMaterial};
+    matches!(body, ControlBody::RestoreKeySet(_) | ControlBody::Recovery(RestoreMaterial(_) | ResealMaterial(_)))
 }
 
 impl World {
@@ -84,7 +90,9 @@ impl World {
     /// Checks that a committed command has cost no material beyond what an operator agreed to. `before` is the material
     /// of the cluster before it.
     pub(super) fn check_consent(&mut self, before: &BTreeSet<Version>, body: &ControlBody) -> Result<(), String> {
-        let lost: Vec<Version> = before.difference(&self.material_of_the_cluster()).copied().collect();
+        let (after, now) = (self.material_of_the_cluster(), self.now);
+        let lost: Vec<Version> = before.difference(&after).copied().collect();
+        self.ledger().returned.extend(after.difference(before).filter(|_| is_restore(body)).map(|it| (*it, now)));
         self.ledger().lost.extend(&lost);
         let ControlBody::Membership(
             MembershipBody::Replace { node_id, .. }
@@ -101,7 +109,9 @@ impl World {
             let is_unlisted = !version.0.is_multi_region() && ledger.unlisted.contains(node_id);
             // The copy that the plan counted on has vanished since.
             let is_harmed = ledger.harmed.get(version).is_some_and(|at| Some(at) >= ledger.decided.get(node_id));
-            ledger.given_up.contains(&version.0) || is_unlisted || is_harmed
+            // The restore has not ended with 0, and its backup must still return the version.
+            let is_late = ledger.returned.get(version).is_some_and(|at| Some(at) >= ledger.decided.get(node_id));
+            ledger.given_up.contains(&version.0) || is_unlisted || is_harmed || is_late
         };
         match lost.iter().find(|version| ledger.ciphertexts.contains(version) && !is_excused(version)) {
             Some((key_id, id)) => Err(format!("loss: {id} of {key_id} goes with node {node_id} without consent")),

@@ -29,9 +29,6 @@ impl World {
         if self.with_majority().is_some() || !living.iter().all(|at| self.reaches(living[0], *at)) {
             return Ok(None);
         }
-        // A new node that has not reached its own entry in the log is stopped first.
-        let is_heard = |site: &Site| site.view.index == 0 || voters(&site.view.state).contains(&site.node_id);
-        let living: Vec<usize> = living.into_iter().filter(|at| is_heard(&self.sites[*at])).collect();
         let reaches: BTreeSet<u64> = living.iter().map(|at| self.sites[*at].node_id).collect();
         let answer = |site: &Site| Answer {
             node_id: site.node_id,
@@ -39,7 +36,8 @@ impl World {
             last: (site.view.index > 0).then_some(EntryId { term: 1, leader: 1, index: site.view.index }),
             voters: voters(&site.view.state),
             reaches: reaches.clone(),
-            in_doubt: !site.votes,
+            // A new node trusts its store only after its own entry in the log.
+            in_doubt: !(site.votes && voters(&site.view.state).contains(&site.node_id)),
             leads: false,
         };
         let finding = survivors::find(&living.iter().map(|at| answer(&self.sites[*at])).collect::<Vec<_>>());

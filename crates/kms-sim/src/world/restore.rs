@@ -2,7 +2,7 @@
 //! `kms_core::backup_folder`; the order around a folder is that of `meridian/src/cli/restore/folder.rs`.
 
 use super::access::Withdrawal;
-use super::backup::{Backup, is_usable_in};
+use super::backup::{Backup, is_usable_in, settled};
 use super::client::wrapped;
 use super::losses::versions;
 use super::{Keyring, Request, World};
@@ -12,7 +12,7 @@ use kms_core::backup_folder::{Fold, missing_in, state_after_restore};
 use kms_core::regional::{Amend, Amendment, KeyRecord, Lifecycle, RegionalBody, RowChange};
 use kms_core::restore::{Action, Consent, Fate, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Terms};
 use kms_types::{KeyId, Origin, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Most steps for one key.
@@ -28,7 +28,8 @@ pub(crate) struct Restoring {
     number: u64,
     /// The position of the present key, and the steps taken for it.
     position: (usize, u8),
-    returned: BTreeSet<KeyId>,
+    /// The keys that have changed, each with its first fate.
+    returned: BTreeMap<KeyId, Fate>,
     /// Whether the operator asks the owners about imported material that the plan skips.
     pub(crate) is_thorough: bool,
     /// Whether everything has returned that could, so that the command ends with 0.
@@ -44,7 +45,7 @@ impl World {
             folder: None,
             number,
             position: (0, 0),
-            returned: BTreeSet::new(),
+            returned: BTreeMap::new(),
             is_thorough: false,
             is_complete: true,
         }
@@ -74,7 +75,7 @@ impl World {
         let (at, site) = (backup.at, &self.sites[backup.at]);
         let has_own_keys = site.view.state.region(&site.region).is_some_and(|it| site.keyring().is_named_by(it));
         let is_ready = self.takes_part(at) && self.is_certain(at) && site.baseline.is_none() && has_own_keys;
-        if !is_ready || site.restores != command.number {
+        if !is_ready || self.is_closed(at) || site.restores != command.number {
             command.is_complete = false;
             return false;
         }
@@ -88,17 +89,18 @@ impl World {
         let KeyPlan { report, step } = self.plan_key(command, key);
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, backup.origin));
         if matches!(report.fate, Fate::Returns | Fate::Completes) {
-            command.returned.insert(report.key_id);
+            command.returned.entry(report.key_id).or_insert(report.fate);
         }
-        if command.folder.is_none() {
-            self.accept_warnings(at, &key.record, &report);
+        if !self.is_up_to_date(command) {
+            // A folder has the changes of its own cluster.
+            self.accept_warnings(at, &key.record, &report, command.folder.as_ref().map(|_| backup.cluster));
         }
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {
             command.is_complete &= report.obstacle.is_none() && steps < STEPS_MAX;
             command.position = (position + 1, 0);
             match report.obstacle {
                 Some(Obstacle::NotHeld) => self.replicate_as_advised(at, report.key_id),
-                Some(Obstacle::OtherKey) if key.record.origin == Origin::External => {
+                Some(Obstacle::OtherKey) if key.record.origin == Origin::External || self.has_no_proof(&key.record) => {
                     self.ledger().diverged.extend([report.key_id]);
                 }
                 _ => {}
@@ -120,8 +122,20 @@ impl World {
         true
     }
 
+    /// Returns whether this cluster has never had any material of a saved key, so that it cannot tell the backup from a
+    /// made-up one.
+    fn has_no_proof(&self, saved: &KeyRecord) -> bool {
+        let history = self.latest.state.history(&saved.key_id);
+        history.is_some_and(|it| it.restored && !it.holdings.iter().any(|it| saved.has_material(&it.material_id)))
+    }
+
+    /// Returns whether a restore has read the changes of the Region's present store.
+    fn is_up_to_date(&self, command: &Restoring) -> bool {
+        command.folder.is_some() && command.backup.cluster == self.cluster
+    }
+
     fn plan_key(&self, command: &Restoring, key: &KeyBackup) -> KeyPlan {
-        let (backup, is_current) = (&command.backup, command.folder.is_some());
+        let (backup, is_current) = (&command.backup, self.is_up_to_date(command));
         let site = &self.sites[backup.at];
         let (regional, control, history) = (&*site.disk.regional, &*site.view.state, &site.disk.history);
         let missed_until = history.missed_until(&backup.origin).or(is_current.then_some(history.since));
@@ -146,11 +160,11 @@ impl World {
         (is_named && command.folder.is_none()).then_some(record.key_id)
     }
 
-    /// Ends the withdrawals that the plan of a file warns of, as `meridian/src/cli/restore/plan/show.rs` prints them.
-    fn accept_warnings(&mut self, at: usize, saved: &KeyRecord, report: &KeyReport) {
+    /// Ends the withdrawals that a plan warns of, as `restore` prints them, except those of one cluster.
+    fn accept_warnings(&mut self, at: usize, saved: &KeyRecord, report: &KeyReport, except: Option<u64>) {
         let has_saved_state = report.fate == Fate::Returns || report.replaces;
         let is_given_up = self.ledger.given_up.contains(&report.key_id) && report.key_id.is_multi_region();
-        self.allow(at, report.key_id, |what| match what {
+        self.allow_except(at, report.key_id, except, |what| match what {
             Withdrawal::Disabled => has_saved_state,
             Withdrawal::Policy(_) => false,
             Withdrawal::Grant(grant_id) => report.grants.contains(grant_id),
@@ -158,7 +172,7 @@ impl World {
             Withdrawal::Destroyed => is_given_up && report.fate == Fate::Returns,
         });
         if has_saved_state {
-            self.allow_policy(at, saved);
+            self.allow_policy(at, saved.key_id, &saved.policy, except);
         }
         // Imported material returns with the expiry that it had.
         for version in saved.materials.iter().filter(|_| report.imports > 0 || report.replaces) {
@@ -209,11 +223,12 @@ impl World {
     fn finish_folder(&mut self, command: &mut Restoring) {
         let (at, Some(read)) = (command.backup.at, &command.folder) else { return };
         let is_unseen = |fold: &Fold, key_id| !is_usable_in(fold.store(), key_id);
-        let is_outdated = command.returned.iter().any(|key_id| key_id.is_multi_region() && is_unseen(read, key_id));
+        let is_outdated = command.returned.keys().any(|key_id| key_id.is_multi_region() && is_unseen(read, key_id));
         let is_same_cluster = command.backup.cluster == self.cluster;
         let fold = if is_outdated && is_same_cluster { &self.sites[at].folder.as_ref().unwrap().fold } else { &**read };
-        let returned = command.returned.iter().filter(|key_id| is_unseen(fold, key_id));
-        let states = returned.filter_map(|key_id| state_after_restore(fold.last().key(key_id)?));
+        let returned = command.returned.iter().filter(|(key_id, _)| is_unseen(fold, key_id));
+        let states =
+            returned.filter_map(|(id, fate)| state_after_restore(fold.last().key(id)?, *fate != Fate::Returns));
         let amendments: Vec<Amendment> = fold.amendments().into_iter().chain(states).collect();
         self.accept_missed_changes(at);
         for amendment in amendments {
@@ -221,12 +236,18 @@ impl World {
             let amend = Amend { amendment, now: self.latest_time(at), day_length: Self::day() };
             command.is_complete &= self.submit(at, RegionalBody::Amend(Box::new(amend)));
         }
+        let (in_cluster, ledger) = (self.material_of_the_cluster(), Arc::clone(&self.ledger));
         let site = &mut self.sites[at];
         let folder = site.folder.as_mut().unwrap();
         command.is_complete &= !folder.is_away;
         if command.is_complete {
             let unamended = folder.fold.amendments().into_iter().filter(|_| !is_same_cluster);
             folder.missed = unamended.flat_map(|amendment| amendment.keys()).collect();
+            // The earlier generations go. The folder stays responsible for what the restore should have returned.
+            let was_offered = |key_id| command.backup.keys.iter().any(|key| key.record.key_id == key_id);
+            let is_given_up = |key_id| ledger.given_up.contains(&key_id) && !was_offered(key_id);
+            folder.versions.retain(|version| !(in_cluster.contains(version) || is_given_up(version.0)));
+            folder.versions.extend(site.disk.regional.keys_after(None).flat_map(|record| settled(record)));
             (folder.fold, folder.unrestored) = (Fold::default(), None);
             folder.fold.full((*site.disk.regional).clone());
             // In a new cluster, a restore amends no row that exists.

@@ -28,7 +28,9 @@ impl RegionalState {
             None => KeyRecord { lifecycle: to.lifecycle, ..KeyRecord::clone(present) },
         };
         match present.lifecycle {
-            Lifecycle::Creating => return Err(RegionalRefusal::State(StateFault::Creating)),
+            Lifecycle::Creating if to.lifecycle != Lifecycle::Creating => {
+                return Err(RegionalRefusal::State(StateFault::Creating));
+            }
             Lifecycle::Deleting { .. } => return Ok(Vec::new()),
             _ if record.lifecycle == present.lifecycle => {}
             _ => record.lifecycle = resumed(record.lifecycle, body).unwrap_or(present.lifecycle),

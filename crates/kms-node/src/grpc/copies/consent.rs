@@ -4,10 +4,15 @@ use super::Survey;
 use crate::node::handles::Handles;
 use kms_core::control::{MembershipBody, Refusal};
 use kms_core::copies::{Copies, Departure, Loss, LossPlan};
+use kms_service::ControlLog as _;
 use kms_types::RegionName;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tonic::{Code, Status};
+
+/// Longest wait for the newest control state.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// What an operator has agreed to lose.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,10 +59,11 @@ pub(super) fn hash(loss: &Loss) -> String {
 }
 
 /// Gives up a Region or its disk: closes its store for new material, compares what would be lost with the consent, and
-/// passes the `commands` of that plan to `propose`. The caller must have caught up with a majority.
+/// passes the `commands` of that plan to `propose`.
 ///
 /// # Errors
 /// `FAILED_PRECONDITION` if more would be lost or a command is refused. The store opens again then.
+/// `UNAVAILABLE` without a majority.
 pub(crate) async fn give_up<F: Future<Output = Result<(), Status>>>(
     handles: &Handles,
     (region, departure): (&RegionName, Departure),
@@ -68,6 +74,8 @@ pub(crate) async fn give_up<F: Future<Output = Result<(), Status>>>(
     let control = &handles.control;
     let closed = control.set_closed(region, true).await;
     let outcome = async {
+        // The plan must include the key sets that the Region has created or restored until it was closed.
+        control.read_barrier(BARRIER_DEADLINE).await.map_err(|error| Status::unavailable(error.to_string()))?;
         let departing = BTreeSet::from([region.clone()]);
         let mut survey = Survey::take(handles, &departing).await;
         if let Err(cause) = &closed {

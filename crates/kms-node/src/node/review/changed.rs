@@ -1,5 +1,5 @@
 //! Rows of the properties that callers have set while the Region may have been behind. The regional log writes each in
-//! the batch of its change, and the review removes them.
+//! the batch of its change. The review removes them, and so does the first start from a copy.
 //!
 //! ```text
 //! key    0x05 ‖ property (1 policy, 2 description, 3 tags, 4 state) ‖ key ID
@@ -12,6 +12,7 @@ use kms_proto::regional_codec::Row;
 use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError, scan_prefix};
 use kms_types::KeyId;
+use std::path::Path;
 
 /// Below every row kind of the regional codec.
 const PREFIX: u8 = 0x05;
@@ -36,6 +37,15 @@ pub(super) fn read(store: &dyn Store) -> Result<Vec<(KeyId, Property)>, StoreErr
         }
     }
     Ok(changed)
+}
+
+/// Removes the rows that a new copy has brought along: the original store may have changed these properties again. Must
+/// run before the control node starts, which renews the evidence of the copy and makes the removal durable with it.
+pub(in crate::node) fn forget_if_copied(data_dir: &Path, store: &dyn Store) -> anyhow::Result<()> {
+    if kms_control::is_new_copy(data_dir, store)? {
+        remove(store)?;
+    }
+    Ok(())
 }
 
 /// Removes all rows; durable with the next barrier.

@@ -5,7 +5,7 @@ use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, Regional
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ pub(crate) struct TestRegionalLog {
     published: Arc<PublishedState>,
     inner: Mutex<Inner>,
     full: AtomicBool,
+    /// How many more checks find the store open.
+    open_checks: AtomicUsize,
     /// Set after the creation of the service, which needs the log.
     users: OnceLock<(Weak<Keyring>, Weak<Service>)>,
 }
@@ -33,7 +35,14 @@ impl std::fmt::Debug for TestRegionalLog {
 
 impl TestRegionalLog {
     pub(crate) fn new(clock: Arc<TestClock>, published: Arc<PublishedState>) -> Self {
-        Self { clock, published, inner: Mutex::default(), full: AtomicBool::new(false), users: OnceLock::new() }
+        Self {
+            clock,
+            published,
+            inner: Mutex::default(),
+            full: AtomicBool::new(false),
+            open_checks: AtomicUsize::new(usize::MAX),
+            users: OnceLock::new(),
+        }
     }
 
     pub(crate) fn set_users(&self, keyring: &Arc<Keyring>, service: &Arc<Service>) {
@@ -43,6 +52,11 @@ impl TestRegionalLog {
     /// Sets whether the queue is full.
     pub(crate) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::SeqCst);
+    }
+
+    /// Closes the store after it was found open this many times.
+    pub(crate) fn close_after(&self, checks: usize) {
+        self.open_checks.store(checks, Ordering::SeqCst);
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -95,6 +109,11 @@ impl RegionalLog for TestRegionalLog {
         Box::pin(async move {
             if self.full.load(Ordering::SeqCst) { Err(RegionalLogError::Busy) } else { Ok(self.apply(body)) }
         })
+    }
+
+    fn is_closed(&self) -> PortFuture<'_, bool> {
+        let left = self.open_checks.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        Box::pin(std::future::ready(left.is_err()))
     }
 
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError> {

@@ -19,6 +19,7 @@ use contents::Contents;
 use kms_client::Client;
 use kms_core::backup_folder::state_after_restore;
 use kms_core::regional::{Amendment, Lifecycle, RegionalState};
+use kms_core::restore::Fate;
 use kms_crypto::BackupIdentity;
 use kms_node::node::backup_folder::files::{Generation, RegionFiles, needed_generations};
 use kms_proto::cluster::v1 as pb;
@@ -140,20 +141,20 @@ impl<'a> Folder<'a> {
         )
     }
 
-    /// Returns what the restore does besides returning the keys for which `returns` is true.
-    pub(super) fn plan(&self, returns: impl Fn(&KeyId) -> bool) -> FolderReport {
+    /// Returns what the restore does besides returning the keys for which `returns` has a fate.
+    pub(super) fn plan(&self, returns: impl Fn(&KeyId) -> Option<Fate>) -> FolderReport {
         self.report(&self.amendments(&self.contents, returns))
     }
 
-    /// Amends the existing rows, after the keys have returned for which `has_returned` is true.
+    /// Amends the existing rows, after the keys have returned for which `has_returned` has a fate.
     ///
     /// # Errors
     /// Fails when the Region refuses. Repeating the restore continues.
-    pub(super) async fn amend(&self, has_returned: impl Fn(&KeyId) -> bool) -> anyhow::Result<FolderReport> {
+    pub(super) async fn amend(&self, has_returned: impl Fn(&KeyId) -> Option<Fate>) -> anyhow::Result<FolderReport> {
         let fold = &self.contents.fold;
         let is_unseen = |key_id| fold.store().key(key_id).is_none_or(|record| record.lifecycle == Lifecycle::Creating);
         let mut recovered_since = fold.last().multi_region_keys().filter(|key_id| is_unseen(key_id));
-        let amendments = if self.has_present_store && recovered_since.any(&has_returned) {
+        let amendments = if self.has_present_store && recovered_since.any(|key_id| has_returned(key_id).is_some()) {
             // The Region was still recovering multi-Region keys. The folder now has the properties that they came with.
             let contents = Contents::read(&self.files, &self.files.list()?, &self.generations, self.identity)?;
             self.check_signatures(&contents).await?;
@@ -197,14 +198,16 @@ impl<'a> Folder<'a> {
         confirmed.map(drop).context("everything has returned, but the Region did not record that; repeat the command")
     }
 
-    fn amendments(&self, contents: &Contents, returns: impl Fn(&KeyId) -> bool) -> Vec<Amendment> {
+    fn amendments(&self, contents: &Contents, returns: impl Fn(&KeyId) -> Option<Fate>) -> Vec<Amendment> {
         let is_known = self.has_present_store && !self.keys_only;
         let mut amendments = if is_known { contents.fold.amendments() } else { Vec::new() };
         let present = |key_id| contents.fold.store().key(key_id).filter(|_| self.has_present_store);
-        let returning = contents.fold.last().keys_after(None).filter(|record| {
-            returns(&record.key_id) && present(&record.key_id).is_none_or(|it| it.lifecycle == Lifecycle::Creating)
-        });
-        amendments.extend(returning.filter_map(state_after_restore));
+        let returning = contents
+            .fold
+            .last()
+            .keys_after(None)
+            .filter(|record| present(&record.key_id).is_none_or(|it| it.lifecycle == Lifecycle::Creating));
+        amendments.extend(returning.filter_map(|it| state_after_restore(it, returns(&it.key_id)? != Fate::Returns)));
         amendments
     }
 

@@ -4,6 +4,7 @@ mod show;
 
 use super::folder::FolderReport;
 use crate::exit::Failure;
+use kms_core::restore::Fate;
 use kms_proto::cluster::v1::{ItemFate, KeyFate, RestoreKeysResponse, RestoredItem, RestoredKey};
 use kms_types::KeyId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,9 +163,11 @@ impl Plan {
             || self.folder.as_ref().is_some_and(FolderReport::has_work)
     }
 
-    /// Returns whether a key returns, gets what it lacks, or gets the backup's properties.
-    pub(super) fn changes(&self, key_id: &KeyId) -> bool {
-        [&self.returning, &self.completing, &self.replaced].iter().any(|keys| keys.contains(key_id.as_str()))
+    /// Returns whether a key returns, or gets what it lacks or the backup's properties. `None` if it stays as it is.
+    pub(super) fn changes(&self, key_id: &KeyId) -> Option<Fate> {
+        let all =
+            [(&self.returning, Fate::Returns), (&self.completing, Fate::Completes), (&self.replaced, Fate::Completes)];
+        all.into_iter().find(|(keys, _)| keys.contains(key_id.as_str())).map(|(_, fate)| fate)
     }
 
     /// Returns whether everything returns that could.
