@@ -87,7 +87,7 @@ impl AsymmetricKey {
     ) -> Result<Vec<u8>, CryptoError> {
         match &self.family {
             Family::Rsa(key) => key.sign(algorithm, message_type, message),
-            Family::Elliptic(key) => key.sign(algorithm, message_type, message),
+            Family::Elliptic(key) => key.sign(algorithm, message_type, message, entropy),
             Family::Ed25519(key) => key.sign(algorithm, message_type, message),
             Family::MlDsa(key) => key.sign(algorithm, message_type, message, entropy),
             Family::MlKem(_) => Err(CryptoError::UnsupportedAlgorithm(algorithm.as_str())),

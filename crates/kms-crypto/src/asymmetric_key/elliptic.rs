@@ -1,11 +1,13 @@
 //! ECDSA and ECDH on the short Weierstrass curves.
 
 use super::digest::digest_of;
-use crate::CryptoError;
 use crate::curve::Curve;
+use crate::entropy::EntropyRng;
+use crate::{CryptoError, Entropy};
 use aws_lc_rs::agreement::{self, UnparsedPublicKey, agree};
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::signature::{EcdsaKeyPair, KeyPair, ParsedPublicKey};
+use k256::ecdsa::signature::hazmat::RandomizedPrehashSigner as _;
 use kms_types::{MessageType, SigningAlgorithm};
 use pkcs8::der::Decode;
 use pkcs8::{PrivateKeyInfoRef, SubjectPublicKeyInfoRef};
@@ -18,30 +20,36 @@ const MALFORMED_PEER: CryptoError = CryptoError::Malformed("public key of this k
 pub(super) struct EllipticKey {
     signer: EcdsaKeyPair,
     verifier: Verifier,
-    agreement: Option<agreement::PrivateKey>,
+    kind: Kind,
+}
+
+/// The second form of a private key, for what its [`EcdsaKeyPair`] does not do.
+enum Kind {
+    /// A NIST curve, with the key for ECDH.
+    Nist(agreement::PrivateKey),
+    /// secp256k1, with the key that signs. aws-lc has only generic arithmetic for this curve, which is several times
+    /// slower than k256. Both run in constant time.
+    Secp256k1(k256::ecdsa::SigningKey),
 }
 
 impl EllipticKey {
     /// Computes the key pair from a scalar.
     pub(super) fn new(curve: &'static Curve, scalar: &[u8]) -> Result<Self, CryptoError> {
         let malformed = CryptoError::Malformed("private key of this curve");
-        let agreement = match curve.agreement {
+        let (point, kind) = match curve.agreement {
             Some(algorithm) => {
-                Some(agreement::PrivateKey::from_private_key(algorithm, scalar).map_err(|_rejected| malformed)?)
+                let key = agreement::PrivateKey::from_private_key(algorithm, scalar).map_err(|_rejected| malformed)?;
+                (key.compute_public_key().map_err(|_failed| LIBRARY)?.as_ref().to_vec(), Kind::Nist(key))
             }
-            None => None,
-        };
-        let point = match &agreement {
-            Some(key) => key.compute_public_key().map_err(|_failed| LIBRARY)?.as_ref().to_vec(),
-            // aws-lc-rs cannot compute the public key of a secp256k1 scalar.
             None => {
-                k256::SecretKey::from_slice(scalar).map_err(|_rejected| malformed)?.public_key().to_sec1_bytes().into()
+                let key = k256::ecdsa::SigningKey::from_slice(scalar).map_err(|_rejected| malformed)?;
+                (k256::PublicKey::from(key.verifying_key()).to_sec1_bytes().into(), Kind::Secp256k1(key))
             }
         };
         let signer = EcdsaKeyPair::from_private_key_and_public_key(curve.signing, scalar, &point)
             .map_err(|_rejected| malformed)?;
         let spki = signer.public_key().as_der().map_err(|_failed| LIBRARY)?;
-        Ok(Self { verifier: Verifier::new(curve, spki.as_ref())?, signer, agreement })
+        Ok(Self { verifier: Verifier::new(curve, spki.as_ref())?, signer, kind })
     }
 
     pub(super) fn public_key_der(&self) -> Result<Vec<u8>, CryptoError> {
@@ -52,15 +60,26 @@ impl EllipticKey {
         self.signer.to_pkcs8v1().map(|der| Zeroizing::new(der.as_ref().to_vec())).map_err(|_failed| LIBRARY)
     }
 
-    /// Returns a DER signature (RFC 3279 §2.2.3). aws-lc draws the nonce itself.
+    /// Returns a DER signature (RFC 3279 §2.2.3). aws-lc draws the nonce itself. k256 derives it from key, digest and
+    /// 32 random bytes (RFC 6979 §3.6), and returns the smaller of the two values of s.
     pub(super) fn sign(
         &self,
         algorithm: SigningAlgorithm,
         message_type: MessageType,
         message: &[u8],
+        entropy: &dyn Entropy,
     ) -> Result<Vec<u8>, CryptoError> {
         let digest = self.verifier.digest(algorithm, message_type, message)?;
-        self.signer.sign_digest(&digest).map(|signature| signature.as_ref().to_vec()).map_err(|_failed| LIBRARY)
+        match &self.kind {
+            Kind::Nist(_) => Ok(self.signer.sign_digest(&digest).map_err(|_failed| LIBRARY)?.as_ref().to_vec()),
+            Kind::Secp256k1(key) => {
+                let mut random = EntropyRng::new(entropy);
+                let signature: k256::ecdsa::Signature =
+                    key.sign_prehash_with_rng(&mut random, digest.as_ref()).map_err(|_failed| LIBRARY)?;
+                random.finish()?;
+                Ok(signature.to_der().as_bytes().to_vec())
+            }
+        }
     }
 
     pub(super) const fn verifier(&self) -> &Verifier {
@@ -68,7 +87,7 @@ impl EllipticKey {
     }
 
     pub(super) fn derive_shared_secret(&self, peer_spki_der: &[u8]) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
-        let key = self.agreement.as_ref().ok_or(CryptoError::UnsupportedAlgorithm("ECDH"))?;
+        let Kind::Nist(key) = &self.kind else { return Err(CryptoError::UnsupportedAlgorithm("ECDH")) };
         // The library also accepts bare points, trailing bytes and explicit curve parameters; the API allows only a
         // SubjectPublicKeyInfo.
         let spki = SubjectPublicKeyInfoRef::from_der(peer_spki_der).map_err(|_not_der| MALFORMED_PEER)?;

@@ -1,7 +1,8 @@
 //! Two libraries must accept each other's results: aws-lc-rs against k256, ed25519-dalek, ml-dsa and ml-kem.
 
-use crate::fixture::{Stream, Vectors, frozen_key, mu, prefix};
+use crate::fixture::{Dry, Stream, Vectors, frozen_key, mu, prefix};
 use aws_lc_rs::kem::{EncapsulationKey, ML_KEM_512, ML_KEM_768, ML_KEM_1024};
+use kms_crypto::{CryptoError, Entropy, EntropyError};
 use kms_types::{KeySpec, MessageType, SigningAlgorithm};
 use ml_dsa::{MlDsa44, MlDsa65, MlDsa87, MlDsaParams, SignatureEncoding};
 use sha2::{Digest, Sha512};
@@ -22,13 +23,32 @@ fn secp256k1_signatures_are_compatible() {
     let algorithm = SigningAlgorithm::EcdsaSha256;
     for message in [&b""[..], b"x", MESSAGE] {
         let signature = ours.sign(algorithm, MessageType::Raw, message, &Stream::new("s")).unwrap();
-        // k256 accepts only the smaller of the two values of s. ECDSA, and so KMS, allows both.
-        let signature = Signature::from_der(&signature).unwrap().normalize_s();
+        // k256 has signed, and aws-lc verifies.
+        assert_eq!(ours.verify(algorithm, MessageType::Raw, message, &signature), Ok(()));
+        // k256 accepts only the smaller of the two values of s, as Bitcoin and Ethereum do.
+        let signature = Signature::from_der(&signature).unwrap();
         theirs.verifying_key().verify(message, &signature).unwrap();
+        // ECDSA, and so Verify, allows both. Earlier versions returned either.
+        let larger = Signature::from_scalars(signature.r(), -signature.s()).unwrap().to_der();
+        assert_eq!(ours.verify(algorithm, MessageType::Raw, message, larger.as_bytes()), Ok(()));
         let signature: Signature = theirs.sign(message);
         let der = signature.to_der();
         assert_eq!(ours.verify(algorithm, MessageType::Raw, message, der.as_bytes()), Ok(()));
     }
+}
+
+#[test]
+fn secp256k1_nonces_depend_on_the_random_source_and_on_the_message() {
+    let key = frozen_key(KeySpec::EccSecgP256k1);
+    let sign = |message: &[u8], entropy: &dyn Entropy| {
+        let signature = key.sign(SigningAlgorithm::EcdsaSha256, MessageType::Raw, message, entropy)?;
+        Ok(k256::ecdsa::Signature::from_der(&signature).unwrap().r().to_bytes())
+    };
+    let first = sign(b"one", &Stream::new("s"));
+    assert_ne!(first, sign(b"one", &Stream::new("t")));
+    // A source that repeats itself must not repeat a nonce, which would reveal the key.
+    assert_ne!(first, sign(b"two", &Stream::new("s")));
+    assert_eq!(sign(b"one", &Dry), Err(CryptoError::Entropy(EntropyError)));
 }
 
 #[test]
