@@ -4,7 +4,7 @@
 //! DIRECTORY/          0700
 //!   lock              locked with flock while the store is open
 //!   sled/             sled's files: db, conf, snap.*, blobs/ (empty)
-//!   sled.creating/    only while a store is being created; deleted at the next start
+//!   sled.creating/    only while a store is being created or compacted; deleted at the next start
 //! ```
 
 use std::{
@@ -14,6 +14,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs};
+
 use crate::StoreError;
 
 /// Returns the directory of sled's files.
@@ -21,7 +23,7 @@ pub(crate) fn database(directory: &Path) -> PathBuf {
     directory.join("sled")
 }
 
-/// Returns the directory of sled's files until the creation is complete.
+/// Returns the directory of sled's files until their creation or compaction is complete.
 pub(crate) fn database_in_creation(directory: &Path) -> PathBuf {
     directory.join("sled.creating")
 }
@@ -55,11 +57,46 @@ pub(crate) fn lock(directory: &Path) -> Result<File, StoreError> {
 /// Returns whether the directory holds a complete store. Deletes what an interrupted creation left: none of its writes
 /// had been acknowledged.
 pub(crate) fn is_created(directory: &Path) -> Result<bool, StoreError> {
-    let unfinished = database_in_creation(directory);
-    if unfinished.exists() {
-        fs::remove_dir_all(&unfinished).map_err(|source| StoreError::io("clear an unfinished creation", source))?;
-    }
+    remove_temporary(directory)?;
     Ok(database(directory).exists())
+}
+
+/// Deletes the database with the temporary name, if there is one.
+pub(crate) fn remove_temporary(directory: &Path) -> Result<(), StoreError> {
+    let temporary = database_in_creation(directory);
+    if !temporary.exists() {
+        return Ok(());
+    }
+    // Until an exchange is durable, a power cut can give this database its former name again.
+    sync_path(directory)
+        .and_then(|()| fs::remove_dir_all(&temporary))
+        .map_err(|source| StoreError::io("clear an unfinished creation", source))
+}
+
+/// Exchanges the database and its synced copy in one step, so that a crash leaves a complete one under the final name.
+/// [`remove_temporary`] must follow. If the file system cannot do this, the database stays.
+pub(crate) fn exchange(directory: &Path) {
+    let (copy, original) = (database_in_creation(directory), database(directory));
+    let file_bytes = file_bytes(&copy);
+    match renameat_with(CWD, &copy, CWD, &original, RenameFlags::EXCHANGE) {
+        Ok(()) => tracing::info!(file_bytes, "the store was compacted"),
+        Err(error) => tracing::warn!(%error, "the store could not be replaced by its compact copy and stays as it is"),
+    }
+}
+
+/// Returns the size of a database's file in bytes; 0 if it cannot be read.
+pub(crate) fn file_bytes(database: &Path) -> u64 {
+    fs::metadata(database.join("db")).map_or(0, |metadata| metadata.len())
+}
+
+/// Fails unless the directory's file system has this many free bytes.
+pub(crate) fn require_free(directory: &Path, bytes: u64) -> Result<(), StoreError> {
+    let failed = |source| StoreError::io("find space for a compact copy", source);
+    let system = statvfs(directory).map_err(|error| failed(error.into()))?;
+    if system.f_bavail.saturating_mul(system.f_frsize) < bytes {
+        return Err(failed(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {bytes} free bytes"))));
+    }
+    Ok(())
 }
 
 /// Makes a finished creation durable and gives it its final name.
@@ -122,6 +159,13 @@ mod tests {
         fs::write(root.path().join("store"), b"").unwrap();
         let refused = create_directory(&root.path().join("store"));
         assert!(matches!(refused, Err(StoreError::Io { action: "create its directory", .. })), "{refused:?}");
+    }
+
+    #[test]
+    fn a_lack_of_space_is_an_error() {
+        let root = tempfile::tempdir().unwrap();
+        require_free(root.path(), 1).unwrap();
+        require_free(root.path(), u64::MAX).unwrap_err();
     }
 
     #[test]

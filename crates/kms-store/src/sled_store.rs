@@ -1,5 +1,7 @@
 //! The store on disk: sled with a sync after each flush.
 
+mod compaction;
+
 use std::{
     fs::File,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -72,8 +74,8 @@ struct Tree {
 }
 
 impl SledStore {
-    /// Opens the store in `directory`, or creates it with mode 0700. Fails if another process has it open, if it is
-    /// damaged or has an unknown format, or on an I/O error.
+    /// Opens the store in `directory`, or creates it with mode 0700. Compacts it if it is mostly free space. Fails if
+    /// another process has it open, if it is damaged or has an unknown format, or on an I/O error.
     pub fn open(directory: &Path, options: StoreOptions) -> Result<Self, StoreError> {
         Self::open_behind(directory, &options, Barrier::FlushAndSync)
     }
@@ -91,11 +93,13 @@ impl SledStore {
             create(directory, options)?;
         }
         let database = layout::database(directory);
-        layout::remove_unfinished_snapshots(&database)?;
-        let db = open_sled(&database, options)?;
-        let engine = Engine::open(db)?;
-        // After its recovery, sled has cleared torn segments and renamed a new snapshot without syncing either.
-        layout::sync_tree(&database).map_err(|source| StoreError::io("sync its recovery", source))?;
+        let mut engine = Engine::recover(&database, options)?;
+        if compaction::prepare(&engine, directory, options) {
+            drop(engine);
+            layout::exchange(directory);
+            engine = Engine::recover(&database, options)?;
+        }
+        layout::remove_temporary(directory)?;
 
         let file = File::options()
             .write(true)
@@ -109,7 +113,7 @@ impl SledStore {
     /// Returns the size of the database file in bytes; 0 if it cannot be read.
     #[must_use]
     pub fn approximate_bytes(&self) -> u64 {
-        std::fs::metadata(layout::database(&self.directory).join("db")).map_or(0, |metadata| metadata.len())
+        layout::file_bytes(&layout::database(&self.directory))
     }
 
     /// Returns the number of barriers since the store was opened. Concurrent waiters share a barrier, so it is far
@@ -217,6 +221,15 @@ impl std::fmt::Debug for SledStore {
 }
 
 impl Engine {
+    /// Lets sled recover an existing database, and makes the result durable.
+    fn recover(database: &Path, options: &StoreOptions) -> Result<Self, StoreError> {
+        layout::remove_unfinished_snapshots(database)?;
+        let engine = Self::open(open_sled(database, options)?)?;
+        // After its recovery, sled has cleared torn segments and renamed a new snapshot without syncing either.
+        layout::sync_tree(database).map_err(|source| StoreError::io("sync its recovery", source))?;
+        Ok(engine)
+    }
+
     /// Opens the keyspaces of an existing database and checks its format.
     fn open(db: sled::Db) -> Result<Self, StoreError> {
         let names = db.tree_names();

@@ -6,6 +6,7 @@
 )]
 
 mod backup_folder;
+mod churn;
 mod control;
 mod latency;
 mod overload;
@@ -22,6 +23,7 @@ async fn main() -> ExitCode {
         Some("keys") => region::keys(count(1_000_000)).await,
         Some("versions") => region::versions(count(10_000)).await,
         Some("grants") => region::grants(count(100_000)).await,
+        Some("churn") => churn::measure(count(100_000)).await,
         Some("principals") => control::principals(count(10_000)).await,
         Some("absence") => control::absence(count(100_000)).await,
         Some("lost-disk") => control::lost_disk(count(400)).await,
@@ -32,7 +34,7 @@ async fn main() -> ExitCode {
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
+                "usage: scale keys|versions|grants|churn|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }
