@@ -13,7 +13,7 @@ import urllib.request
 from functools import partial
 from pathlib import Path
 
-from harness.checks import eventually
+from harness.checks import eventually, skip
 from harness.cluster import Cluster, die_with_parent
 from harness.regions import US, client, create
 
@@ -86,7 +86,7 @@ def main():
         committed[machine] = counts
         COMMITTED.write_text(json.dumps(committed, indent=2) + "\n")
     if machine not in committed:
-        print(f"instructions NOT compared: no counts are committed for {machine}. These are {counts}")
+        skip(f"no counts are committed for {machine}; `.ci/run counts` writes them. These are {counts}")
         return 0
     growth = {name: count / committed[machine][name] - 1 for name, count in counts.items()}
     for name, count in counts.items():

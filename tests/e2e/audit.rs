@@ -365,10 +365,7 @@ async fn a_full_disk_refuses_requests_but_not_operators_and_reports_the_reason()
     let key_id = keys::create(&cluster.direct(US)).await;
     assert!(cluster.stop().success());
     let directory = cluster.region_dir(US).join("data/audit");
-    let Some(_disk) = SmallDisk::over(&directory, "20m") else {
-        meridian_tests::random::say("no file system can be mounted here; unit tests cover full disks");
-        return;
-    };
+    let Some(_disk) = SmallDisk::over(&directory, "20m") else { return };
     cluster.start_again();
     let (us, eu) = (cluster.direct(US), cluster.direct(EU));
     drop(keys::encrypt(&us, &key_id, b"recorded").await);

@@ -158,12 +158,7 @@ async fn a_folder_that_is_missing_or_hangs_stops_only_new_material() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_folder_refuses_new_material_until_it_has_room() {
     let folder = BackupFolder::create();
-    let Some(_disk) = SmallDisk::over(&folder.path, "256k") else {
-        meridian_tests::random::say(
-            "no file system can be mounted here; the test of a missing folder covers failed writes",
-        );
-        return;
-    };
+    let Some(_disk) = SmallDisk::over(&folder.path, "256k") else { return };
     let cluster = start(&[US], &folder, "").await;
     let us = cluster.kms(US);
     let key_id = keys::create(&us).await;

@@ -23,7 +23,12 @@ struct Machine {
 impl Machine {
     /// Installs the files as `docs/install.md` does.
     fn new() -> Self {
-        let user = if geteuid().is_root() { USER } else { geteuid().as_raw() };
+        let user = if geteuid().is_root() {
+            USER
+        } else {
+            meridian_tests::skip("the part with a user of the service's own needs root");
+            geteuid().as_raw()
+        };
         let machine = Self { root: tempfile::tempdir().unwrap(), base: ports::free_base(), user };
         set_mode(machine.root.path(), 0o755);
         let made = machine.path("made");

@@ -7,14 +7,15 @@ use std::process::{Command, Stdio};
 pub(crate) struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    /// Mounts a file system of a size such as `20m` over a directory and keeps its files. Returns `None` if mounting is
-    /// not possible. mounted.
+    /// Mounts a file system of a size such as `20m` over a directory and keeps its files. If mounting is not possible,
+    /// reports the test as skipped and returns `None`.
     pub(crate) fn over(directory: &Path, size: &str) -> Option<Self> {
         let kept: Vec<(PathBuf, Vec<u8>)> = meridian_tests::search::files(directory)
             .into_iter()
             .map(|file| (file.clone(), std::fs::read(&file).unwrap()))
             .collect();
         if !mount(directory, &format!("size={size},mode=0700")) {
+            meridian_tests::skip("mounting a small file system needs root");
             return None;
         }
         let disk = Self(directory.to_path_buf());

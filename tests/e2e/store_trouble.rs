@@ -13,10 +13,7 @@ async fn a_full_store_is_recorded_as_a_fault_and_its_repair_as_a_recovery() {
     us.update_key_description().key_id(&key_id).description("before").send().await.unwrap();
     assert!(cluster.stop().success());
     let directory = cluster.region_dir(US).join("data/store");
-    let Some(_disk) = SmallDisk::over(&directory, "48m") else {
-        meridian_tests::random::say("no file system can be mounted here; unit tests cover failing stores");
-        return;
-    };
+    let Some(_disk) = SmallDisk::over(&directory, "48m") else { return };
     cluster.start_again();
     // The old client's connections are closed.
     let us = cluster.direct(US);

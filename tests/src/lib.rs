@@ -28,8 +28,10 @@ pub mod recording;
 pub mod released;
 pub mod search;
 pub mod sigv4;
+pub mod skipping;
 pub mod waiting;
 
 pub use aws::{Kms, Refusal, blob, refused};
 pub use cluster::{AP, Cluster, ClusterOptions, EU, REGIONS, Shared, US};
+pub use skipping::skip;
 pub use waiting::{eventually, eventually_within};

@@ -13,7 +13,7 @@ mod traces;
 use load::Load;
 use meridian_tests::installed::Installed;
 use meridian_tests::random::say;
-use meridian_tests::{EU, Kms, REGIONS, US, binary, cli, keys, released};
+use meridian_tests::{EU, Kms, REGIONS, US, binary, cli, keys, released, skip};
 use serde_json::Value;
 use std::path::Path;
 use std::process::ExitCode;
@@ -34,11 +34,12 @@ fn main() -> ExitCode {
                 say(&format!("upgrades: {} passed", version.name));
                 tested += 1;
             }
-            Err(reason) => say(&format!("upgrades: {} SKIPPED: {reason}", version.name)),
+            Err(reason) => skip(&format!("upgrades from {}: {reason}", version.name)),
         }
     }
     if tested == 0 {
-        say("upgrades: the whole suite was SKIPPED, nothing was tested");
+        say("upgrades: FAILED, no released version was tested");
+        return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }

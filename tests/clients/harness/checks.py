@@ -4,6 +4,7 @@ A script marks its check functions with `@claim` and ends with `sys.exit(run(TIT
 arguments, and its name states the expected behaviour.
 """
 
+import os
 import threading
 import time
 import traceback
@@ -46,6 +47,13 @@ def about(subject):
 def fail(message):
     """Ends the script with this message."""
     raise Difference(message)
+
+
+def skip(reason: str) -> None:
+    """Reports a check that cannot run on this machine. Fails if `MERIDIAN_NO_SKIPS` is set, as under `.ci/run`."""
+    if "MERIDIAN_NO_SKIPS" in os.environ:
+        fail(f"SKIPPED: {reason} (MERIDIAN_NO_SKIPS makes this a failure)")
+    print(f"SKIPPED: {reason}", flush=True)
 
 
 def passed():
