@@ -78,12 +78,13 @@ const OURS: [(&str, &[&str]); 22] = [
 ];
 
 /// Crates of the workspace that only the tests of a crate import.
-const OURS_IN_TESTS: [(&str, &[&str]); 5] = [
+const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
     ("kms-attestation", &["kms-enclave-sim"]),
     ("kms-aws", &["kms-core", "kms-crypto", "kms-enclave-sim"]),
     ("kms-crypto", &["kms-enclave-sim"]),
     ("kms-service", &["kms-enclave-sim"]),
     ("kms-web-identity", &["kms-enclave-sim"]),
+    ("meridian-tests", &["kms-aws", "kms-http", "kms-policy", "kms-service"]),
 ];
 
 /// Libraries that only these crates may import, including their tests.
@@ -213,7 +214,8 @@ fn sources() -> Vec<(PathBuf, String)> {
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();
-            if path.is_dir() {
+            // `cargo fuzz` builds below `tests/fuzz` by default.
+            if path.is_dir() && !path.ends_with("fuzz/target") {
                 folders.push(path);
             } else if path.extension().is_some_and(|e| e == "rs") {
                 let text = std::fs::read_to_string(&path).unwrap();

@@ -30,5 +30,5 @@ pub use handler::{
 pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
-pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault};
+pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault, Verifier as SignatureVerifier};
 pub use sts::StsOperation;

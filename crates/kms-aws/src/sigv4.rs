@@ -181,14 +181,16 @@ pub(crate) fn other_region(parts: &Parts, own: &RegionName) -> Option<RegionName
 
 /// Verifies signatures for one Region and service.
 #[derive(Clone, Debug)]
-pub(crate) struct Verifier {
+pub struct Verifier {
     region: RegionName,
     service: &'static str,
     caches_keys: bool,
 }
 
 impl Verifier {
-    pub(crate) fn new(region: RegionName, service: &'static str) -> Self {
+    /// Creates a verifier for a service as it is named in the credential scope, such as `kms`.
+    #[must_use]
+    pub fn new(region: RegionName, service: &'static str) -> Self {
         Self { region, service, caches_keys: service == KMS }
     }
 
@@ -210,7 +212,7 @@ impl Verifier {
     ///
     /// # Errors
     /// [`SignatureFault`]; with several faults, the one that is cheapest to detect.
-    pub(crate) fn verify(
+    pub fn verify(
         &self,
         principals: &Principals,
         parts: &Parts,

@@ -17,7 +17,7 @@ pub use descriptors::fit;
 pub use guarded::Guarded;
 pub(crate) use places::turn_away;
 pub use places::{Connections, Door, accept};
-pub(crate) use proxies::{Proxies, skip_proxy_header};
+pub(crate) use proxies::Proxies;
 pub(crate) use stopping::Stopping;
 pub use usage::{InUse, Patience, Usage};
 

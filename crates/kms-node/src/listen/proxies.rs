@@ -1,24 +1,13 @@
-//! The PROXY protocol, versions 1 and 2: a load balancer first sends the client's address
-//! (<https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt>).
-//!
-//! The parser is our own because the libraries do not distinguish a proxy's own connection from one whose client has no
-//! IP address. The second kind must not get the proxy's address in conditions on `aws:SourceIp`.
+//! The load balancers in front of a listener, which send each client's address in a PROXY protocol header.
 
 use ipnet::IpNet;
-use kms_http::Socket;
+use kms_http::{ProxyHeaderError, ProxySender, read_proxy_header};
 use parking_lot::Mutex;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncRead;
 use tokio::time::Instant;
 
-/// The first bytes of a header of version 2.
-const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
-/// Longest header of version 1, its line break included.
-const LINE_BYTES_MAX: usize = 107;
-/// Longest variable part of a version 2 header: two addresses and the proxy's information about TLS.
-const REST_BYTES_MAX: usize = 4_096;
 /// Time between two log messages about refused connections.
 const LOG_PERIOD: Duration = Duration::from_secs(60);
 
@@ -27,26 +16,6 @@ const LOG_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) struct Proxies {
     networks: Vec<IpNet>,
     logged: Mutex<Option<Instant>>,
-}
-
-/// The origin of a connection according to its header.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sender {
-    Client(IpAddr),
-    /// The proxy itself, as for its health checks.
-    Proxy,
-}
-
-/// Why a connection of a proxy is refused.
-#[derive(Debug, thiserror::Error)]
-enum HeaderError {
-    /// Health checks that only test whether the port is open do this.
-    #[error("it ended before its PROXY protocol header")]
-    Ended(#[from] io::Error),
-    #[error("it doesn't begin with a PROXY protocol header")]
-    Missing,
-    #[error("its PROXY protocol header is damaged, or its client has no TCP address")]
-    Damaged,
 }
 
 impl Proxies {
@@ -63,9 +32,9 @@ impl Proxies {
         if !self.networks.iter().any(|network| network.contains(&address)) {
             return Some(peer);
         }
-        match read_header(socket).await {
-            Ok(Sender::Client(client)) => Some(client),
-            Ok(Sender::Proxy) => Some(peer),
+        match read_proxy_header(socket).await {
+            Ok(ProxySender::Client(client)) => Some(client),
+            Ok(ProxySender::Proxy) => Some(peer),
             Err(error) => {
                 self.log(peer, &error);
                 None
@@ -73,8 +42,8 @@ impl Proxies {
         }
     }
 
-    fn log(&self, peer: IpAddr, error: &HeaderError) {
-        if matches!(error, HeaderError::Ended(_)) {
+    fn log(&self, peer: IpAddr, error: &ProxyHeaderError) {
+        if matches!(error, ProxyHeaderError::Ended(_)) {
             return;
         }
         let mut logged = self.logged.lock();
@@ -85,174 +54,16 @@ impl Proxies {
     }
 }
 
-/// Returns an HTTP connection without its header, if it has one. For a listener that does not use the client's address,
-/// and so need not know its proxies. `None` if the connection has ended.
-pub(crate) async fn skip_proxy_header(mut socket: impl Socket + 'static) -> Option<Box<dyn Socket>> {
-    // Every HTTP request is longer than this.
-    let mut start = [0; SIGNATURE.len()];
-    socket.read_exact(&mut start).await.ok()?;
-    match read_rest(start, &mut socket).await {
-        Ok(_) | Err(HeaderError::Damaged) => Some(Box::new(socket)),
-        Err(HeaderError::Missing) => {
-            let (reader, writer) = tokio::io::split(socket);
-            Some(Box::new(tokio::io::join(io::Cursor::new(start).chain(reader), writer)))
-        }
-        Err(HeaderError::Ended(_)) => None,
-    }
-}
-
-/// Reads a header and no data after it.
-async fn read_header<S: AsyncRead + Unpin>(socket: &mut S) -> Result<Sender, HeaderError> {
-    let mut start = [0; SIGNATURE.len()];
-    socket.read_exact(&mut start).await?;
-    read_rest(start, socket).await
-}
-
-/// Reads the rest of a header that begins with `start`.
-async fn read_rest<S: AsyncRead + Unpin>(start: [u8; SIGNATURE.len()], socket: &mut S) -> Result<Sender, HeaderError> {
-    if start == SIGNATURE {
-        let (command, family, length) = (socket.read_u8().await?, socket.read_u8().await?, socket.read_u16().await?);
-        let length = usize::from(length);
-        if length > REST_BYTES_MAX {
-            return Err(HeaderError::Damaged);
-        }
-        let mut rest = vec![0; length];
-        socket.read_exact(&mut rest).await?;
-        return version_2(command, family, &rest).ok_or(HeaderError::Damaged);
-    }
-    if !start.starts_with(b"PROXY ") {
-        return Err(HeaderError::Missing);
-    }
-    let mut line = start.to_vec();
-    while !line.ends_with(b"\r\n") {
-        if line.len() == LINE_BYTES_MAX {
-            return Err(HeaderError::Damaged);
-        }
-        line.push(socket.read_u8().await?);
-    }
-    version_1(&line).ok_or(HeaderError::Damaged)
-}
-
-/// Reads what follows the signature: version and command, address family and protocol, addresses and ports.
-fn version_2(command: u8, family: u8, rest: &[u8]) -> Option<Sender> {
-    match (command, family) {
-        (0x20, _) => Some(Sender::Proxy),
-        (0x21, 0x11) if rest.len() >= 12 => {
-            let source: [u8; 4] = *rest.first_chunk()?;
-            Some(Sender::Client(Ipv4Addr::from(source).into()))
-        }
-        (0x21, 0x21) if rest.len() >= 36 => {
-            let source: [u8; 16] = *rest.first_chunk()?;
-            Some(Sender::Client(Ipv6Addr::from(source).to_canonical()))
-        }
-        _ => None,
-    }
-}
-
-/// Parses a line such as `PROXY TCP4 192.0.2.1 192.0.2.2 50000 443`. A proxy's own connection has `UNKNOWN`.
-fn version_1(line: &[u8]) -> Option<Sender> {
-    let text = str::from_utf8(line).ok()?.strip_suffix("\r\n")?;
-    let parts: Vec<&str> = text.split(' ').collect();
-    match parts.as_slice() {
-        ["PROXY", "UNKNOWN", ..] => Some(Sender::Proxy),
-        ["PROXY", family, source, destination, from, to] => {
-            let (source, destination): (IpAddr, IpAddr) = (source.parse().ok()?, destination.parse().ok()?);
-            let _ports: (u16, u16) = (from.parse().ok()?, to.parse().ok()?);
-            let is_family = match *family {
-                "TCP4" => source.is_ipv4() && destination.is_ipv4(),
-                "TCP6" => source.is_ipv6() && destination.is_ipv6(),
-                _ => false,
-            };
-            is_family.then(|| Sender::Client(source.to_canonical()))
-        }
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
 
     const REQUEST: &[u8] = b"GET / HTTP/1.1\r\n";
 
-    fn block<T>(future: impl Future<Output = T>) -> T {
-        tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
-    }
-
-    /// Reads the header of a connection. Returns the data after it too.
-    fn read(bytes: &[u8]) -> Result<(Sender, &[u8]), HeaderError> {
-        let mut rest = bytes;
-        let sender = block(read_header(&mut rest))?;
-        Ok((sender, rest))
-    }
-
-    fn header(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {
-        let length = u16::try_from(rest.len()).unwrap().to_be_bytes();
-        [&SIGNATURE[..], &[command, family], &length, rest].concat()
-    }
-
-    fn addresses(source: IpAddr, more: &[u8]) -> Vec<u8> {
-        let (family, source, destination) = match source {
-            IpAddr::V4(source) => (0x11, source.octets().to_vec(), vec![9; 4]),
-            IpAddr::V6(source) => (0x21, source.octets().to_vec(), vec![9; 16]),
-        };
-        header(0x21, family, &[&source[..], &destination, &[1, 2, 3, 4], more].concat())
-    }
-
-    #[test]
-    fn both_versions_name_the_client_and_leave_the_rest() {
-        for (bytes, client) in [
-            (b"PROXY TCP4 192.0.2.1 192.0.2.9 50000 443\r\n".to_vec(), "192.0.2.1"),
-            (b"PROXY TCP6 2001:db8::1 2001:db8::9 50000 443\r\n".to_vec(), "2001:db8::1"),
-            (b"PROXY TCP6 ::ffff:192.0.2.1 ::1 1 2\r\n".to_vec(), "192.0.2.1"),
-            (addresses("192.0.2.1".parse().unwrap(), b""), "192.0.2.1"),
-            (addresses("2001:db8::1".parse().unwrap(), b"\x04\x00\x01x"), "2001:db8::1"),
-        ] {
-            let connection = [&bytes, REQUEST].concat();
-            let found = read(&connection).unwrap();
-            assert_eq!(found, (Sender::Client(client.parse().unwrap()), REQUEST), "{client}");
-        }
-        for own in [
-            &b"PROXY UNKNOWN\r\n"[..],
-            b"PROXY UNKNOWN ::1 ::1 1 2\r\n",
-            &header(0x20, 0, b""),
-            &header(0x20, 0x11, &[0; 12]),
-        ] {
-            assert_eq!(read(&[own, REQUEST].concat()).unwrap().0, Sender::Proxy, "{own:?}");
-        }
-    }
-
-    #[test]
-    fn a_header_without_a_client_is_refused() {
-        for bytes in [
-            b"PROXY TCP4 192.0.2.1 192.0.2.9 50000\r\n".to_vec(),
-            b"PROXY TCP4 2001:db8::1 2001:db8::9 1 2\r\n".to_vec(),
-            b"PROXY TCP4 192.0.2.1 192.0.2.9 1 65536\r\n".to_vec(),
-            b"PROXY  TCP4 192.0.2.1 192.0.2.9 1 2\r\n".to_vec(),
-            b"PROXY UDP4 192.0.2.1 192.0.2.9 1 2\r\n".to_vec(),
-            [b"PROXY TCP4 ".to_vec(), vec![b'1'; 200]].concat(),
-            // No family, datagrams, a socket of the file system, another version, a short address, a long header.
-            header(0x21, 0x00, b""),
-            header(0x21, 0x12, &[0; 12]),
-            header(0x21, 0x31, &[0; 216]),
-            header(0x11, 0x11, &[0; 12]),
-            header(0x21, 0x11, &[0; 11]),
-            header(0x21, 0x11, &vec![0; REST_BYTES_MAX + 1]),
-        ] {
-            assert!(matches!(read(&bytes), Err(HeaderError::Damaged)), "{bytes:?}");
-        }
-        assert!(matches!(read(b"POST / HTTP/1.1\r\n\r\n"), Err(HeaderError::Missing)));
-        assert!(matches!(read(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3, 0, 0]), Err(HeaderError::Missing)));
-        for ended in [&b""[..], b"PROXY TCP4 192.", &SIGNATURE, &header(0x21, 0x11, &[0; 12])[..20]] {
-            assert!(matches!(read(ended), Err(HeaderError::Ended(_))), "{ended:?}");
-        }
-    }
-
-    #[test]
-    fn only_configured_proxies_can_name_a_client() {
+    #[tokio::test]
+    async fn only_configured_proxies_can_name_a_client() {
         let proxies = Proxies::new(vec!["10.0.0.0/8".parse().unwrap(), "2001:db8::7/128".parse().unwrap()]);
-        let named = addresses("192.0.2.1".parse().unwrap(), b"");
+        let named = b"PROXY TCP4 192.0.2.1 192.0.2.9 50000 443\r\n".to_vec();
         for (peer, bytes, client) in [
             ("10.1.2.3", &named[..], Some("192.0.2.1")),
             ("::ffff:10.1.2.3", &named, Some("192.0.2.1")),
@@ -263,38 +74,10 @@ mod tests {
             ("2001:db8::8", REQUEST, Some("2001:db8::8")),
         ] {
             let mut socket = bytes;
-            let found = block(proxies.client(&mut socket, peer.parse().unwrap()));
+            let found = proxies.client(&mut socket, peer.parse().unwrap()).await;
             assert_eq!(found, client.map(|client| client.parse().unwrap()), "{peer}");
             let is_proxy = !matches!(peer, "11.1.2.3" | "2001:db8::8");
             assert_eq!(socket.len() < bytes.len(), is_proxy, "{peer}: nothing of another's connection is read");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn any_client_address_is_read_whatever_follows(source: IpAddr, more in proptest::collection::vec(any::<u8>(), 0..300)) {
-            let connection = [&addresses(source, &more), REQUEST].concat();
-            prop_assert_eq!(read(&connection).unwrap(), (Sender::Client(source.to_canonical()), REQUEST));
-        }
-
-        #[test]
-        fn no_bytes_end_in_a_panic(
-            start in prop_oneof![Just(&b""[..]), Just(&b"PROXY "[..]), Just(&b"PROXY TCP4 "[..]), Just(&SIGNATURE[..])],
-            bytes in proptest::collection::vec(any::<u8>(), 0..200),
-        ) {
-            let connection = [start, &bytes].concat();
-            if let Ok((_, rest)) = read(&connection) {
-                prop_assert!(connection.ends_with(rest) && rest.len() < connection.len());
-            }
-        }
-
-        #[test]
-        fn an_altered_header_names_an_address_or_is_refused(place in 0_usize..28, byte: u8) {
-            let mut header = addresses("192.0.2.1".parse().unwrap(), b"");
-            header[place] = byte;
-            if let Ok((Sender::Client(client), _)) = read(&header) {
-                prop_assert!(client.is_ipv4() && (place >= 16 || client.to_string() == "192.0.2.1"));
-            }
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown
         let handles = Arc::clone(&handles);
         async move {
             // Load balancers begin their health checks like their other connections.
-            let Some(socket) = listen::skip_proxy_header(Guarded::new(socket, Arc::clone(&usage))).await else {
+            let Some(socket) = kms_http::skip_proxy_header(Guarded::new(socket, Arc::clone(&usage))).await else {
                 return;
             };
             let mut server = kms_http::plain_http_server(FIRST_REQUEST_TIMEOUT).http1_only();
