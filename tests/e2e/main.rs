@@ -14,6 +14,7 @@ mod clean_stop;
 mod closed_days;
 mod cloudtrail;
 mod cloudwatch;
+mod compaction;
 mod containers;
 mod copies;
 mod cut_off;
