@@ -88,7 +88,7 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
 ];
 
 /// Libraries that only these crates may import, including their tests.
-const OWNERS: [(&str, &[&str]); 19] = [
+const OWNERS: [(&str, &[&str]); 20] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
     ("rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
@@ -121,6 +121,7 @@ const OWNERS: [(&str, &[&str]); 19] = [
     ("flate2", &["kms-audit"]),
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
+    ("cryptoki", &["kms-node"]),
     ("anyhow", &["kms-node", "meridian", "meridian-tests"]),
 ];
 

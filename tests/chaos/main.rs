@@ -14,6 +14,7 @@ mod mixed;
 mod outage;
 mod partitions;
 mod register;
+mod root_key;
 mod slow_link;
 mod workload;
 

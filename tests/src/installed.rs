@@ -36,6 +36,8 @@ struct Node {
     host: String,
     /// The version of `meridian` that runs it.
     program: PathBuf,
+    /// Variables for every start.
+    environment: Vec<(String, String)>,
     process: Option<Child>,
 }
 
@@ -74,6 +76,7 @@ impl Installed {
             region: (*region).to_owned(),
             host,
             program: program.to_owned(),
+            environment: Vec::new(),
             process: None,
         };
         let nodes = nodes.map(node).collect();
@@ -124,6 +127,7 @@ impl Installed {
         let mut command = Command::new("/bin/sh");
         command.args(["-c", GUARDIAN, "sh"]).arg(&self.work).arg(&self.nodes[index].program);
         command.args(["node", "--config", "node.toml"]).current_dir(&directory).envs(environment.iter().copied());
+        command.envs(self.nodes[index].environment.clone());
         command.stdin(Stdio::piped()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
         self.nodes[index].process = Some(command.spawn().expect("a shell can be run"));
     }
@@ -329,12 +333,18 @@ impl Installed {
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         drop(self.cli(&[command.as_slice(), &["--no-wait"]].concat()).await.done());
         let program = self.nodes[0].program.clone();
-        self.nodes.push(Node { region: region.to_owned(), host, program, process: None });
+        self.nodes.push(Node { region: region.to_owned(), host, program, environment: Vec::new(), process: None });
         let index = self.nodes.len() - 1;
         self.bind_to_its_address(index);
         self.start_node(index, &[]);
         drop(self.cli(&command).await.done());
         self.until_ready(index).await;
+    }
+
+    /// Sets environment variables for all later starts of a Region's node.
+    pub fn set_environment(&mut self, region: &str, environment: &[(&str, &str)]) {
+        let index = self.index(region);
+        self.nodes[index].environment = environment.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     }
 
     /// Starts a node that may end at once.

@@ -95,6 +95,11 @@ pub enum ServiceEvent<'a> {
         /// The name of the command.
         change: &'static str,
     },
+    /// The Region is about to wrap its KEKs under a new root key.
+    ChangeRootKey {
+        /// The kind of the new key's provider.
+        provider: &'static str,
+    },
     /// A component has failed.
     ReportFault {
         /// The component.
@@ -202,6 +207,7 @@ impl ServiceEvent<'_> {
             Self::PromotePrimaryRegion { .. } => "PromotePrimaryRegion",
             Self::ChangeMembership { .. } => "ChangeMembership",
             Self::ApplyControlChange { .. } => APPLY_CONTROL_CHANGE,
+            Self::ChangeRootKey { .. } => "ChangeRootKey",
             Self::ReportFault { .. } => "ReportFault",
             Self::ReportRecovery { .. } => "ReportRecovery",
             Self::Log(event) => event.name(),
@@ -217,6 +223,7 @@ impl ServiceEvent<'_> {
             Self::PromotePrimaryRegion { .. }
             | Self::ChangeMembership { .. }
             | Self::ApplyControlChange { .. }
+            | Self::ChangeRootKey { .. }
             | Self::ReportFault { .. }
             | Self::ReportRecovery { .. }
             | Self::Log(_) => EventSource::Meridian,
@@ -234,6 +241,7 @@ impl ServiceEvent<'_> {
             | Self::PromotePrimaryRegion { key, .. } => Some(key),
             Self::ChangeMembership { .. }
             | Self::ApplyControlChange { .. }
+            | Self::ChangeRootKey { .. }
             | Self::ReportFault { .. }
             | Self::ReportRecovery { .. }
             | Self::Log(_) => None,

@@ -21,8 +21,8 @@ pub use backup_recipient::read_recipient;
 pub use environment::runtime_directory;
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
-    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, is_otlp_endpoint, parse_duration,
-    parse_quota,
+    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, is_otlp_endpoint,
+    parse_duration, parse_quota,
 };
 pub use principals::{Principal, load_principals};
 pub use private_file::read_private_text;

@@ -33,6 +33,9 @@ impl FaultKind {
         if cause.is::<ConfigError>() || cause.is::<TlsError>() {
             return Some(Self::Configuration);
         }
+        if let Some(RootKeyError::Token { is_permanent, .. }) = cause.downcast_ref() {
+            return Some(if *is_permanent { Self::Configuration } else { Self::Unavailable });
+        }
         is_permanent(cause).then_some(Self::Damaged)
     }
 }

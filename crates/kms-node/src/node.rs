@@ -36,6 +36,7 @@ pub(crate) mod registration;
 pub mod reload;
 pub mod removal;
 mod review;
+pub(crate) mod root_key_change;
 mod schedules;
 mod stop;
 pub mod system;
@@ -138,9 +139,10 @@ async fn serve(
     tasks.spawn("reconciler", reconciler);
     tasks.spawn("schedules", schedules::run(Arc::clone(&handles.service), stop.clone()));
     tasks.spawn("Region KEK rotation", Arc::clone(&handles.keks).run(stop.clone()));
+    tasks.spawn("root key change", root_key_change::run(Arc::clone(&handles), stop.clone()));
     tasks.spawn("last uses", last_uses::run(Arc::clone(&handles.service), stop.clone()));
     tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
-    let line = RegionLine::new(config.clone(), Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
+    let line = RegionLine::new(Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
     tasks.spawn("list of Regions", line.run(stop.clone()));
     if let Some(folder) = &handles.backup_folder {
         let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), Arc::clone(&parts.store), stop.clone())?;
@@ -330,6 +332,7 @@ async fn build(
         admission: Arc::clone(&api.admission),
         stopping: Arc::clone(&api.stopping),
         keks,
+        root_key_change: Default::default(),
         keks_destroyed: CancellationToken::new(),
         backup_folder,
         identity,

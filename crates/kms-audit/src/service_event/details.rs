@@ -39,6 +39,7 @@ impl ServiceEvent<'_> {
                 line.word("change", change.as_str());
             }
             Self::ApplyControlChange { change } => line.word("change", change),
+            Self::ChangeRootKey { provider } => line.word("provider", provider),
             Self::ReportFault { component, text } | Self::ReportRecovery { component, text } => {
                 line.word("component", component);
                 line.text("text", text, TEXT_BYTES_MAX);

@@ -42,7 +42,7 @@ pub use log::{LogConfig, LogFormat};
 pub use peer::Peer;
 pub use quotas::parse_quota;
 pub use raft::RaftConfig;
-pub use root_key::RootKeyProvider;
+pub use root_key::{RootKeyProvider, TokenKey};
 pub use telemetry::{TelemetryConfig, is_otlp_endpoint};
 
 /// Everything a node needs to know before it starts.
@@ -80,6 +80,8 @@ pub struct NodeConfig {
     pub members_file: PathBuf,
     /// Where the root key comes from.
     pub root_key: RootKeyProvider,
+    /// The root key that `root_key` replaces, while the change lasts.
+    pub previous_root_key: Option<RootKeyProvider>,
     /// Certificates of the gRPC services.
     pub tls: TlsFiles,
     /// File with the principals that may call this Region.
@@ -142,6 +144,7 @@ pub(super) struct RawConfig {
     ops: Option<RawListen>,
     tls: Option<tls::RawTls>,
     root_key: Option<root_key::RawRootKey>,
+    previous_root_key: Option<root_key::RawRootKey>,
     #[serde(default)]
     region_kek: region_kek::RawRegionKek,
     #[serde(default)]
@@ -243,7 +246,10 @@ impl Checker {
         let grpc_listen = self.address("grpc.listen", raw.grpc.and_then(|grpc| grpc.listen));
         let ops_listen = self.address("ops.listen", raw.ops.and_then(|ops| ops.listen));
         let tls = self.tls(raw.tls);
-        let root_key = self.root_key(raw.root_key);
+        let root_key = self.required("root_key", raw.root_key);
+        let root_key = root_key.and_then(|raw| self.root_key("root_key", raw, data_dir.as_deref()));
+        let previous =
+            raw.previous_root_key.and_then(|raw| self.root_key("previous_root_key", raw, data_dir.as_deref()));
         let kek_rotation_days = self.number("region_kek.rotation_days", raw.region_kek.rotation_days, 90, 1..=3_650);
         let raft = self.raft(&raw.raft);
         let limits = self.limits(&raw.limits);
@@ -281,6 +287,7 @@ impl Checker {
                 .unwrap_or_else(|| self.base.clone())
                 .join(format!("members-of-node-{}", node_id?)),
             root_key: root_key?,
+            previous_root_key: previous,
             tls: tls?,
             principals_file: principals_file?,
             unknown_principals: unknown_principals?,

@@ -1,5 +1,7 @@
 //! The one place that loads the root key. Other code never asks which provider has it, and never sees its bytes.
 
+mod token;
+
 use super::RootKeyProvider;
 use super::private_file::{read_private_file, read_private_text};
 use crate::entropy::SystemEntropy;
@@ -17,6 +19,16 @@ pub enum RootKeyError {
         path: String,
         /// What is wrong with it, without its contents.
         message: String,
+    },
+    /// A PKCS #11 token does not give the key.
+    #[error("PKCS #11 token {token}: {message}")]
+    Token {
+        /// Label of the token.
+        token: String,
+        /// What is wrong.
+        message: String,
+        /// Whether another attempt fails too, until an operator corrects something.
+        is_permanent: bool,
     },
     /// The key could not be drawn or derived.
     #[error("the root key cannot be made")]
@@ -43,6 +55,7 @@ impl RootKeyProvider {
         match self {
             Self::File(path) => read_root_key(path).map(drop),
             Self::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
+            Self::Token(key) => token::read_pin(key).map(drop),
         }
     }
 
@@ -55,7 +68,17 @@ impl RootKeyProvider {
                 let passphrase = read_passphrase(passphrase_file)?;
                 Ok(Some(RootKey::from_passphrase(passphrase.as_bytes(), salt, PassphraseParams::default())?))
             }
-            (Self::File(_), Some(_)) | (Self::Passphrase { .. }, None) => Ok(None),
+            (Self::Token(key), None) => token::derive(key).map(Some),
+            (Self::File(_) | Self::Token(_), Some(_)) | (Self::Passphrase { .. }, None) => Ok(None),
+        }
+    }
+
+    /// Returns the kind of provider, for audit records.
+    pub(crate) const fn kind(&self) -> &'static str {
+        match self {
+            Self::File(_) => "file",
+            Self::Passphrase { .. } => "passphrase",
+            Self::Token(_) => "pkcs11",
         }
     }
 
@@ -64,16 +87,17 @@ impl RootKeyProvider {
         match self {
             Self::File(path) => format!("the root key in {}", path.display()),
             Self::Passphrase { passphrase_file } => format!("the passphrase in {}", passphrase_file.display()),
+            Self::Token(key) => format!("the key {} of the PKCS #11 token {}", key.key, key.token),
         }
     }
 
     /// Suggests why the key does not open a store, as the end of a sentence.
     pub(crate) fn hint(&self, store_has_salt: bool) -> &'static str {
         match self {
-            Self::File(_) if store_has_salt => {
+            Self::File(_) | Self::Token(_) if store_has_salt => {
                 "; the store has been opened with a passphrase, so perhaps root_key.passphrase_file is to be named instead"
             }
-            Self::File(_) => "",
+            Self::File(_) | Self::Token(_) => "",
             Self::Passphrase { passphrase_file } => match read_passphrase(passphrase_file) {
                 Ok(text) if text.starts_with('\u{feff}') => {
                     "; the file begins with a byte-order mark, which counts as a part of the passphrase"

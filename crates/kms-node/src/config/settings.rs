@@ -11,7 +11,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 /// Sections and keys that belong to one node. Every other key is passed on to new nodes.
-const OWN: [&str; 19] = [
+const OWN: [&str; 20] = [
     "region",
     "partition",
     "cluster_id",
@@ -28,6 +28,7 @@ const OWN: [&str; 19] = [
     "ops",
     "tls",
     "root_key",
+    "previous_root_key",
     "raft.founding_wait_ms",
     "audit.danger_go_on",
     "audit.danger_go_on_after_damage",

@@ -87,7 +87,10 @@ impl Cluster for ClusterService {
             keys_behind: peer.missing_material.as_ref().map(|missing| missing.count),
             clock_ahead_ms: peer.clocks.map(|clocks| clocks.ahead_ms),
         });
+        let (root_key_change, root_key_fault) = crate::node::root_key_change::status(handles);
         Ok(Response::new(pb::StatusResponse {
+            root_key_change: root_key_change.to_owned(),
+            root_key_fault,
             cluster_id: handles.cluster_id.to_string(),
             region: handles.service.region().to_string(),
             node_id: handles.node_id,

@@ -41,7 +41,9 @@ impl ConfiguredFiles {
         let tls = NodeTls::load(&config.tls, config.api_tls.as_ref(), name);
         let principals = load_principals(&config.principals_file, Some(config.partition));
         let attestation_roots = load_attestation_roots(&config.attestation_roots);
-        let root_key = config.root_key.check();
+        // While a root key is changed, either key may be the one that opens the store.
+        let previous = config.previous_root_key.as_ref();
+        let root_key = config.root_key.check().or_else(|error| previous.and_then(|key| key.check().ok()).ok_or(error));
         let recipient = config.backup_folder.as_ref().map(|folder| read_recipient(&folder.recipient)).transpose();
         match (tls, principals, attestation_roots, root_key, recipient) {
             (Ok(tls), Ok(principals), Ok(attestation_roots), Ok(()), Ok(backup_recipient)) => {

@@ -16,6 +16,7 @@ use super::peer_partitions::PeerPartitions;
 use super::reconciler::PendingKeys;
 use super::registration::Registration;
 use super::review::Review;
+use super::root_key_change::RootKeyChange;
 use super::traces::Traces;
 use super::unacknowledged::Unacknowledged;
 use crate::config::NodeConfig;
@@ -56,6 +57,7 @@ pub(crate) struct Handles {
     /// Whether the node is stopping.
     pub(crate) stopping: Arc<Stopping>,
     pub(crate) keks: Arc<KekRotation>,
+    pub(crate) root_key_change: RootKeyChange,
     /// Cancelled when this node has left the cluster and has destroyed its Region KEKs.
     pub(crate) keks_destroyed: CancellationToken,
     /// The last complete backup.

@@ -10,6 +10,7 @@
 //! command can skip it, which invalidates the tokens. Grant tokens of a destroyed epoch are invalid too: they are meant for
 //! the first minutes of a grant.
 
+use super::region_keys::root::{self, Hierarchy, Root};
 use super::region_keys::{self, KekFiles};
 use super::regional_writer::RegionalWriter;
 use crate::config::NodeConfig;
@@ -45,6 +46,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The Region's KEKs and the progress of their rotation.
 pub(crate) struct KekRotation {
     config: NodeConfig,
+    /// The configuration with the root keys in force; a reload replaces it.
+    root_keys: Mutex<Arc<NodeConfig>>,
     store: Arc<dyn Store>,
     files: KekFiles,
     entropy: Arc<dyn Entropy>,
@@ -57,6 +60,7 @@ pub(crate) struct KekRotation {
     at_once: AtomicBool,
     rewrapped: AtomicU64,
     wake: Notify,
+    /// Held while an epoch begins or ends, and while the root key changes.
     beginning: tokio::sync::Mutex<()>,
     /// Held while the Region's own keys are written.
     own_keys: Mutex<()>,
@@ -97,6 +101,7 @@ impl KekRotation {
         let KekRotationParts { store, files, entropy, clock, keyring, regional } = parts;
         let unfinished = AtomicBool::new(keyring.keks().len() > 1);
         Self {
+            root_keys: Mutex::new(Arc::new(config.clone())),
             config,
             store,
             files,
@@ -152,6 +157,60 @@ impl KekRotation {
         Ok(epoch)
     }
 
+    /// Returns the configuration whose root keys are in force.
+    pub(crate) fn root_keys(&self) -> Arc<NodeConfig> {
+        Arc::clone(&self.root_keys.lock())
+    }
+
+    /// Uses the root keys of a reloaded configuration from now on.
+    ///
+    /// # Errors
+    /// Fails when none of them opens the store; the former ones stay in force.
+    pub(crate) fn configure(&self, config: &NodeConfig) -> anyhow::Result<()> {
+        let _no_change = self.beginning.blocking_lock();
+        let former = self.root_keys();
+        // Other reloads must not depend on a token.
+        if config.root_key != former.root_key
+            || config.previous_root_key.is_some()
+            || former.previous_root_key.is_some()
+        {
+            root::in_force(config, self.store.as_ref())?;
+            *self.root_keys.lock() = Arc::new(config.clone());
+        }
+        Ok(())
+    }
+
+    /// Loads the root key that opens the store. Blocks.
+    pub(super) fn root_key(&self) -> anyhow::Result<Root> {
+        root::in_force(&self.root_keys(), self.store.as_ref())
+    }
+
+    /// Wraps the KEKs under the key of `[root_key]`, unless they are already, and begins a new epoch soon. `announce` is
+    /// called before anything is written. Blocks.
+    pub(super) fn change_root_key(
+        &self,
+        announce: impl FnOnce(&NodeConfig) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let _no_other_epoch = self.beginning.blocking_lock();
+        let (config, keks, present) = (self.root_keys(), self.keyring.keks(), self.root_key()?);
+        let hierarchy = Hierarchy { config: &config, store: self.store.as_ref(), files: &self.files, keks: &keks };
+        hierarchy.settle(&present)?;
+        if !present.is_previous {
+            return Ok(());
+        }
+        let new = root::draw(&config, self.entropy.as_ref())?;
+        announce(&config)?;
+        hierarchy.change(&new, self.entropy.as_ref())?;
+        self.wake.notify_one();
+        Ok(())
+    }
+
+    /// Returns whether nothing in the store is wrapped under a KEK that a previous root key has wrapped.
+    pub(super) fn has_left_exposed_keks(&self) -> bool {
+        let is_exposed = self.newest().and_then(|newest| root::is_exposed(self.store.as_ref(), newest));
+        is_exposed.is_ok_and(|is_exposed| !is_exposed) && !self.unfinished.load(Ordering::Acquire)
+    }
+
     /// Replaces this Region's keys with those that it had before it lost its store; durable afterwards.
     ///
     /// # Errors
@@ -191,7 +250,7 @@ impl KekRotation {
         let newest = self.newest()?;
         let epoch = KekEpoch(newest.0.checked_add(1).context("the epochs of the Region KEK are exhausted")?);
         let (store, entropy) = (self.store.as_ref(), self.entropy.as_ref());
-        let root = region_keys::reread_root_key(&self.config, store, entropy)?;
+        let root = self.root_key()?.key;
         let kek = RegionKek::generate(epoch, entropy)?;
         self.files.write(epoch, &kek.wrap(&root, &self.config.region, entropy)?)?;
         region_keys::note_beginning(store, epoch, self.clock.latest())?;
@@ -201,7 +260,10 @@ impl KekRotation {
     async fn step(self: &Arc<Self>, shutdown: &CancellationToken) -> anyhow::Result<()> {
         let newest = self.newest()?;
         match region_keys::began_at(self.store.as_ref(), newest)? {
-            Some(began) if self.next_after(began) <= self.clock.earliest() => {
+            Some(began)
+                if self.next_after(began) <= self.clock.earliest()
+                    || root::is_exposed(self.store.as_ref(), newest)? =>
+            {
                 self.begin(false).await?;
             }
             Some(_) => {}
@@ -212,6 +274,7 @@ impl KekRotation {
             self.rewrap(shutdown).await?;
         }
         if self.keyring.keks().len() > 1 && !self.unfinished.load(Ordering::Acquire) {
+            let _no_change = self.beginning.lock().await;
             self.destroy_old()?;
         }
         Ok(())

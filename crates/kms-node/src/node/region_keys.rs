@@ -4,6 +4,7 @@
 mod kek_files;
 mod keks;
 mod ownership;
+pub(in crate::node) mod root;
 mod summary;
 
 pub(crate) use kek_files::KekFiles;
@@ -18,14 +19,11 @@ use kms_crypto::{
     CryptoError, Entropy, KekEpoch, KeptFor, KeptKeys, RegionKek, RootKey, SealingKey, SigningKey, kept_salt,
 };
 use kms_service::Keks;
-use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
+use kms_store::{Keyspace, Store, WriteBatch};
 use kms_types::Timestamp;
+use root::Root;
 use std::sync::Arc;
 
-/// Check value of the root key.
-const CHECK_KEY: &[u8] = b"hierarchy/check";
-/// Salt of a passphrase.
-const SALT_KEY: &[u8] = b"hierarchy/salt";
 /// The wrapped sealing key.
 const SEALING_KEY: &[u8] = b"hierarchy/sealing";
 /// The wrapped signing key.
@@ -53,42 +51,13 @@ pub(crate) struct RegionKeys {
 /// Fails when the root key cannot be had, is another store's, or the stored keys do not open.
 pub(crate) fn open(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<RegionKeys> {
     ownership::check_owner(config, store)?;
-    let root = root_key(config, store, entropy)?;
-    let check = check_value(config, &root);
-    let keys = match store.get(Keyspace::Node, CHECK_KEY)? {
-        Some(stored) if stored == check => load(config, store, &root, entropy),
-        Some(_) => {
-            let mut wrapped = KekFiles::peek(&config.data_dir)?;
-            for row in scan_prefix(store, Keyspace::Node, KEK_PREFIX) {
-                wrapped.push(row?.1);
-            }
-            let has_salt = store.get(Keyspace::Node, SALT_KEY)?.is_some();
-            Err(ownership::explain_mismatch(config, &root, &wrapped, has_salt).into())
-        }
-        None => create(config, store, entropy, &root, check),
+    let keys = if root::is_recorded(store)? {
+        load(config, store, &root::in_force(config, store)?.key, entropy)
+    } else {
+        create(config, store, entropy)
     }?;
-    summary::write(config, store.get(Keyspace::Node, SALT_KEY)?);
+    summary::write(config, root::salt(store)?);
     Ok(keys)
-}
-
-/// Reads the root key again for a new epoch, because the node does not keep it.
-///
-/// # Errors
-/// Fails when the root key has changed or cannot be read.
-pub(crate) fn reread_root_key(
-    config: &NodeConfig,
-    store: &dyn Store,
-    entropy: &dyn Entropy,
-) -> anyhow::Result<RootKey> {
-    let root = root_key(config, store, entropy)?;
-    match store.get(Keyspace::Node, CHECK_KEY)? {
-        Some(stored) if stored == check_value(config, &root) => Ok(root),
-        _ => anyhow::bail!("the root key has changed since this node started; give the Region its own root key back"),
-    }
-}
-
-fn check_value(config: &NodeConfig, root: &RootKey) -> [u8; 16] {
-    root.check_value(&format!("{}/{}", config.cluster_id, config.region))
 }
 
 /// Returns when an epoch began; `None` for one without a recorded time.
@@ -156,18 +125,19 @@ pub(crate) fn replace_own_keys(
     Ok(store.write_durably(Keyspace::Node, batch)?)
 }
 
-/// Opens the keys that the control log keeps for this Region; `None` when the root key is not the one that they were
-/// kept under.
+/// Opens the keys that the control log keeps for this Region; `None` when they were kept under none of the configured
+/// root keys.
 ///
 /// # Errors
 /// Fails when the root key cannot be read, or the bytes are no kept keys.
 pub(crate) fn open_kept_keys(config: &NodeConfig, kept: &[u8]) -> anyhow::Result<Option<KeptKeys>> {
-    let Some(root) = config.root_key.load(kept_salt(kept)?.as_ref())? else { return Ok(None) };
-    match KeptKeys::open(kept, &root, kept_for(config)) {
+    let salt = kept_salt(kept)?;
+    let open = |root: &Root| match KeptKeys::open(kept, &root.key, kept_for(config)) {
         Ok(keys) => Ok(Some(keys)),
         Err(CryptoError::Refused) => Ok(None),
         Err(error) => Err(error.into()),
-    }
+    };
+    Ok(root::first(config, |provider| root::load(provider, salt), open)?.map(|(_, keys)| keys))
 }
 
 /// Wraps this Region's own keys for the control log, unless `present` is these keys under today's root key.
@@ -181,12 +151,11 @@ pub(crate) fn keep_keys(
     present: &[u8],
     entropy: &dyn Entropy,
 ) -> anyhow::Result<Option<Vec<u8>>> {
-    let root = reread_root_key(config, store, entropy)?;
+    let Root { key: root, salt, .. } = root::in_force(config, store)?;
     let sealing = open_sealing_key(config, keks, &stored_sealing_key(store)?)?;
     let signing = store.get(Keyspace::Node, SIGNING_KEY)?;
     let signing = signing.ok_or_else(|| NodeError::damaged("the store has no signing key"))?;
     let signing = open_signing_key(config, keks, &signing)?;
-    let salt = salt(config, store, entropy)?;
     let are_these = |kept: KeptKeys| {
         kept.sealing.public() == sealing.public() && kept.signing.is_some_and(|key| key.public() == signing.public())
     };
@@ -216,31 +185,9 @@ fn row_of(prefix: &[u8], epoch: KekEpoch) -> Vec<u8> {
     [prefix, &epoch.0.to_be_bytes()].concat()
 }
 
-fn root_key(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<RootKey> {
-    let root = config.root_key.load(salt(config, store, entropy)?.as_ref())?;
-    Ok(root.ok_or_else(|| ownership::provider_changed(config))?)
-}
-
-/// Returns the store's salt if the root key needs one. A new store gets a new salt.
-fn salt(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<Option<[u8; 16]>> {
-    if !config.root_key.needs_salt() {
-        return Ok(None);
-    }
-    if let Some(stored) = store.get(Keyspace::Node, SALT_KEY)? {
-        return Ok(Some(stored.try_into().map_err(|_invalid| NodeError::damaged("the stored salt is damaged"))?));
-    }
-    // Drawing a salt for a store in use would leave a false trace of how it is opened.
-    if store.get(Keyspace::Node, CHECK_KEY)?.is_some() {
-        return Ok(None);
-    }
-    let mut salt = [0; 16];
-    entropy.fill(&mut salt)?;
-    store.put_durably(Keyspace::Node, SALT_KEY, &salt)?;
-    Ok(Some(salt))
-}
-
 fn load(config: &NodeConfig, store: &dyn Store, root: &RootKey, entropy: &dyn Entropy) -> anyhow::Result<RegionKeys> {
     let files = KekFiles::open(&config.data_dir)?;
+    files.settle(|wrapped| RegionKek::unwrap(wrapped, root, &config.region).is_ok())?;
     let keks = keks::open(store, &files, root, &config.region)?;
     let sealing = open_sealing_key(config, &keks, &stored_sealing_key(store)?)?;
     let signing = match store.get(Keyspace::Node, SIGNING_KEY)? {
@@ -290,24 +237,19 @@ fn kek_of<'a>(config: &NodeConfig, keks: &'a Keks, epoch: KekEpoch) -> anyhow::R
     })?)
 }
 
-fn create(
-    config: &NodeConfig,
-    store: &dyn Store,
-    entropy: &dyn Entropy,
-    root: &RootKey,
-    check: [u8; 16],
-) -> anyhow::Result<RegionKeys> {
+fn create(config: &NodeConfig, store: &dyn Store, entropy: &dyn Entropy) -> anyhow::Result<RegionKeys> {
+    let root = root::draw(config, entropy)?;
     let epoch = KekEpoch(1);
     let kek = RegionKek::generate(epoch, entropy)?;
     let sealing = SealingKey::generate(entropy)?;
     let signing = SigningKey::generate(entropy)?;
     // First: a store that has its check value has its KEK. What a crash in between leaves is written over.
     let files = KekFiles::open(&config.data_dir)?;
-    files.write(epoch, &kek.wrap(root, &config.region, entropy)?)?;
+    files.write(epoch, &kek.wrap(&root.key, &config.region, entropy)?)?;
     let mut batch = WriteBatch::new();
     batch.put(SEALING_KEY, sealing.wrap(&kek, &config.region, entropy)?);
     batch.put(SIGNING_KEY, signing.wrap(&kek, &config.region, entropy)?);
-    batch.put(CHECK_KEY, check);
+    root.record(config, &mut batch);
     store.write_durably(Keyspace::Node, batch)?;
     Ok(RegionKeys { keks: Keks::from([(epoch, Arc::new(kek))]), sealing, signing: Arc::new(signing), files })
 }

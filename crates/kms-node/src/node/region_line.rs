@@ -13,7 +13,6 @@ use super::kek_rotation::KekRotation;
 use super::reconciler;
 use super::region_keys;
 use super::registration::fingerprint_of;
-use crate::config::NodeConfig;
 use kms_core::control::{
     ControlBody, ControlOutcome, FormatLevel, RecoveryBody, RegionEntry, RegionRole, RegisterRegion,
 };
@@ -34,10 +33,11 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the line as it should be.
 pub(crate) struct RegionLine {
-    config: NodeConfig,
     store: Arc<dyn Store>,
     entropy: Arc<dyn Entropy>,
     handles: Arc<Handles>,
+    /// The root key for which `refused`, `kept` and the tried keys in `former` hold.
+    generation: Option<u64>,
     /// Whether the control log has been followed up to what was committed when this node started.
     followed: bool,
     /// Kept keys that do not give this Region the keys in its line.
@@ -60,15 +60,10 @@ impl std::fmt::Debug for RegionLine {
 }
 
 impl RegionLine {
-    pub(crate) fn new(
-        config: NodeConfig,
-        store: Arc<dyn Store>,
-        entropy: Arc<dyn Entropy>,
-        handles: Arc<Handles>,
-    ) -> Self {
+    pub(crate) fn new(store: Arc<dyn Store>, entropy: Arc<dyn Entropy>, handles: Arc<Handles>) -> Self {
         let failure = String::new();
         Self {
-            config,
+            generation: None,
             store,
             entropy,
             handles,
@@ -110,6 +105,10 @@ impl RegionLine {
     }
 
     async fn step(&mut self) -> anyhow::Result<Duration> {
+        let generation = self.handles.root_key_change.generation();
+        if std::mem::replace(&mut self.generation, generation) != generation {
+            (self.refused, self.kept, self.former.0) = (None, None, Vec::new());
+        }
         let registration = &self.handles.registration;
         let line = self.line();
         if let Some(line) = line.as_ref().filter(|line| registration.is_in(line)) {
@@ -153,7 +152,7 @@ impl RegionLine {
         if kept.is_empty() || self.refused.as_ref() == Some(kept) {
             return Ok(false);
         }
-        let (config, bytes) = (self.config.clone(), kept.clone());
+        let (config, bytes) = (self.handles.keks.root_keys(), kept.clone());
         let opened = spawn_blocking(move || region_keys::open_kept_keys(&config, &bytes)).await??;
         // A witness has no sealing key in its line.
         let is_sealing_key =
@@ -192,7 +191,7 @@ impl RegionLine {
             if tried.contains(kept) {
                 continue;
             }
-            let (config, bytes) = (self.config.clone(), kept.clone());
+            let (config, bytes) = (self.handles.keks.root_keys(), kept.clone());
             if let Some(keys) = spawn_blocking(move || region_keys::open_kept_keys(&config, &bytes)).await?? {
                 opened.add(keys.sealing);
             }
@@ -214,12 +213,14 @@ impl RegionLine {
         };
         let readable = self.handles.control.state().format_level() >= needed;
         if !readable || self.kept.as_ref() == Some(&present) {
+            self.handles.root_key_change.kept(self.generation);
             if self.loss_to_report {
                 self.report_loss(line).await;
             }
             return Ok(SETTLED_PAUSE);
         }
-        let (config, store, entropy) = (self.config.clone(), Arc::clone(&self.store), Arc::clone(&self.entropy));
+        let (config, store, entropy) =
+            (self.handles.keks.root_keys(), Arc::clone(&self.store), Arc::clone(&self.entropy));
         let (keks, old) = (self.handles.registration.keyring.keks(), present.clone());
         let renewed = move || region_keys::keep_keys(&config, store.as_ref(), &keks, &old, entropy.as_ref());
         let Some(wrapped) = spawn_blocking(renewed).await?? else {

@@ -1,5 +1,5 @@
-//! Reads certificates, principals, keys of identity providers, addresses of other Regions and the log filter again when
-//! an operator asks for it or a link to one of the files changes, while requests continue.
+//! Reads certificates, principals, root keys, keys of identity providers, addresses of other Regions and the log filter
+//! again when an operator asks for it or a link to one of the files changes, while requests continue.
 //!
 //! A file that cannot be used changes nothing: its former contents stay in force. The fault is logged, recorded, and
 //! shown in the Region's status until a later reload succeeds.
@@ -85,7 +85,13 @@ fn read_again(
     let mut faults: Vec<anyhow::Error> = Vec::new();
     let config = match load(started_with) {
         // Everything else in the file needs a start.
-        Ok(NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, .. }) => {
+        Ok(read) => {
+            let NodeConfig { root_key, previous_root_key, .. } = read.clone();
+            match node.keks.configure(&NodeConfig { root_key, previous_root_key, ..former.clone() }) {
+                Ok(()) => node.root_key_change.request(),
+                Err(error) => faults.push(error),
+            }
+            let NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, .. } = read;
             let settings = former.settings.reloaded(settings);
             NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, ..former }
         }

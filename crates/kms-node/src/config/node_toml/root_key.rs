@@ -1,21 +1,25 @@
-//! `[root_key]`: where the root key comes from.
+//! `[root_key]` and `[previous_root_key]`: where a root key comes from.
 
 use super::Checker;
 use crate::config::environment::credentials_directory;
 use serde::Deserialize;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-/// Exactly one of the three is needed.
+/// Exactly one source is needed.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawRootKey {
     pub(super) file: Option<String>,
     pub(super) credential: Option<String>,
     pub(super) passphrase_file: Option<String>,
+    pub(super) pkcs11_module: Option<String>,
+    pub(super) pkcs11_token: Option<String>,
+    pub(super) pkcs11_key: Option<String>,
+    pub(super) pkcs11_pin_file: Option<String>,
 }
 
 /// Where the root key comes from.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RootKeyProvider {
     /// A file that holds the key itself, as 64 hexadecimal digits.
     File(PathBuf),
@@ -24,20 +28,58 @@ pub enum RootKeyProvider {
         /// File whose first line is the passphrase.
         passphrase_file: PathBuf,
     },
+    /// A key that stays in a PKCS #11 token.
+    Token(TokenKey),
+}
+
+/// A secret key in a PKCS #11 token, from which the token derives the root key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenKey {
+    /// The vendor's shared library.
+    pub module: PathBuf,
+    /// Label of the token.
+    pub token: String,
+    /// Label of the key.
+    pub key: String,
+    /// File whose first line is the user's PIN.
+    pub pin_file: PathBuf,
+    /// File that lists the versions of the PIN's file which a token has refused.
+    pub refusals: PathBuf,
 }
 
 impl Checker {
-    pub(super) fn root_key(&mut self, raw: Option<RawRootKey>) -> Option<RootKeyProvider> {
-        let raw = self.required("root_key", raw)?;
-        match (raw.file, raw.credential, raw.passphrase_file) {
-            (Some(file), None, None) => self.path("root_key.file", Some(file)).map(RootKeyProvider::File),
-            (None, Some(name), None) => self.credential("root_key.credential", &name).map(RootKeyProvider::File),
-            (None, None, Some(file)) => {
-                let passphrase_file = self.path("root_key.passphrase_file", Some(file))?;
+    /// Checks the section with this name.
+    pub(super) fn root_key(
+        &mut self,
+        section: &str,
+        raw: RawRootKey,
+        data_dir: Option<&Path>,
+    ) -> Option<RootKeyProvider> {
+        let key = |name: &str| format!("{section}.{name}");
+        let has_token = [&raw.pkcs11_module, &raw.pkcs11_token, &raw.pkcs11_key, &raw.pkcs11_pin_file]
+            .into_iter()
+            .any(Option::is_some);
+        match (raw.file, raw.credential, raw.passphrase_file, has_token) {
+            (Some(file), None, None, false) => self.path(&key("file"), Some(file)).map(RootKeyProvider::File),
+            (None, Some(name), None, false) => self.credential(&key("credential"), &name).map(RootKeyProvider::File),
+            (None, None, Some(file), false) => {
+                let passphrase_file = self.path(&key("passphrase_file"), Some(file))?;
                 Some(RootKeyProvider::Passphrase { passphrase_file })
             }
+            (None, None, None, true) => {
+                let module = self.path(&key("pkcs11_module"), raw.pkcs11_module);
+                let token = self.required(&key("pkcs11_token"), raw.pkcs11_token);
+                let label = self.required(&key("pkcs11_key"), raw.pkcs11_key);
+                let pin_file = self.path(&key("pkcs11_pin_file"), raw.pkcs11_pin_file);
+                let refusals = data_dir?.join("refused-pins");
+                let key = TokenKey { module: module?, token: token?, key: label?, pin_file: pin_file?, refusals };
+                Some(RootKeyProvider::Token(key))
+            }
             _ => {
-                self.problem("root_key", "needs exactly one of `file`, `credential` and `passphrase_file`");
+                self.problem(
+                    section,
+                    "needs exactly one of `file`, `credential`, `passphrase_file` and the `pkcs11_` keys",
+                );
                 None
             }
         }

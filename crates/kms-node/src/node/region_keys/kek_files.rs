@@ -16,6 +16,8 @@ const FILE_BYTES_MAX: u64 = 4096;
 const DIRECTORY: &str = "region-keks";
 /// Extension of a wrapped KEK.
 const KEK: &str = "kek";
+/// Extension of a KEK that is wrapped under a new root key, until the store has decided between the two.
+const NEXT: &str = "next";
 /// Extension of the empty file that marks an epoch whose destruction has begun.
 const DESTROYED: &str = "destroyed";
 
@@ -66,7 +68,7 @@ impl KekFiles {
             let kind = path.extension().and_then(|extension| extension.to_str()).unwrap_or_default();
             if kind == "new" || kind == DESTROYED && !path.with_extension(KEK).exists() {
                 fs::remove_file(&path)?;
-            } else if kind != DESTROYED {
+            } else if kind != DESTROYED && kind != NEXT {
                 let is_condemned = path.with_extension(DESTROYED).exists();
                 files.push(KekFile { epoch: epoch_of(&path), wrapped: read_short(&path)?, is_condemned, path });
             }
@@ -87,7 +89,7 @@ impl KekFiles {
         let mut wrapped = Vec::new();
         for entry in entries {
             let path = entry?.path();
-            if path.extension().is_some_and(|extension| extension == KEK) {
+            if path.extension().is_some_and(|extension| extension == KEK || extension == NEXT) {
                 wrapped.push(read_short(&path)?);
             }
         }
@@ -99,12 +101,41 @@ impl KekFiles {
     /// # Errors
     /// Fails when the disk does.
     pub(crate) fn write(&self, epoch: KekEpoch, wrapped: &[u8]) -> io::Result<()> {
-        let path = self.path(epoch);
+        self.write_to(&self.path(epoch), wrapped)
+    }
+
+    /// Writes a KEK under a new root key, beside its present file.
+    pub(super) fn write_next(&self, epoch: KekEpoch, wrapped: &[u8]) -> io::Result<()> {
+        self.write_to(&self.path(epoch).with_extension(NEXT), wrapped)
+    }
+
+    /// Ends a change of the root key. Each file of [`Self::write_next`] replaces the present one if `is_in_force` accepts
+    /// it, and is destroyed otherwise. A crash leaves the rest for the next call.
+    pub(super) fn settle(&self, is_in_force: impl Fn(&[u8]) -> bool) -> io::Result<()> {
+        for entry in fs::read_dir(&self.directory)?.collect::<io::Result<Vec<_>>>()? {
+            let next = entry.path();
+            if next.extension().is_none_or(|extension| extension != NEXT) {
+                continue;
+            }
+            if is_in_force(&read_short(&next)?) {
+                let present = next.with_extension(KEK);
+                overwrite(&present)?;
+                fs::rename(&next, present)?;
+            } else {
+                overwrite(&next)?;
+                fs::remove_file(&next)?;
+            }
+            self.sync()?;
+        }
+        Ok(())
+    }
+
+    fn write_to(&self, path: &Path, wrapped: &[u8]) -> io::Result<()> {
         let new = path.with_extension("new");
         let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(wrapped)?;
         file.sync_all()?;
-        fs::rename(&new, &path)?;
+        fs::rename(&new, path)?;
         self.sync()
     }
 
@@ -117,18 +148,12 @@ impl KekFiles {
     pub(crate) fn destroy(&self, epoch: KekEpoch) -> io::Result<()> {
         let path = self.path(epoch);
         let marker = path.with_extension(DESTROYED);
-        match OpenOptions::new().write(true).open(&path) {
-            Ok(mut file) => {
-                OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&marker)?.sync_all()?;
-                self.sync()?;
-                let length = usize::try_from(file.metadata()?.len().min(FILE_BYTES_MAX)).unwrap_or_default();
-                file.write_all(&vec![0; length])?;
-                file.sync_all()?;
-                fs::remove_file(&path)?;
-                self.sync()?;
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+        if path.try_exists()? {
+            OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&marker)?.sync_all()?;
+            self.sync()?;
+            overwrite(&path)?;
+            fs::remove_file(&path)?;
+            self.sync()?;
         }
         self.keep(epoch)
     }
@@ -138,6 +163,7 @@ impl KekFiles {
     /// # Errors
     /// Fails when the disk does.
     pub(crate) fn destroy_all(&self) -> io::Result<()> {
+        self.settle(|_| false)?;
         self.read()?.iter().filter_map(|file| file.epoch).try_for_each(|epoch| self.destroy(epoch))
     }
 
@@ -160,6 +186,17 @@ impl KekFiles {
     fn path(&self, epoch: KekEpoch) -> PathBuf {
         self.directory.join(format!("{:010}.{KEK}", epoch.0))
     }
+}
+
+/// Overwrites the bytes of a file with zeros. No file is no error.
+fn overwrite(path: &Path) -> io::Result<()> {
+    let mut file = match OpenOptions::new().write(true).open(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened?,
+    };
+    let length = usize::try_from(file.metadata()?.len().min(FILE_BYTES_MAX)).unwrap_or_default();
+    file.write_all(&vec![0; length])?;
+    file.sync_all()
 }
 
 fn read_short(path: &Path) -> io::Result<Vec<u8>> {

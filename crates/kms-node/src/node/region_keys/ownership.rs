@@ -85,7 +85,8 @@ pub(super) fn provider_changed(config: &NodeConfig) -> NodeError {
 
 #[cfg(test)]
 pub(in crate::node) mod tests {
-    use super::super::{CHECK_KEY, RootKeyCheck, check_root_key, open};
+    use super::super::root::CHECK_KEY;
+    use super::super::{RootKeyCheck, check_root_key, open};
     use crate::config::{NodeConfig, NodeTemplate, Peer, RootKeyPlace, create_root_key, raft_timing_ms};
     use crate::error::{FaultKind, NodeError};
     use crate::node::system::SystemEntropy;

@@ -1,8 +1,8 @@
 //! A copy of the store's owner and of its passphrase's salt in a plain file, for `meridian node --check`. The check
 //! cannot open the store, because a running node has locked it. A start never reads the copy, and neither is a secret.
 
-use super::{KekFiles, ownership};
-use crate::config::NodeConfig;
+use super::{KekFiles, ownership, root};
+use crate::config::{NodeConfig, RootKeyProvider};
 use anyhow::Context as _;
 use hex::FromHex as _;
 use kms_control::StoreOwner;
@@ -32,7 +32,7 @@ pub(crate) enum RootKeyCheck {
 }
 
 /// Writes the copy for a store that has just been opened. A full disk must not stop the start.
-pub(super) fn write(config: &NodeConfig, salt: Option<Vec<u8>>) {
+pub(super) fn write(config: &NodeConfig, salt: Option<[u8; 16]>) {
     let (cluster_id, region) = (config.cluster_id.to_string(), config.region.to_string());
     let summary = Summary { cluster_id, region, node_id: config.node_id, passphrase_salt: salt.map(hex::encode) };
     if read(config).as_ref() == Some(&summary) {
@@ -65,16 +65,11 @@ pub(crate) fn check_root_key(config: &NodeConfig) -> anyhow::Result<RootKeyCheck
         ownership::compare(config, &StoreOwner { cluster_id, region, node_id: *node_id })?;
     }
     let salt = summary.map(|summary| summary.passphrase_salt);
-    let used = match &salt {
-        _ if !config.root_key.needs_salt() => None,
-        None => return Ok(RootKeyCheck::SaltUnknown),
-        Some(text) => {
-            text.as_ref().map(<[u8; 16]>::from_hex).transpose().context("store.toml in data_dir is damaged")?
-        }
-    };
-    let root = config.root_key.load(used.as_ref())?.ok_or_else(|| ownership::provider_changed(config))?;
-    if wrapped.iter().any(|kek| RegionKek::unwrap(kek, &root, &config.region).is_ok()) {
-        return Ok(RootKeyCheck::Fits);
+    let needs_salt = config.previous_root_key.iter().chain([&config.root_key]).any(RootKeyProvider::needs_salt);
+    if needs_salt && salt.is_none() {
+        return Ok(RootKeyCheck::SaltUnknown);
     }
-    Err(ownership::explain_mismatch(config, &root, &wrapped, salt.flatten().is_some()).into())
+    let salt = salt.flatten().map(<[u8; 16]>::from_hex).transpose().context("store.toml in data_dir is damaged")?;
+    let opens = |root: &root::Root| wrapped.iter().any(|kek| RegionKek::unwrap(kek, &root.key, &config.region).is_ok());
+    root::find(config, salt, &wrapped, opens).map(|_| RootKeyCheck::Fits)
 }
