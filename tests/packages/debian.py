@@ -219,7 +219,8 @@ def a_lost_disk_is_restored_from_the_backup_folder() -> None:
 
 @claim
 def the_timer_backs_up_every_region() -> None:
-    follow("Back up every day")
+    with from_offline_storage("prod/ca/ca-key.pem"):
+        follow("Back up every day")
     for region in hosts:
         equal(machines.run(ADMIN, f"systemctl is-active meridian-backup@{region}.timer"), "active")
         newest = f"$(ls /var/lib/meridian-backup/{region}-*.backup | tail -1)"

@@ -33,6 +33,8 @@ pub enum Identity<'a> {
     Operator {
         /// The name.
         name: &'a str,
+        /// The serial number of the certificate.
+        serial: Option<&'a str>,
     },
     /// A service on behalf of an account, such as the second half of an operation in another Region.
     Service {
@@ -111,9 +113,12 @@ impl Identity<'_> {
                 line.text("userName", subject, NAME_BYTES_MAX);
                 line.text("identityProvider", provider, NAME_BYTES_MAX);
             }
-            Self::Operator { name } => {
+            Self::Operator { name, serial } => {
                 line.word("type", "Operator");
                 line.text("principalId", name, NAME_BYTES_MAX);
+                if let Some(serial) = serial {
+                    line.text("certificateSerial", serial, NAME_BYTES_MAX);
+                }
             }
             Self::Service { account, invoked_by } => {
                 if let Some(account) = account {

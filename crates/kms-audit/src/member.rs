@@ -213,5 +213,6 @@ impl Member {
     pub const USER_NAME: Self = Self("userName");
     pub const WITHOUT_REGIONS: Self = Self("withoutRegions");
     pub const DATES: Self = Self("dates");
+    pub const RIGHTS: Self = Self("rights");
     pub const WITNESS: Self = Self("witness");
 }

@@ -7,9 +7,11 @@
 pub mod add;
 pub mod cluster;
 pub mod copies;
+pub mod failover;
 pub mod fault_tolerance;
 pub mod keys;
 pub mod members;
+pub mod operators;
 pub mod paging;
 pub mod promote;
 pub mod recover;

@@ -1,9 +1,10 @@
 //! Completes a rotation that waits for a missing Region.
 
-use crate::{Client, ClientError, Result, keys};
+use crate::{Client, ClientError, Result, failover, keys};
 use kms_proto::cluster::v1::ActivateRotationRequest;
 use kms_types::RegionName;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// The activation of staged material.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -53,6 +54,27 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<Activation> {
     let request = ActivateRotationRequest { key_id: key_id.clone(), without_regions: plan.without_regions.clone() };
     let done = client.change(&primary, client.operator(&primary)?.activate_rotation(request)).await?;
     Ok(Activation { key_id, material_id: done.material_id, without_regions: done.without_regions })
+}
+
+/// Plans the activation of every rotation that waits for one of these Regions. Changes nothing.
+///
+/// # Errors
+/// Fails when no other Region answers with a majority.
+pub async fn plan_all(client: &Client, without: &[RegionName]) -> Result<Vec<Plan>> {
+    let mut waiting = BTreeMap::<String, Vec<RegionName>>::new();
+    for region in without {
+        for key_id in failover::plan_departure(client, region, None).await?.waiting_rotations {
+            waiting.entry(key_id).or_default().push(region.clone());
+        }
+    }
+    let mut plans = Vec::new();
+    let Some(other) = client.regions().find(|region| !without.contains(region)) else { return Ok(plans) };
+    let through = client.living(other).await?;
+    for (key_id, holders) in waiting {
+        let primary_region = keys::describe_in(client, &through, &key_id).await?.key.primary_region;
+        plans.push(Plan { key_id, primary_region, without_regions: holders.iter().map(ToString::to_string).collect() });
+    }
+    Ok(plans)
 }
 
 impl Plan {

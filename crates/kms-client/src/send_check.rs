@@ -15,6 +15,8 @@ async fn everything(client: Client, region: RegionName, node: replace::NewNode) 
     promote::unreviewed(client, "key", region).await?;
     promote::attempt(client, "key", region).await?;
     rotation::apply(client, &rotation::plan(client, "key", &[]).await?).await?;
+    crate::failover::apply(client, &crate::failover::plan_departure(client, region, None).await?).await?;
+    crate::operators::revoke(client, &kms_types::OperatorName::founder()).await?;
     upgrade::apply(client, &upgrade::plan(client, &[]).await?).await?;
     recover::apply(client, &recover::reviewed(client, "hash").await?).await?;
     if let trust::Finding::Planned(plan) = trust::plan(client, region, None).await? {

@@ -6,9 +6,11 @@ mod group;
 mod outlook;
 mod redundancy;
 mod region;
+mod root_key;
 mod settings;
 
 pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus};
+pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
 
 use crate::{Answer, Client, ClientError, Result, serialise};

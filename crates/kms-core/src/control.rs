@@ -11,6 +11,7 @@ pub mod identity;
 mod journal;
 mod key_set;
 mod membership;
+mod operators;
 mod outcome;
 mod recent;
 mod recovery;
@@ -21,8 +22,9 @@ mod state;
 pub use audit_break::{AUDIT_BREAKS_MAX, AuditBreak, AuditBreakReason, AuditHead, DeclareAuditBreak};
 pub use checkpoint::{AuditCheckpoint, AuditSignature, CHECKPOINTS_MAX, CountersignCheckpoint};
 pub use command::{
-    ActivateMaterial, AddReplica, ControlBody, ControlCommand, CreateKeySet, InitialProperties, OfferImportedMaterial,
-    ProposalId, PutResidencyRules, RegisterRegion, ReportImport, SetRotation, StageMaterial, UpdatePrimary,
+    ActivateMaterial, AddReplica, ControlBody, ControlCommand, CreateKeySet, InitialProperties, MOVES_MAX,
+    MovePrimaries, OfferImportedMaterial, ProposalId, PutResidencyRules, RegisterRegion, ReportImport, SetRotation,
+    StageMaterial, UpdatePrimary,
 };
 pub use destroyed::{DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey, ReportDestroyed};
 pub use format_level::FormatLevel;
@@ -32,6 +34,7 @@ pub use key_set::{Activation, BOXES_MAX, Holder, HolderStatus, KeySet, MaterialV
 pub use membership::{
     ADDRESS_BYTES_MAX, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember, RELEASED_MAX,
 };
+pub use operators::{OPERATORS_MAX, OperatorBody, OperatorEntry, Operators, REVOKED_SERIALS_MAX};
 pub use outcome::{Applied, ControlChange, ControlEffect, ControlOutcome, Refusal};
 pub use recent::{RECENT_PROPOSALS, RecentProposals};
 pub use recovery::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};

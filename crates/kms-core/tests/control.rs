@@ -12,6 +12,8 @@ mod checkpoints;
 mod copies;
 #[path = "control/directory.rs"]
 mod directory;
+#[path = "control/failover.rs"]
+mod failover;
 #[path = "control/format_level.rs"]
 mod format_level;
 #[path = "control/imports.rs"]
@@ -22,6 +24,8 @@ mod journal;
 mod membership;
 #[path = "control/names.rs"]
 mod names;
+#[path = "control/operators.rs"]
+mod operators;
 #[path = "control/recovery.rs"]
 mod recovery;
 #[path = "control/residency.rs"]

@@ -13,15 +13,19 @@ mod copies;
 mod data_plane;
 mod deadline;
 mod drills;
+mod failover;
 mod forwarding;
+mod gate;
 mod identity;
 mod members;
+mod operators;
 mod pages;
 mod principals;
 mod recording;
 mod recovery;
 mod region_keys;
 mod residency;
+mod rights;
 mod routes;
 mod sealing_keys;
 mod status;
@@ -72,7 +76,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>) -> Self {
         let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), api);
-        let settings = incoming_settings(config);
+        let settings = IncomingSettings { revocations: handles.tls.revocations().clone(), ..incoming_settings(config) };
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
         let backup_recipients = config.backup_recipients.clone();
         Self { handles, callers, forwarding, settings, limits: config.limits, backup_recipients }
@@ -112,7 +116,8 @@ impl Server {
         // Raft is needed until the other calls have ended.
         let routes = routes
             .finished_before(&self.handles.stopping)
-            .with(peers.name(), InterceptedService::new(peers, admit_regions));
+            .with(peers.name(), InterceptedService::new(peers, admit_regions))
+            .behind_gate(&self.handles);
         let serving = serve_routes(routes, incoming, shutdown.clone());
         let deadline = async {
             shutdown.cancelled().await;
@@ -139,6 +144,8 @@ impl Server {
             pb::cluster_server::serve(Arc::new(cluster::ClusterService::new(node()))),
             pb::copies_server::serve(Arc::new(copies::CopiesService::new(node(), shutdown.clone()))),
             pb::drills_server::serve(Arc::new(drills::DrillsService::new(node()))),
+            pb::failover_server::serve(Arc::new(failover::FailoverService::new(node()))),
+            pb::operators_server::serve(Arc::new(operators::OperatorsService::new(node()))),
             pb::identity_server::serve(Arc::new(principals::IdentityService::new(node()))),
             pb::members_server::serve(Arc::new(members::MembersService::new(node()))),
             pb::recovery_server::serve(Arc::new(recovery::RecoveryService::new(node()))),
@@ -170,6 +177,7 @@ pub async fn serve_routes(
 pub fn incoming_settings(config: &NodeConfig) -> IncomingSettings {
     IncomingSettings {
         cluster_id: config.cluster_id.clone(),
+        revocations: Default::default(),
         handshakes_max: config.limits.grpc_handshakes_max,
         connections_max: config.limits.grpc_connections_max,
         handshake_timeout: HANDSHAKE_TIMEOUT,
@@ -187,5 +195,5 @@ async fn health_service() -> health_server::HealthServer<impl health_server::Hea
 /// Returns the identity that TLS verified. Every connection has one.
 fn identity_of<T>(request: &tonic::Request<T>) -> Result<&PeerIdentity, tonic::Status> {
     let peer = request.extensions().get::<Peer>();
-    peer.map(|peer| &peer.identity).ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))
+    peer.map(|peer| &peer.certificate.identity).ok_or_else(|| tonic::Status::unauthenticated("no client certificate"))
 }

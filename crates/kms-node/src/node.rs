@@ -241,6 +241,21 @@ fn serve_api(
     });
 }
 
+struct OpenedStore {
+    trouble: Arc<StoreTrouble>,
+    store: Arc<dyn Store>,
+    clock: Arc<SystemClock>,
+}
+
+/// Opens the store, and the clock that continues from its mark.
+fn open_store(config: &NodeConfig) -> anyhow::Result<OpenedStore> {
+    let trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
+    let store = trouble.open(&config.data_dir, config.limits.store_cache_bytes)?;
+    // Before anything is written: a store without rows is new.
+    let clock = SystemClock::open(store.as_ref(), config.peers.len(), config.day_length)?;
+    Ok(OpenedStore { trouble, store, clock: Arc::new(clock) })
+}
+
 /// Builds the parts in the order in which they need each other.
 async fn build(
     config: &NodeConfig,
@@ -253,10 +268,7 @@ async fn build(
         ConfiguredFiles::read_for_start(config)?;
     let tls = Arc::new(tls);
 
-    let store_trouble = Arc::new(StoreTrouble::new(&audit::directory(&config.data_dir)));
-    let store = store_trouble.open(&config.data_dir, config.limits.store_cache_bytes)?;
-    // Before anything is written: a store without rows is new.
-    let system_clock = Arc::new(SystemClock::open(store.as_ref(), config.peers.len(), config.day_length)?);
+    let OpenedStore { trouble: store_trouble, store, clock: system_clock } = open_store(config)?;
     let clock = Arc::clone(&system_clock) as Arc<dyn kms_service::Clock>;
     let region_keys = region_keys::open(config, store.as_ref(), entropy.as_ref())?;
     let role = own_role(config);
@@ -292,11 +304,12 @@ async fn build(
         addresses: Arc::clone(&addresses),
         review: Arc::clone(&review),
         folder: backup_folder.clone(),
+        tls: Arc::clone(&tls),
     };
     let local = local_replicas::LocalReplicas::new(config, &published, &missing);
     let closure = Arc::clone(&local.closure);
     OwnLog::mark_new(store.as_ref())?;
-    let dialer = peer_dialer::TlsDialer::new(config, tls.client(), Arc::clone(&addresses));
+    let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
     let control = start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock).await?;
     pending.add(reconciler::all_multi_region_keys(&published));
     // Before anything is served: a request that cannot be recorded is refused.

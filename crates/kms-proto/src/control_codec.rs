@@ -22,6 +22,8 @@
 //! | 0x2d | | residency rules |
 //! | 0x2e | key ID | history of a key |
 //! | 0x2f | | format level |
+//! | 0x30 | | operators and revoked certificates |
+//! | 0x31 | key ID | Regions that a key has left |
 //!
 //! Numbers are big endian.
 
@@ -29,10 +31,12 @@ mod audit_break;
 mod checkpoint;
 mod command;
 mod drill;
+mod failover;
 mod identity;
 mod journal;
 mod key_set;
 mod membership;
+mod operators;
 mod outcome;
 mod parts;
 mod recovery;
@@ -108,6 +112,8 @@ pub fn change_to_row(change: &ControlChange) -> Row {
             let message = pb::FormatLevel { format: VERSION, level: level.0 };
             Row { key: vec![FORMAT_LEVEL_PREFIX], value: Some(message.encode_to_vec()) }
         }
+        ControlChange::PutOperators(all) => operators::row(all),
+        ControlChange::PutLeftRegions(key_id, left) => failover::row(key_id, left),
         ControlChange::PutMember(entry) => membership::member_row(entry),
         ControlChange::PutGroupEpoch(epoch) => membership::group_epoch_row(*epoch),
         ControlChange::PutDestroyedKey(key) => membership::destroyed_row(key),
@@ -138,6 +144,8 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<ControlChange, FormatEr
         }
         Some(&RESIDENCY_PREFIX) => ControlChange::PutResidencyRules(Arc::new(residency::decode_rules(value)?)),
         Some(&HISTORY_PREFIX) => ControlChange::PutKeyHistory(Arc::new(residency::decode_history(value)?)),
+        Some(&operators::PREFIX) => operators::parse_row(value)?,
+        Some(&failover::PREFIX) => failover::parse_row(value)?,
         Some(&JOURNAL_PREFIX) => journal::parse_row(value)?,
         Some(&CHECKPOINTS_PREFIX) => checkpoint::parse_row(value)?,
         Some(&AUDIT_BREAK_PREFIX) => audit_break::parse_row(value)?,

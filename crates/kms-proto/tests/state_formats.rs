@@ -10,6 +10,8 @@ mod frozen;
 mod identity;
 #[path = "state_formats/membership.rs"]
 mod membership;
+#[path = "state_formats/operations.rs"]
+mod operations;
 #[path = "state_formats/readable.rs"]
 mod readable;
 #[path = "state_formats/recovery.rs"]

@@ -3,11 +3,8 @@
 use crate::audit::{AuditDecision, audit_uuid};
 use crate::{AuditDetails, AuditSink, Caller, Clock, Collected, Identity, Origin, RequestId};
 use kms_audit::{ApiCall, AuditError, Elements, Operation, Outcome, Priority, Record, RequestOrigin, Resource, Tls};
-use kms_types::RegionName;
+use kms_types::{OperatorName, RegionName, SerialNumber};
 use std::sync::Arc;
-
-/// Name of operators in records; they share one certificate.
-const OPERATOR: &str = "operator";
 
 /// Records the calls of one Region in its audit log.
 #[derive(Debug)]
@@ -36,6 +33,8 @@ pub struct CallRecord {
     pub host: String,
     /// The access key that an unauthenticated call names.
     pub claimed_access_key: Option<String>,
+    /// The name of the operator who calls, and the serial number of the certificate.
+    pub operator: Option<(OperatorName, SerialNumber)>,
     /// The recorded part of the request.
     pub parameters: Elements<'static>,
     /// The recorded part of the response.
@@ -58,7 +57,7 @@ impl CallLog {
         self.sink.check(priority)
     }
 
-    /// Begins the record of a call that has just arrived. Calls of [`Priority::Operator`] are recorded as an operator's.
+    /// Begins the record of a call that has just arrived.
     /// `unanswered` is the outcome if the call is dropped before its answer.
     #[must_use]
     pub fn begin(
@@ -80,6 +79,7 @@ impl CallLog {
             origin: Origin::default(),
             host: String::new(),
             claimed_access_key: None,
+            operator: None,
             parameters: Elements::new(),
             response: Elements::new(),
         }
@@ -135,12 +135,12 @@ impl CallRecord {
             request_id: audit_uuid(self.request_id),
             time: self.log.clock.now(),
             operation: self.operation.clone(),
-            identity: match (self.priority, &self.identity) {
-                (Priority::Operator, _) => kms_audit::Identity::Operator { name: OPERATOR },
-                (Priority::Request, Some(identity)) => identity.in_audit(),
-                (Priority::Request, None) => {
-                    kms_audit::Identity::Unknown { access_key_id: self.claimed_access_key.as_deref() }
+            identity: match (&self.operator, &self.identity) {
+                (Some((name, serial)), _) => {
+                    kms_audit::Identity::Operator { name: name.as_str(), serial: Some(serial.as_str()) }
                 }
+                (None, Some(identity)) => identity.in_audit(),
+                (None, None) => kms_audit::Identity::Unknown { access_key_id: self.claimed_access_key.as_deref() },
             },
             origin: RequestOrigin {
                 address: &address,

@@ -18,6 +18,7 @@ mod compiled_policies;
 mod entry;
 mod error;
 mod explain;
+mod failover;
 mod identities;
 mod identity_admin;
 mod key_generation;
@@ -54,6 +55,7 @@ pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin
 pub use entry::KeyEntry;
 pub use error::{KeyMisuse, KmsError, Validation};
 pub use explain::{AccessExplanation, AccessQuestion, ExplainedDecision, source_words};
+pub use failover::{PromotedKeys, PromotionsPage};
 pub use identities::{DirectoryKey, Identities, KnownRole};
 pub use identity_admin::{IdentityError, NewPrincipal, NewRole};
 pub use key_uses::{KeyUses, UseClass, UsesByClass};

@@ -190,6 +190,8 @@ impl PublishedState {
                 ControlChange::PutRegion(_)
                 | ControlChange::PutRecent { .. }
                 | ControlChange::PutResidencyRules(_)
+                | ControlChange::PutOperators(_)
+                | ControlChange::PutLeftRegions(..)
                 | ControlChange::PutKeyHistory(_)
                 | ControlChange::PutJournal(_)
                 | ControlChange::DeleteJournal(_)

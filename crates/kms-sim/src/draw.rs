@@ -377,6 +377,8 @@ fn set_key(body: &mut ControlBody, other: KeyId) {
         | ControlBody::RaiseFormat(_)
         | ControlBody::Membership(_)
         | ControlBody::RestoreKeySet(_)
+        | ControlBody::MovePrimaries(_)
+        | ControlBody::Operators(_)
         | ControlBody::ReportDestroyed(_)
         | ControlBody::Recovery(_)
         | ControlBody::Identity(_) => {}

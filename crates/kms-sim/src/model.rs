@@ -148,6 +148,8 @@ impl Model {
             | ControlBody::RaiseFormat(_)
             | ControlBody::Membership(_)
             | ControlBody::RestoreKeySet(_)
+            | ControlBody::MovePrimaries(_)
+            | ControlBody::Operators(_)
             | ControlBody::ReportDestroyed(_)
             | ControlBody::Recovery(_) => return None,
         }

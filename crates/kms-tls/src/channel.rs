@@ -1,6 +1,6 @@
 //! Calling another Region: a tonic channel over mutual TLS that reaches that Region and no other.
 
-use super::{PeerIdentity, dial};
+use super::{PeerIdentity, Presented, Revocable, Revocations, dial};
 use crate::pki;
 use arc_swap::ArcSwap;
 use futures::future::BoxFuture;
@@ -85,6 +85,8 @@ pub struct PeerCalls {
     pub cluster_id: ClusterId,
     /// The certificates with which calls are made.
     pub tls: Arc<ClientTls>,
+    /// Servers with these certificates are refused.
+    pub revocations: Revocations,
     /// What the calling program says about itself.
     pub user_agent: String,
 }
@@ -129,7 +131,7 @@ fn peer_channel(cargo: Cargo, route: Route, expected: &RegionName, calls: &PeerC
     let endpoint = Endpoint::from_shared(format!("http://{}", pki::server_name(expected)))
         .and_then(|endpoint| endpoint.user_agent(calls.user_agent.as_str()))
         .map_err(ChannelError::Address)?;
-    channel_for(cargo, endpoint, route, expected, &calls.cluster_id, &calls.tls)
+    channel_for(cargo, endpoint, route, expected, &calls.cluster_id, &calls.tls, calls.revocations.clone())
 }
 
 /// Creates a channel for an operator's command to `address` (`host:port`), with longer time limits for busy machines.
@@ -152,6 +154,7 @@ pub fn patient_channel(
         expected,
         cluster_id,
         config,
+        Revocations::default(),
     )
 }
 
@@ -162,6 +165,7 @@ fn channel_for(
     expected: &RegionName,
     cluster_id: &ClusterId,
     config: &Arc<ClientTls>,
+    revocations: Revocations,
 ) -> Result<Channel, ChannelError> {
     let (connecting, interval, timeout) = match cargo {
         Cargo::Messages => (CONNECT_TIMEOUT, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT),
@@ -181,6 +185,7 @@ fn channel_for(
         expected: PeerIdentity::Region(expected.clone()),
         cluster_id: cluster_id.clone(),
         tls: Arc::clone(config),
+        revocations,
     };
     Ok(endpoint.connect_with_connector_lazy(connector))
 }
@@ -218,7 +223,7 @@ async fn socket_for(cargo: Cargo, address: SocketAddr) -> io::Result<TcpStream> 
     Ok(socket)
 }
 
-type Connection = TokioIo<TlsStream<Box<dyn Stream>>>;
+type Connection = TokioIo<Revocable<TlsStream<Box<dyn Stream>>>>;
 
 #[derive(Clone)]
 struct Connector {
@@ -228,6 +233,7 @@ struct Connector {
     expected: PeerIdentity,
     cluster_id: ClusterId,
     tls: Arc<ClientTls>,
+    revocations: Revocations,
 }
 
 impl Connector {
@@ -248,11 +254,13 @@ impl Connector {
 
     async fn handshake(&self, socket: Box<dyn Stream>) -> io::Result<Connection> {
         let stream = TlsConnector::from(self.tls.load_full()).connect(self.server_name.clone(), socket).await?;
-        let identity = PeerIdentity::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id)
+        let certificate = Presented::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id)
             .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;
-        if identity != self.expected {
+        if certificate.identity != self.expected {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the server is another Region"));
         }
+        let mut stream = Revocable::new(stream, Arc::new(certificate), self.revocations.clone());
+        stream.checked()?;
         Ok(TokioIo::new(stream))
     }
 }

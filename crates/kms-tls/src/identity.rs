@@ -1,6 +1,6 @@
 //! Who is at the other end: read from the URI name of a certificate that TLS has already verified.
 
-use kms_types::{ClusterId, RegionName};
+use kms_types::{ClusterId, OperatorName, RegionName, Rights, SerialNumber};
 use rustls::pki_types::CertificateDer;
 use std::sync::Arc;
 use x509_parser::extensions::GeneralName;
@@ -11,7 +11,7 @@ pub enum PeerIdentity {
     /// The node of a Region; it may act for that Region only.
     Region(RegionName),
     /// An operator of the cluster.
-    Operator,
+    Operator(OperatorName, Rights),
     /// A principal, by the name in its certificate.
     Principal(Arc<str>),
 }
@@ -51,6 +51,28 @@ pub(super) fn uri_of(der: &[u8]) -> Result<String, IdentityError> {
     }
 }
 
+/// A verified certificate, as far as revocations and audit records name it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Presented {
+    /// Its holder.
+    pub identity: PeerIdentity,
+    /// Its serial number.
+    pub serial: SerialNumber,
+}
+
+impl Presented {
+    /// Reads the first certificate of a chain.
+    ///
+    /// # Errors
+    /// [`IdentityError`] when it does not name exactly one holder in this cluster.
+    pub fn from_chain(chain: Option<&[CertificateDer<'_>]>, cluster_id: &ClusterId) -> Result<Self, IdentityError> {
+        let identity = PeerIdentity::from_chain(chain, cluster_id)?;
+        let own = chain.and_then(<[_]>::first).and_then(|der| x509_parser::parse_x509_certificate(der).ok());
+        let serial = own.and_then(|(_, own)| SerialNumber::parse(&own.raw_serial_as_string()).ok());
+        Ok(Self { identity, serial: serial.ok_or(IdentityError::Unreadable)? })
+    }
+}
+
 impl PeerIdentity {
     /// Reads the identity from a certificate chain whose first certificate is the peer's own.
     ///
@@ -72,7 +94,12 @@ impl PeerIdentity {
     fn from_uri(uri: &str, cluster_id: &ClusterId) -> Option<Self> {
         let path = uri.strip_prefix("spiffe://")?.strip_prefix(cluster_id.as_str())?.strip_prefix('/')?;
         match path.split_once('/') {
-            None if path == "operator" => Some(Self::Operator),
+            None if path == "operator" => Some(Self::Operator(OperatorName::founder(), Rights::Admin)),
+            // Version 0.1 refuses this form, so it never takes a limited operator for an administrator.
+            Some(("operator", rest)) => {
+                let (name, rights) = rest.split_once('/')?;
+                Some(Self::Operator(OperatorName::parse(name).ok()?, Rights::parse(rights).ok()?))
+            }
             Some(("region", region)) => RegionName::parse(region).ok().map(Self::Region),
             Some(("principal", name)) if !name.is_empty() && !name.contains('/') => Some(Self::Principal(name.into())),
             None | Some(_) => None,

@@ -8,6 +8,7 @@ mod channel;
 mod credentials;
 mod dial;
 mod identity;
+mod revocation;
 
 use pem_file::PemError;
 use pki::chain::ChainFault;
@@ -23,7 +24,8 @@ pub use channel::{
 };
 pub use credentials::{Credentials, TlsFiles};
 pub use dial::first_to_answer;
-pub use identity::{IdentityError, PeerIdentity};
+pub use identity::{IdentityError, PeerIdentity, Presented};
+pub use revocation::{Revocable, Revocations};
 
 /// Why TLS could not be set up from its files.
 #[derive(Debug, thiserror::Error)]

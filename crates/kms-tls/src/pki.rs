@@ -9,7 +9,7 @@ use crate::pem_file::{self, Certificates, PemError};
 use chain::ChainFault;
 use issuer::Signer;
 use kms_files::files;
-use kms_types::{ClusterId, RegionName};
+use kms_types::{ClusterId, OperatorName, RegionName, Rights};
 use rcgen::string::Ia5String;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
@@ -189,6 +189,15 @@ impl Authority {
     pub fn issue_operator(&self) -> Result<Issued, PkiError> {
         let names = vec![uri(&operator_uri(&self.cluster_id))?];
         self.issue("operator", names, None)
+    }
+
+    /// Issues the client certificate of a named operator. It states the operator's rights.
+    ///
+    /// # Errors
+    /// [`PkiError::Make`].
+    pub fn issue_named_operator(&self, name: &OperatorName, rights: Rights) -> Result<Issued, PkiError> {
+        let names = vec![uri(&format!("{}/{name}/{rights}", operator_uri(&self.cluster_id)))?];
+        self.issue(&format!("operator {name}"), names, None)
     }
 
     /// Issues a principal's client certificate.

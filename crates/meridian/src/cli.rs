@@ -18,6 +18,7 @@ mod init;
 mod keys;
 mod node;
 mod node_directory;
+mod operator;
 mod promote;
 mod recover;
 mod region;
@@ -66,6 +67,7 @@ enum Command {
     Rotation(rotation::RotationArgs),
     ExplainAccess(explain_access::ExplainAccessArgs),
     Identity(identity::IdentityArgs),
+    Operator(operator::OperatorArgs),
     Region(region::RegionArgs),
     Upgrade(upgrade::UpgradeArgs),
     Residency(residency::ResidencyArgs),
@@ -115,6 +117,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Rotation(args) => rotation::run(args),
         Command::ExplainAccess(args) => explain_access::run(args),
         Command::Identity(args) => identity::run(args),
+        Command::Operator(args) => operator::run(args),
         Command::Region(args) => region::run(args),
         Command::Upgrade(args) => upgrade::run(args),
         Command::Residency(args) => residency::run(args),

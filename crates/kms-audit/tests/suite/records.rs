@@ -177,7 +177,7 @@ fn every_kind_of_caller_is_recorded() {
             "type": "WebIdentityUser", "principalId": principal_id, "userName": "repo:shop", "identityProvider": provider,
         }),
     );
-    check(Identity::Operator { name: "ops" }, json!({"type": "Operator", "principalId": "ops"}));
+    check(Identity::Operator { name: "ops", serial: None }, json!({"type": "Operator", "principalId": "ops"}));
     let service = Identity::Service { account: Some(account()), invoked_by: "kms.amazonaws.com" };
     check(service, json!({"accountId": "111122223333", "invokedBy": "kms.amazonaws.com"}));
     let unknown = json!({"type": "Unknown", "principalId": "", "accountId": "", "accessKeyId": "AKIA"});

@@ -34,6 +34,10 @@ services! {
     copies: cluster::copies_client::CopiesClient,
     /// Returns a Region's service that signs reports of drills.
     drills: cluster::drills_client::DrillsClient,
+    /// Returns a Region's service that makes it the primary Region of many keys.
+    failover: cluster::failover_client::FailoverClient,
+    /// Returns a Region's service for operators and revocations.
+    operators: cluster::operators_client::OperatorsClient,
     /// Returns a Region's service for users and access keys.
     identity: cluster::identity_client::IdentityClient,
     /// Returns a Region's key service.

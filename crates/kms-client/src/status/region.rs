@@ -1,5 +1,6 @@
 //! What one Region reports about itself. Points in time are milliseconds since 1970.
 
+use super::RootKeyChange;
 use crate::text::non_empty;
 use crate::{Doubt, FolderState, RaftRole, Role};
 use kms_proto::cluster::v1 as pb;
@@ -86,6 +87,8 @@ pub struct RegionStatus {
     pub held_date_count: u64,
     /// Why files could not be used at the last reload.
     pub reload_faults: Vec<String>,
+    /// The change of its root key; `None` unless its `node.toml` names a previous one.
+    pub root_key_change: Option<RootKeyChange>,
     /// The settings that should be the same in every Region, by their keys in `node.toml`.
     #[serde(skip)]
     pub settings: BTreeMap<String, String>,
@@ -228,6 +231,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             accounts: status.accounts,
             held_date_count: status.held_date_count,
             reload_faults: status.reload_faults,
+            root_key_change: RootKeyChange::of(status.root_key_change, status.root_key_fault),
             settings: status.settings.into_iter().collect(),
             store_lost_at_ms: status.store_lost_at_ms,
             last_backup_at_ms: status.last_backup_at_ms,

@@ -1,5 +1,6 @@
 //! Applies control commands to the state. Only these checks count: a proposer checks first just to fail early.
 
+mod failover;
 mod identity;
 mod import;
 mod membership;
@@ -36,6 +37,7 @@ impl ControlState {
         };
         let histories = self.histories_after(&changes, mark, &command.body);
         changes.extend(histories);
+        changes.extend(self.left_regions_after(&changes));
         if outcome == ControlOutcome::Done {
             changes.extend(self.journal_changes(position.index, command));
         }
@@ -75,6 +77,11 @@ impl ControlState {
             ControlBody::ActivateMaterial(body) => self.activate_material(region, at, body),
             ControlBody::SetRotation(body) => self.set_rotation(region, body),
             ControlBody::UpdatePrimary(body) => self.update_primary(body),
+            ControlBody::MovePrimaries(body) => self.move_primaries(body),
+            ControlBody::Operators(body) => {
+                let operators = self.operators.as_deref().cloned().unwrap_or_default().changed(at, body)?;
+                Ok((vec![ControlChange::PutOperators(Arc::new(operators))], Vec::new()))
+            }
             ControlBody::OfferImportedMaterial(body) => self.offer_imported_material(region, at, body),
             ControlBody::ReportImport(body) => self.report_import(region, body),
             ControlBody::Identity(body) => self.change_identity(region, mark, body),

@@ -88,6 +88,10 @@ pub enum ControlBody {
     },
     /// Replaces the residency rules of the cluster.
     PutResidencyRules(PutResidencyRules),
+    /// Makes one Region the primary Region of many keys.
+    MovePrimaries(MovePrimaries),
+    /// Lists or revokes an operator, or revokes a certificate.
+    Operators(super::OperatorBody),
     /// The proposing Region signs the head of its audit log.
     SignCheckpoint(AuditCheckpoint),
     /// The proposing Region signs a checkpoint of another Region's audit log.
@@ -256,6 +260,20 @@ pub struct SetRotation {
     pub expected_epoch: u64,
     /// The new schedule; `None` turns rotation off.
     pub schedule: Option<RotationSchedule>,
+}
+
+/// Most keys in one [`MovePrimaries`]. Each rewrites its row, and all rows are one batch of the store.
+pub const MOVES_MAX: usize = 250;
+
+/// Makes one Region the primary Region of many keys. A key that cannot move is skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MovePrimaries {
+    /// The new primary Region.
+    pub to: RegionName,
+    /// The keys, each with the epoch in the state that the proposer read.
+    pub epochs: BTreeMap<KeyId, u64>,
+    /// Whether the keys remember their present primary Region, so that they can be returned to it.
+    pub is_departure: bool,
 }
 
 /// See [`ControlBody::UpdatePrimary`].

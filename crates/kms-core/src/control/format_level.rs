@@ -69,7 +69,7 @@ impl FormatLevel {
             Self::MEMBERS => "Regions can be added, replaced and removed, and keys can return from backups.",
             Self::COPIES => {
                 "A restore adds missing key material to existing keys, and keys that were lost with a removed Region can \
-                 be restored."
+                 be restored. Operators have names, certificates can be revoked, and all keys leave a Region at once."
             }
             _ => "",
         }
@@ -90,6 +90,7 @@ impl ControlBody {
             Self::Identity(IdentityBody::Restore(_)) | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => {
                 FormatLevel::COPIES
             }
+            Self::MovePrimaries(_) | Self::Operators(_) => FormatLevel::COPIES,
             // Always allowed: the proposer has asked every member.
             Self::RaiseFormat(_)
             | Self::RegisterRegion(_)

@@ -40,11 +40,12 @@ pub enum SharedChange {
     TrustSealingKey,
     ChangeMembers,
     RestoreKeySet,
+    ChangeOperators,
 }
 
 impl SharedChange {
     /// Every kind.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::CreateKeySet,
         Self::AddReplica,
         Self::RemoveReplica,
@@ -61,6 +62,7 @@ impl SharedChange {
         Self::TrustSealingKey,
         Self::ChangeMembers,
         Self::RestoreKeySet,
+        Self::ChangeOperators,
     ];
 
     /// Returns the kind of change that a command makes, or `None` if the journal does not record it.
@@ -74,7 +76,8 @@ impl SharedChange {
             ControlBody::StageMaterial(_) => Self::StageMaterial,
             ControlBody::ActivateMaterial(_) => Self::ActivateMaterial,
             ControlBody::SetRotation(_) => Self::SetRotation,
-            ControlBody::UpdatePrimary(_) => Self::UpdatePrimary,
+            ControlBody::UpdatePrimary(_) | ControlBody::MovePrimaries(_) => Self::UpdatePrimary,
+            ControlBody::Operators(_) => Self::ChangeOperators,
             ControlBody::OfferImportedMaterial(_) => Self::OfferImportedMaterial,
             ControlBody::WithdrawImportedMaterial { .. } => Self::WithdrawImportedMaterial,
             ControlBody::PutResidencyRules(_) => Self::PutResidencyRules,
@@ -122,6 +125,7 @@ impl SharedChange {
             Self::OfferImportedMaterial => "OfferImportedMaterial",
             Self::WithdrawImportedMaterial => "WithdrawImportedMaterial",
             Self::PutResidencyRules => "PutResidencyRules",
+            Self::ChangeOperators => "ChangeOperators",
             Self::ChangePrincipals => "ChangePrincipals",
             Self::CreateSessionKey => "CreateSessionKey",
             Self::TrustSealingKey => "TrustSealingKey",

@@ -123,6 +123,9 @@ pub enum Refusal {
     /// The given sealing key differs from the Region's in the directory, or from the one that awaits confirmation.
     #[error("the sealing key is not the one in the list of Regions")]
     SealingKeyMismatch,
+    /// No administrator would be left.
+    #[error("this is the last administrator; create another one first")]
+    LastAdministrator,
     /// A residency rule forbids the key in the Region.
     #[error("the residency rule {rule} does not allow the key in this Region")]
     ResidencyForbidden {
@@ -190,6 +193,10 @@ pub enum ControlChange {
     PutMember(Arc<MemberEntry>),
     /// Sets the epoch of the group.
     PutGroupEpoch(u64),
+    /// Replaces the operators and revocations.
+    PutOperators(Arc<super::Operators>),
+    /// Replaces the Regions that a key has left, oldest first. An empty list removes the row.
+    PutLeftRegions(KeyId, Vec<RegionName>),
     /// Records a destroyed single-Region key.
     PutDestroyedKey(DestroyedKey),
     /// Drops the record of a destroyed key.

@@ -8,6 +8,7 @@ use super::{
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// The state that all Regions share. Cloning it for a snapshot is cheap, because clones share the rows.
@@ -19,6 +20,10 @@ pub struct ControlState {
     pub(super) format_level: FormatLevel,
     pub(super) identities: IdentityState,
     pub(super) residency: Option<Arc<ResidencyRules>>,
+    /// `None` until the first change of the operators.
+    pub(super) operators: Option<Arc<super::Operators>>,
+    /// The Regions that a key has left with all their keys, and to which it has not returned.
+    pub(super) left_regions: BTreeMap<KeyId, Vec<RegionName>>,
     pub(super) histories: BTreeMap<KeyId, Arc<KeyHistory>>,
     /// Checkpoints of each Region's audit log, oldest first.
     pub(super) checkpoints: BTreeMap<RegionName, Arc<Vec<AuditCheckpoint>>>,
@@ -168,6 +173,9 @@ impl ControlState {
                 self.regions.insert(entry.region.clone(), Arc::clone(entry));
             }
             ControlChange::Identity(change) => self.identities.absorb(change),
+            ControlChange::PutOperators(operators) => self.operators = Some(Arc::clone(operators)),
+            ControlChange::PutLeftRegions(key_id, left) if left.is_empty() => drop(self.left_regions.remove(key_id)),
+            ControlChange::PutLeftRegions(key_id, left) => drop(self.left_regions.insert(*key_id, left.clone())),
             ControlChange::PutResidencyRules(rules) => self.residency = Some(Arc::clone(rules)),
             ControlChange::PutKeyHistory(history) => {
                 self.histories.insert(history.key_id, Arc::clone(history));
@@ -226,7 +234,27 @@ impl ControlState {
         let destroyed = self.destroyed.iter().cloned().map(ControlChange::PutDestroyedKey);
         let all = regions.chain(sets).chain(identities).chain(recent).chain(format_level);
         let all = all.chain(checkpoints).chain(breaks).chain(residency).chain(histories).chain(journal);
-        all.chain(members).chain(epoch).chain(destroyed)
+        let operators = self.operators.clone().map(ControlChange::PutOperators);
+        let left = self.left_regions.iter().map(|(key_id, left)| ControlChange::PutLeftRegions(*key_id, left.clone()));
+        all.chain(members).chain(epoch).chain(destroyed).chain(operators).chain(left)
+    }
+
+    /// Returns the key sets whose IDs follow `after`, in their order.
+    pub fn key_sets_after(&self, after: Option<&KeyId>) -> impl Iterator<Item = &Arc<KeySet>> {
+        let start = after.map_or(Bound::Unbounded, |key_id| Bound::Excluded(*key_id));
+        self.key_sets.range((start, Bound::Unbounded)).map(|(_, set)| set)
+    }
+
+    /// Returns the operators and the revoked certificates.
+    #[must_use]
+    pub fn operators(&self) -> Arc<super::Operators> {
+        self.operators.clone().unwrap_or_default()
+    }
+
+    /// Returns the Regions that a key has left and to which it has not returned, oldest first.
+    #[must_use]
+    pub fn left_regions(&self, key_id: &KeyId) -> &[RegionName] {
+        self.left_regions.get(key_id).map_or(&[], Vec::as_slice)
     }
 
     /// Checks every key set, and that each holder is a known Region that may hold keys.

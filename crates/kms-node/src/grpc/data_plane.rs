@@ -45,7 +45,7 @@ impl DataPlane {
     async fn promoter(&self, request: &Request<pb::PromoteRequest>) -> Result<(Arc<Identity>, String, bool), Status> {
         let reference = request.get_ref().key_id.clone();
         match identity_of(request)? {
-            PeerIdentity::Operator => {
+            PeerIdentity::Operator(..) => {
                 let found = self.handles.service.find_for_operator(&reference).await;
                 let found = found.map_err(|error| status::from_kms(&error))?;
                 Ok((found.operator(), found.key_id.to_string(), true))

@@ -23,7 +23,7 @@ pub(super) fn admit_regions(mut request: Request<()>, partitions: &PeerPartition
             request.extensions_mut().insert(region);
             Ok(request)
         }
-        PeerIdentity::Operator | PeerIdentity::Principal(_) => {
+        PeerIdentity::Operator(..) | PeerIdentity::Principal(_) => {
             Err(Status::permission_denied("only nodes of the cluster may call this service"))
         }
     }
@@ -43,7 +43,7 @@ pub(super) fn origin_of<T>(request: &Request<T>) -> Origin {
 
 pub(super) fn admit_operators(request: Request<()>) -> Result<Request<()>, Status> {
     match identity_of(&request)? {
-        PeerIdentity::Operator => Ok(request),
+        PeerIdentity::Operator(..) => Ok(request),
         PeerIdentity::Region(_) | PeerIdentity::Principal(_) => {
             Err(Status::permission_denied("only operators may call this service; use the operator certificate"))
         }
@@ -96,7 +96,7 @@ impl CallerLookup {
     pub(super) fn principal<T>(&self, request: &Request<T>) -> Result<Arc<Identity>, Status> {
         match identity_of(request)? {
             PeerIdentity::Principal(name) => self.find(&format!("spiffe://{}/principal/{name}", self.cluster_id)),
-            PeerIdentity::Region(_) | PeerIdentity::Operator => {
+            PeerIdentity::Region(_) | PeerIdentity::Operator(..) => {
                 Err(Status::permission_denied("only principals may call this operation; use a principal's certificate"))
             }
         }

@@ -2,10 +2,10 @@
 //! away is recorded as well.
 
 use super::identity::{new_request_id, origin_of};
-use super::identity_of;
 use super::status;
 use crate::node::handles::Handles;
 use crate::node::traces::RequestSpan;
+use crate::tls::Peer;
 use kms_audit::{AuditError, Elements, EventSource, Operation, Outcome, Priority, ServiceEvent};
 use kms_service::{AuditDetails, CallRecord, Caller, Identity, KmsError, Promoted, RequestId};
 use kms_tls::PeerIdentity;
@@ -59,7 +59,8 @@ impl Call {
         Self::own(name, true, shown)
     }
 
-    const fn own(name: &'static str, read_only: bool, shown: Elements<'static>) -> Self {
+    /// Returns the call of an operation of Meridian's own.
+    pub(super) const fn own(name: &'static str, read_only: bool, shown: Elements<'static>) -> Self {
         let operation = Operation { source: EventSource::Meridian, name: Cow::Borrowed(name), read_only };
         Self { name, operation, shown }
     }
@@ -77,11 +78,15 @@ impl Call {
     /// # Errors
     /// `INTERNAL` when the call could not be recorded. It must not be made then.
     pub(super) fn begin<T>(self, handles: &Arc<Handles>, request: &Request<T>) -> Result<Recording, Status> {
-        let is_operator = matches!(identity_of(request), Ok(PeerIdentity::Operator));
-        let priority = if is_operator { Priority::Operator } else { Priority::Request };
+        let operator = request.extensions().get::<Peer>().and_then(|peer| match &peer.certificate.identity {
+            PeerIdentity::Operator(name, _) => Some((name.clone(), peer.certificate.serial.clone())),
+            PeerIdentity::Region(_) | PeerIdentity::Principal(_) => None,
+        });
+        let priority = if operator.is_some() { Priority::Operator } else { Priority::Request };
         handles.call_log.check(priority).map_err(|error| unrecorded(&error))?;
         let mut record = handles.call_log.begin(priority, new_request_id(), self.operation, UNANSWERED);
         record.origin = origin_of(request);
+        record.operator = operator;
         record.parameters = self.shown;
         let parent = request.metadata().get("traceparent").and_then(|value| value.to_str().ok());
         Ok(Recording {
@@ -208,6 +213,16 @@ pub(super) async fn record_promotion(
         unreachable: &plan.unreachable,
         duration: *duration,
     };
+    record_move(handles, event, *epoch, control_log_index).await
+}
+
+/// Records the event of a promotion to this epoch.
+pub(super) async fn record_move(
+    handles: &Handles,
+    event: ServiceEvent<'_>,
+    epoch: u64,
+    control_log_index: Option<u64>,
+) -> Result<(), Status> {
     let event_id = handles.audit.event_id(&event, &[&epoch.to_be_bytes()]);
     let recorded = handles.audit.record_event(event_id, event, control_log_index).await;
     recorded.map_err(|error| unrecorded(&error))

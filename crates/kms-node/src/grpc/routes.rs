@@ -1,6 +1,8 @@
 //! Passes each call to the service that its path names.
 
+use super::gate;
 use crate::listen::Stopping;
+use crate::node::handles::Handles;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::{Request, Response};
 use kms_proto::rpc::{self, HttpReply};
@@ -46,6 +48,27 @@ impl Routes {
                 None => {
                     Box::pin(std::future::ready(Ok(tonic::Status::unavailable("this node is stopping").into_http())))
                 }
+            });
+        }
+        self
+    }
+
+    /// Lets a call reach the services added so far only if its certificate may make it.
+    pub(crate) fn behind_gate(mut self, handles: &Arc<Handles>) -> Self {
+        for (_, route) in Arc::make_mut(&mut self.0) {
+            let (inner, handles) = (Arc::clone(route), Arc::clone(handles));
+            *route = Arc::new(move |request| {
+                if gate::is_open(&handles, &request) {
+                    return inner(request);
+                }
+                let (inner, handles) = (Arc::clone(&inner), Arc::clone(&handles));
+                Box::pin(async move {
+                    let (head, body) = request.into_parts();
+                    match gate::admit(&handles, &head).await {
+                        Ok(()) => inner(Request::from_parts(head, body)).await,
+                        Err(status) => Ok(status.into_http()),
+                    }
+                })
             });
         }
         self

@@ -79,6 +79,23 @@ pub(super) fn with_code(code: Code, message: String, aws_code: &'static str) -> 
     Status::with_metadata(code, message, trailers)
 }
 
+/// Converts the failure of an operator's change of the control log.
+pub(super) fn from_control_log(error: &kms_service::ControlLogError) -> Status {
+    use kms_service::ControlLogError as E;
+    match error {
+        E::NoMajority { .. } => Status::unavailable(error.to_string()),
+        E::EarlierVersions => {
+            Status::failed_precondition("upgrade every Region and run `meridian upgrade finish` first")
+        }
+        E::Stopped => Status::internal(error.to_string()),
+    }
+}
+
+/// Refuses a request with a text that does not have its form.
+pub(super) fn invalid(error: kms_types::Invalid) -> Status {
+    Status::invalid_argument(error.to_string())
+}
+
 /// Refuses a request with more elements than the limit, and names both numbers.
 pub(super) fn check_count(what: &str, count: usize, limit: usize) -> Result<(), Status> {
     if count > limit {

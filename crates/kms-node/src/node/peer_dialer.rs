@@ -3,9 +3,10 @@
 use super::peer_addresses::PeerAddresses;
 use super::peer_partitions::user_agent;
 use crate::config::NodeConfig;
+use crate::tls::NodeTls;
 use futures::{FutureExt as _, TryFutureExt as _};
 use kms_control::{Connecting, OpenTunnel};
-use kms_tls::{AddressLookup, ChannelError, ClientTls, PeerCalls};
+use kms_tls::{AddressLookup, ChannelError, PeerCalls};
 use kms_types::RegionName;
 use std::sync::Arc;
 use tonic::transport::{Channel, Endpoint};
@@ -19,10 +20,11 @@ pub(crate) struct TlsDialer {
 
 impl TlsDialer {
     /// Dials as the node with this configuration.
-    pub(crate) fn new(config: &NodeConfig, client: &Arc<ClientTls>, addresses: Arc<PeerAddresses>) -> Self {
+    pub(crate) fn new(config: &NodeConfig, tls: &NodeTls, addresses: Arc<PeerAddresses>) -> Self {
         let calls = PeerCalls {
             cluster_id: config.cluster_id.clone(),
-            tls: Arc::clone(client),
+            tls: Arc::clone(tls.client()),
+            revocations: tls.revocations().clone(),
             user_agent: user_agent(config.partition),
         };
         Self { calls, addresses }

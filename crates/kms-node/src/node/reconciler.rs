@@ -92,6 +92,7 @@ impl PendingKeys {
 /// Publishes applied control commands and puts the keys they touch among the pending ones.
 #[derive(Debug)]
 pub(crate) struct Observer {
+    pub(crate) tls: Arc<crate::tls::NodeTls>,
     pub(super) published: Arc<kms_service::PublishedState>,
     pub(super) pending: Arc<PendingKeys>,
     pub(super) identity: Arc<KnownPrincipals>,
@@ -107,6 +108,11 @@ impl kms_control::ControlObserver for Observer {
         self.published.absorb_control(changes);
         self.unacknowledged.applied(index, changes);
         self.identity.applied(changes);
+        for change in changes {
+            if let ControlChange::PutOperators(operators) = change {
+                self.tls.revoke(operators);
+            }
+        }
         self.addresses.applied(changes);
         self.folder.iter().for_each(|folder| folder.applied(changes));
         let keys: Vec<KeyId> = effects
@@ -127,6 +133,7 @@ impl kms_control::ControlObserver for Observer {
 
     fn replaced(&self, index: u64, state: &ControlState) {
         self.published.replace_control(state.clone());
+        self.tls.revoke(&state.operators());
         self.review.control_state_loaded(index);
         self.identity.load_all();
         self.folder.iter().for_each(|folder| folder.replaced());

@@ -4,9 +4,10 @@ use super::ServerTls;
 use super::review::Review;
 use crate::config::ApiTls;
 use arc_swap::ArcSwap;
+use kms_core::control::Operators;
 use kms_tls::TlsFiles;
 use kms_tls::pki::server_name;
-use kms_tls::{ClientTls, Credentials, TlsError, api_server_config, certificates};
+use kms_tls::{ClientTls, Credentials, Revocations, TlsError, api_server_config, certificates};
 use kms_types::{ClusterId, RegionName};
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ pub(crate) struct CertificateEnd {
 #[derive(Debug)]
 pub(crate) struct NodeTls {
     name: NodeName,
+    revocations: Revocations,
     server: Arc<ServerTls>,
     client: Arc<ClientTls>,
     review: ArcSwap<Review>,
@@ -56,6 +58,7 @@ impl NodeTls {
                 client: Arc::new(ClientTls::new(client)),
                 review: ArcSwap::from_pointee(Review::of_node(&credentials, &name.region)),
                 name,
+                revocations: Revocations::default(),
                 api: api.map(|(server, review)| ApiCertificate {
                     server: Arc::new(ServerTls::new(server)),
                     review: ArcSwap::from_pointee(review),
@@ -90,6 +93,18 @@ impl NodeTls {
             api.review.store(logged(review));
         }
         Ok(())
+    }
+
+    /// Returns the revocations in force.
+    pub(crate) const fn revocations(&self) -> &Revocations {
+        &self.revocations
+    }
+
+    /// Puts the revocations of the control log in force, for open connections too.
+    pub(crate) fn revoke(&self, operators: &Operators) {
+        let revoked = operators.named.iter().filter(|(_, entry)| entry.revoked_at.is_some());
+        let serials = operators.revoked_serials.keys().cloned().collect();
+        self.revocations.replace(revoked.map(|(name, _)| name.clone()).collect(), serials);
     }
 
     /// Returns the configuration of the gRPC listener.

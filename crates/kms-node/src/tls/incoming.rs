@@ -3,7 +3,7 @@
 use super::handshake::{ServerTls, TlsDoor};
 use crate::listen::{self, Door, Guarded, Patience, Usage};
 use futures::FutureExt as _;
-use kms_tls::PeerIdentity;
+use kms_tls::{PeerIdentity, Presented, Revocable, Revocations};
 use kms_types::ClusterId;
 use std::io;
 use std::net::IpAddr;
@@ -24,6 +24,8 @@ use tonic::transport::server::Connected;
 pub struct IncomingSettings {
     /// The cluster that peers must belong to.
     pub cluster_id: ClusterId,
+    /// Connections end when their certificate is revoked.
+    pub(crate) revocations: Revocations,
     /// Handshakes at one time that take longer than a second.
     pub(crate) handshakes_max: usize,
     pub(crate) connections_max: usize,
@@ -43,8 +45,8 @@ pub struct Incoming {
 /// Who a connection is from, and from where.
 #[derive(Clone, Debug)]
 pub struct Peer {
-    /// The holder of its certificate.
-    pub identity: PeerIdentity,
+    /// Its certificate.
+    pub certificate: Arc<Presented>,
     /// Its address, if the system still knows it.
     pub address: Option<IpAddr>,
     /// How much its connection is used.
@@ -55,8 +57,8 @@ pub struct Peer {
 /// request's extensions.
 #[derive(Debug)]
 pub struct TlsConnection {
-    stream: TlsStream<Guarded<TcpStream>>,
-    identity: PeerIdentity,
+    stream: Revocable<TlsStream<Guarded<TcpStream>>>,
+    certificate: Arc<Presented>,
     usage: Arc<Usage>,
     _place: Option<OwnedSemaphorePermit>,
     // Dropped with the connection, which frees its place.
@@ -78,6 +80,9 @@ pub fn incoming(
 
 /// Connections that have finished their handshake and wait for the server: it takes them at once.
 const READY_MAX: usize = 16;
+/// Time in which the holder of a revoked certificate can learn that. A Region would otherwise keep the connection, and never
+/// show its new certificate.
+const REVOKED_CONNECTION_TIME: Duration = Duration::from_secs(3);
 
 async fn accept(
     listener: TcpListener,
@@ -90,8 +95,12 @@ async fn accept(
     let (places, strangers) = (settings.connections_max, settings.handshakes_max);
     // The rest is for other Regions and operators.
     let principals = Arc::new(Semaphore::new(places - places / 4));
-    let reception =
-        Arc::new(Reception { door: TlsDoor::new("grpc", config), cluster_id: settings.cluster_id, principals });
+    let reception = Arc::new(Reception {
+        door: TlsDoor::new("grpc", config),
+        cluster_id: settings.cluster_id,
+        revocations: settings.revocations,
+        principals,
+    });
     let connections = listen::accept(
         listener,
         Door { name: "grpc", places, strangers, patience },
@@ -99,10 +108,17 @@ async fn accept(
         |socket, peer, usage| {
             let (reception, ready) = (Arc::clone(&reception), ready.clone());
             async move {
-                let Some((connection, closed)) = reception.receive(socket, peer.ip(), usage).await else { return };
+                let received = reception.receive(socket, peer.ip(), Arc::clone(&usage)).await;
+                let Some((connection, mut closed, is_revoked)) = received else { return };
                 // Fails only when the server has ended; the connection is closed then.
                 let sent = ready.send(connection).await;
                 drop((sent, ready));
+                if is_revoked {
+                    if tokio::time::timeout(REVOKED_CONNECTION_TIME, &mut closed).await.is_ok() {
+                        return;
+                    }
+                    usage.end();
+                }
                 // The place is taken as long as this task runs.
                 let _dropped = closed.await;
             }
@@ -115,31 +131,38 @@ async fn accept(
 struct Reception {
     door: TlsDoor,
     cluster_id: ClusterId,
+    revocations: Revocations,
     principals: Arc<Semaphore>,
 }
 
 impl Reception {
-    /// Makes the handshake and finds out who the peer is. The second value ends with the connection.
+    /// Makes the handshake and finds out who the peer is. The second value ends with the connection, and the third
+    /// is whether its certificate is revoked.
     async fn receive(
         &self,
         socket: TcpStream,
         peer: IpAddr,
         usage: Arc<Usage>,
-    ) -> Option<(TlsConnection, oneshot::Receiver<()>)> {
+    ) -> Option<(TlsConnection, oneshot::Receiver<()>, bool)> {
         if let Err(error) = kms_tls::tune(&socket) {
             tracing::debug!(%error, "a gRPC connection ended before its handshake");
             return None;
         }
         let stream = self.door.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
-        let identity = match PeerIdentity::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id) {
-            Ok(identity) => identity,
+        let certificate = match Presented::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id) {
+            Ok(certificate) => Arc::new(certificate),
             Err(error) => {
                 self.door.refuse(peer, "foreign_certificate", &error);
                 return None;
             }
         };
-        let place = match identity {
-            PeerIdentity::Region(_) | PeerIdentity::Operator => {
+        // With a certificate that is revoked already, each call is refused with the reason. Its connection is a stranger's.
+        let is_revoked = self.revocations.cover(&certificate);
+        let revocations = if is_revoked { Revocations::default() } else { self.revocations.clone() };
+        let stream = Revocable::new(stream, Arc::clone(&certificate), revocations);
+        let place = match certificate.identity {
+            _ if is_revoked => None,
+            PeerIdentity::Region(_) | PeerIdentity::Operator(..) => {
                 usage.keep();
                 None
             }
@@ -155,7 +178,7 @@ impl Reception {
             }
         };
         let (open, closed) = oneshot::channel();
-        Some((TlsConnection { stream, identity, usage, _place: place, _open: open }, closed))
+        Some((TlsConnection { stream, certificate, usage, _place: place, _open: open }, closed, is_revoked))
     }
 }
 
@@ -171,8 +194,9 @@ impl Connected for TlsConnection {
     type ConnectInfo = Peer;
 
     fn connect_info(&self) -> Peer {
-        let address = self.stream.get_ref().0.get_ref().peer_addr().ok().map(|address| address.ip().to_canonical());
-        Peer { identity: self.identity.clone(), address, usage: Arc::clone(&self.usage) }
+        let address =
+            self.stream.get_ref().get_ref().0.get_ref().peer_addr().ok().map(|address| address.ip().to_canonical());
+        Peer { certificate: Arc::clone(&self.certificate), address, usage: Arc::clone(&self.usage) }
     }
 }
 

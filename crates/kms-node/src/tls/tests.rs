@@ -58,6 +58,7 @@ impl Cluster {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let settings = IncomingSettings {
+            revocations: Default::default(),
             cluster_id: cluster_id("one"),
             handshakes_max: 4,
             connections_max: 8,
@@ -75,6 +76,10 @@ fn cluster_id(id: &str) -> ClusterId {
 
 fn region(name: &str) -> RegionName {
     RegionName::parse(name).unwrap()
+}
+
+fn founder() -> PeerIdentity {
+    PeerIdentity::Operator(kms_types::OperatorName::founder(), kms_types::Rights::Admin)
 }
 
 fn us() -> NodeName {
@@ -96,7 +101,7 @@ async fn accept_one(incoming: &mut Incoming) -> PeerIdentity {
     let byte = connection.read_u8().await.unwrap();
     connection.write_u8(byte).await.unwrap();
     connection.flush().await.unwrap();
-    connection.connect_info().identity
+    connection.connect_info().certificate.identity.clone()
 }
 
 #[test]
@@ -152,7 +157,7 @@ async fn each_certificate_names_its_holder() {
     let (address, mut incoming) = cluster.listen("us-east-1", &shutdown).await;
     let cases = [
         ("eu-west-1", PeerIdentity::Region(region("eu-west-1"))),
-        ("operator", PeerIdentity::Operator),
+        ("operator", founder()),
         ("app", PeerIdentity::Principal("app".into())),
     ];
     for (name, expected) in cases {
@@ -233,7 +238,7 @@ async fn silent_clients_do_not_keep_others_out() {
     let config = cluster.credentials("operator").client_config().unwrap();
     let both = async { tokio::join!(exchange(address, config, "us-east-1"), accept_one(&mut incoming)) };
     let (answer, identity) = tokio::time::timeout(DEADLINE, both).await.unwrap();
-    assert_eq!((answer.unwrap(), identity), (b'x', PeerIdentity::Operator));
+    assert_eq!((answer.unwrap(), identity), (b'x', founder()));
 }
 
 #[test]
@@ -241,7 +246,7 @@ fn a_certificate_of_another_cluster_or_without_identity_is_refused() {
     let cluster = Cluster::new("one");
     let credentials = cluster.credentials("operator");
     let operator = credentials.chain.first().unwrap();
-    assert_eq!(PeerIdentity::from_certificate(operator, &cluster_id("one")), Ok(PeerIdentity::Operator));
+    assert_eq!(PeerIdentity::from_certificate(operator, &cluster_id("one")), Ok(founder()));
     assert_eq!(PeerIdentity::from_certificate(operator, &cluster_id("on")), Err(IdentityError::Foreign));
     assert_eq!(PeerIdentity::from_certificate(operator, &cluster_id("two")), Err(IdentityError::Foreign));
     assert_eq!(PeerIdentity::from_certificate(b"junk", &cluster_id("one")), Err(IdentityError::Unreadable));
@@ -288,7 +293,12 @@ async fn channel_reaches_the_region_it_names_and_no_other() {
     let server = tonic::transport::Server::builder().serve_with_incoming(health, incoming);
     let server = tokio::spawn(server);
     let tls = Arc::new(ClientTls::new(cluster.credentials("eu-west-1").client_config().unwrap()));
-    let calls = PeerCalls { cluster_id: cluster_id("one"), tls, user_agent: "meridian".to_owned() };
+    let calls = PeerCalls {
+        cluster_id: cluster_id("one"),
+        tls,
+        revocations: Default::default(),
+        user_agent: "meridian".to_owned(),
+    };
     for (name, reached) in [("us-east-1", true), ("eu-west-1", false)] {
         let channel = channel(Arc::new(move || address.to_string()), &region(name), &calls).unwrap();
         let mut client = tonic_health::pb::health_client::HealthClient::new(channel);

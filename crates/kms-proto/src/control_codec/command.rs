@@ -1,6 +1,6 @@
 //! Encodes commands of the control log.
 
-use super::{audit_break, checkpoint, identity, key_set, membership, parts, recovery, residency};
+use super::{audit_break, checkpoint, failover, identity, key_set, membership, operators, parts, recovery, residency};
 use crate::format::{
     Format, VERSION, names, on_demand_limit, pairs, parse_on_demand_limit, parse_schedule, rotation_type, schedule,
     texts,
@@ -129,6 +129,8 @@ fn body(body: &ControlBody) -> Body {
         ControlBody::RaiseFormat(level) => Body::RaiseFormat(level.0),
         ControlBody::Membership(b) => Body::ChangeMembers(membership::command(b)),
         ControlBody::RestoreKeySet(b) => Body::RestoreKeySet(key_set::message(&b.0)),
+        ControlBody::MovePrimaries(b) => Body::MovePrimaries(failover::moves(b)),
+        ControlBody::Operators(b) => Body::ChangeOperators(operators::change(b)),
         ControlBody::ReportDestroyed(b) => Body::ReportDestroyed(membership::report_destroyed(b)),
         ControlBody::WithdrawImportedMaterial { key_id, expected_epoch, material_id } => {
             Body::WithdrawImportedMaterial(pb::WithdrawImportedMaterial {
@@ -234,6 +236,8 @@ fn parse_body(body: Body) -> Result<ControlBody, FormatError> {
         Body::DeclareAuditBreak(m) => ControlBody::DeclareAuditBreak(audit_break::parse_declare(F, m)?),
         Body::ChangeMembers(m) => ControlBody::Membership(membership::parse_command(F, m)?),
         Body::RestoreKeySet(m) => ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(key_set::parse(m)?))),
+        Body::MovePrimaries(m) => ControlBody::MovePrimaries(failover::parse_moves(F, &m)?),
+        Body::ChangeOperators(m) => ControlBody::Operators(operators::parse_change(F, m)?),
         Body::ReportDestroyed(m) => ControlBody::ReportDestroyed(membership::parse_report_destroyed(F, &m)?),
         Body::RaiseFormat(level) => ControlBody::RaiseFormat(super::parse_level(F, level)?),
         Body::WithdrawImportedMaterial(m) => ControlBody::WithdrawImportedMaterial {

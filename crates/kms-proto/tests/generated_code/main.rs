@@ -25,6 +25,8 @@ const FILES: &[&str] = &[
     "cluster/v1/backup",
     "cluster/v1/backup_folder",
     "cluster/v1/upgrade",
+    "cluster/v1/operators",
+    "cluster/v1/failover",
     "peer/v1/peer",
     "peer/v1/forwarding",
     "state/v1/state",

@@ -62,9 +62,11 @@ impl Sample {
 pub(crate) fn all() -> Vec<(String, Sample)> {
     let bodies = bodies().into_iter().chain(signed_bodies()).chain(residency_bodies()).chain(identity::bodies());
     let bodies = bodies.chain(recovery::bodies()).chain(membership::bodies()).chain(crate::restore::bodies());
+    let bodies = bodies.chain(crate::operations::bodies());
     let commands = bodies.map(|(name, body)| (format!("command-{name}"), Sample::Command(command(body))));
     let outcomes = outcomes().into_iter().map(|(name, o)| (format!("outcome-{name}"), Sample::Outcome(o)));
     let control = control_rows().into_iter().chain(identity::rows()).chain(recovery::rows()).chain(membership::rows());
+    let control = control.chain(crate::operations::rows());
     let control =
         control.chain(crate::restore::rows()).map(|(name, c)| (format!("control-row-{name}"), Sample::Control(c)));
     let regional = regional_rows().into_iter().map(|(name, c)| (format!("regional-row-{name}"), Sample::Regional(c)));
@@ -241,6 +243,7 @@ fn outcomes() -> Vec<(&'static str, ControlOutcome)> {
         ("access-key-exists", Refusal::AccessKeyExists),
         ("access-key-not-found", Refusal::AccessKeyNotFound),
         ("policy-not-found", Refusal::PolicyNotFound),
+        ("last-administrator", Refusal::LastAdministrator),
         ("identity-limit", Refusal::IdentityLimit),
         ("residency-forbidden", Refusal::ResidencyForbidden { rule: "eu-only".to_owned() }),
         ("sealing-key-mismatch", Refusal::SealingKeyMismatch),

@@ -74,6 +74,7 @@ fn body() -> impl Strategy<Value = ControlBody> {
         identity::body(),
         recovery::body(),
         membership::body(),
+        crate::operations::body(),
         crate::restore::body(),
         residency_rules().prop_map(|rules| {
             let (expected_version, rules, accepted) = (rules.version, rules.rules, rules.accepted);

@@ -131,6 +131,7 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
         | Refusal::AccessKeyExists
         | Refusal::AccessKeyNotFound
         | Refusal::PolicyNotFound
+        | Refusal::LastAdministrator
         | Refusal::IdentityLimit => KmsError::Internal,
         // The schedule has changed since it was read. The next pass reads it again.
         Refusal::NotDue => KmsError::DependencyTimeout,

@@ -273,6 +273,8 @@ impl<'a> Print<'a> {
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)
             | ControlBody::RaiseFormat(_)
+            | ControlBody::MovePrimaries(_)
+            | ControlBody::Operators(_)
             | ControlBody::ReportDestroyed(_) => unreachable!("an exploration proposes no {body:?}"),
         }
     }

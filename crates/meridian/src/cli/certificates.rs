@@ -1,23 +1,29 @@
 //! `meridian certificates`: further certificates of a cluster that `meridian init` made.
 
+use super::cluster::ClusterArgs;
+use super::confirm::confirm;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_client::Cluster;
+use kms_client::operators;
+use kms_tls::Presented;
 use kms_tls::pem_file;
 use kms_tls::pki::{self, Authority, Issued, principal_uri};
+use kms_types::SerialNumber;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use x509_parser::extensions::GeneralName;
 
-/// Issue certificates with the key of a cluster's authority.
+/// Issue certificates with the key of a cluster's authority, and revoke them.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   meridian certificates renew prod                   for the node of every Region, and for operators
   meridian certificates renew prod eu-west-1         for the node of one Region
   meridian certificates principal prod app           a client certificate for the gRPC services
+  meridian certificates revoke old.pem --cluster prod/cluster.toml
 
 DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a company's.
 If a new certificate would not verify, no file is changed. Copy the new node.pem and node-key.pem
@@ -49,13 +55,41 @@ enum CertificatesCommand {
         #[arg(value_name = "NAME")]
         name: String,
     },
+    /// Make every Region refuse a certificate of a Region or a principal. Give its holder a new one first.
+    Revoke {
+        /// The certificate's PEM file, or its serial number in hexadecimal digits.
+        #[arg(value_name = "FILE|SERIAL")]
+        certificate: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        cluster: ClusterArgs,
+    },
 }
 
 pub(crate) fn run(args: CertificatesArgs) -> anyhow::Result<()> {
     match args.command {
         CertificatesCommand::Renew { directory, regions } => renew(&directory, &regions),
         CertificatesCommand::Principal { directory, name } => principal(&directory, &name),
+        CertificatesCommand::Revoke { certificate, yes, cluster } => revoke(&certificate, yes, &cluster),
     }
+}
+
+fn revoke(certificate: &str, yes: bool, cluster: &ClusterArgs) -> anyhow::Result<()> {
+    let (client, file) = (cluster.connect()?, Path::new(certificate));
+    let serial = match SerialNumber::parse(certificate) {
+        Ok(serial) if !file.exists() => serial,
+        _ => {
+            Presented::from_chain(Some(&kms_tls::certificates(file)?), client.cluster_id())
+                .with_context(|| certificate.to_owned())?
+                .serial
+        }
+    };
+    confirm(&format!("Revoke the certificate {serial} permanently? A node that still uses it is cut off."), yes)?;
+    super::runtime()?.block_on(operators::revoke_certificate(&client, &serial))?;
+    output::line(format_args!("The certificate {serial} is revoked."));
+    Ok(())
 }
 
 fn open(directory: &Path) -> anyhow::Result<(Cluster, Authority)> {

@@ -1,28 +1,39 @@
 //! `meridian promote`: moves a key's primary Region, also while the present one is down. Shows a plan first, unless the
 //! operator has agreed in advance.
 
+mod whole_region;
+
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_client::promote::{self, Outcome, Plan, Promotion};
 
-/// Move the primary Region of a multi-Region key to a Region that holds a replica.
+/// Move the primary Region of a multi-Region key, or of all keys of a Region, to one that holds a replica.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   meridian promote alias/orders --to eu-west-1              shows the plan, asks, then promotes
   meridian promote mrk-1234abcd12ab34cd56ef1234567890ab --to eu-west-1 --yes
   meridian promote alias/orders --to eu-west-1 --plan       only shows the plan
+  meridian promote --from us-east-1                         moves every key away from that Region
+  meridian promote --back-to us-east-1                      returns exactly those keys
 
 Works while the present primary Region is down, as long as a majority of Regions is up. Nothing that was
 acknowledged is lost; the old primary Region becomes a replica automatically when it is back.")]
 pub(crate) struct PromoteArgs {
     /// Key ID, key ARN, alias name or alias ARN.
-    key: String,
-    /// Region of the new primary.
+    #[arg(required_unless_present_any = ["from", "back_to"], requires = "to")]
+    key: Option<String>,
+    /// Region of the new primary. With --from, the default for each key is the first Region that can take it.
     #[arg(long, value_name = "REGION")]
-    to: String,
+    to: Option<String>,
+    /// Move every key whose primary Region this is.
+    #[arg(long, value_name = "REGION", conflicts_with = "key")]
+    from: Option<String>,
+    /// Return the keys that --from has moved away from this Region.
+    #[arg(long, value_name = "REGION", conflicts_with_all = ["key", "to", "from"])]
+    back_to: Option<String>,
     /// Do not ask for confirmation.
     #[arg(long, conflicts_with = "plan")]
     yes: bool,
@@ -38,11 +49,12 @@ pub(crate) struct PromoteArgs {
 
 pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
-    let (to, runtime) = (client.known(&args.to)?, super::runtime()?);
+    let (Some(key), Some(to)) = (&args.key, &args.to) else { return whole_region::run(&client, &args) };
+    let (to, runtime) = (client.known(to)?, super::runtime()?);
     let outcome = if args.yes {
-        runtime.block_on(promote::unreviewed(&client, &args.key, &to))?
+        runtime.block_on(promote::unreviewed(&client, key, &to))?
     } else {
-        Outcome::Planned(runtime.block_on(promote::plan(&client, &args.key, &to))?)
+        Outcome::Planned(runtime.block_on(promote::plan(&client, key, &to))?)
     };
     let (Outcome::Planned(plan) | Outcome::Done(Promotion { plan, .. })) = &outcome;
     // In JSON, the result includes the plan.

@@ -2,9 +2,11 @@
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
+use crate::exit::Failure;
 use crate::output::{self, Format};
 use clap::{Args, Subcommand};
-use kms_client::rotation;
+use kms_client::{Client, rotation};
+use kms_types::RegionName;
 
 /// Complete a rotation that waits for a missing Region.
 #[derive(Debug, Args)]
@@ -30,7 +32,11 @@ enum RotationCommand {
     /// Encrypt with the staged material from now on, without waiting for some Regions.
     Activate {
         /// Key ID, key ARN, alias name or alias ARN.
-        key: String,
+        #[arg(required_unless_present = "all")]
+        key: Option<String>,
+        /// Activate every rotation that waits for these Regions.
+        #[arg(long, conflicts_with = "key")]
+        all: bool,
         /// Region to exclude; may be repeated.
         #[arg(long, value_name = "REGION", required = true, value_delimiter = ',')]
         without: Vec<String>,
@@ -42,22 +48,53 @@ enum RotationCommand {
 
 pub(crate) fn run(args: RotationArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
-    let RotationCommand::Activate { key, without, yes } = args.command;
+    let RotationCommand::Activate { key, all: _, without, yes } = args.command;
     let without = without.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
     let runtime = super::runtime()?;
+    let Some(key) = key else { return runtime.block_on(activate_all(&client, &without, yes, args.output)) };
     let plan = runtime.block_on(rotation::plan(&client, &key, &without))?;
     confirm(&plan.question(), yes)?;
     let done = runtime.block_on(rotation::apply(&client, &plan))?;
     match args.output {
         Format::Json => output::sorted_json(&done),
         Format::Table => {
-            output::line(format_args!(
-                "{} encrypts with material {} now; without {}.",
-                done.key_id,
-                done.material_id,
-                if done.without_regions.is_empty() { "none".to_owned() } else { done.without_regions.join(", ") },
-            ));
+            show(&done);
             Ok(())
         }
     }
+}
+
+/// Activates one rotation after another. A key that is refused does not hold up the others.
+async fn activate_all(client: &Client, without: &[RegionName], yes: bool, format: Format) -> anyhow::Result<()> {
+    let names = without.iter().map(RegionName::as_str).collect::<Vec<_>>().join(", ");
+    let (plans, mut done, mut refused) = (rotation::plan_all(client, without).await?, Vec::new(), 0);
+    if plans.is_empty() {
+        output::note(format_args!("No rotation waits for {names}."));
+    } else {
+        confirm(&format!("Activate the new material of {} keys without {names}?", plans.len()), yes)?;
+    }
+    for plan in plans {
+        let activated = if plan.without_regions.contains(&plan.primary_region) {
+            Err(format!("its primary Region is {}; promote another one first", plan.primary_region))
+        } else {
+            rotation::apply(client, &plan).await.map_err(|error| error.to_string())
+        };
+        match activated {
+            Ok(activation) if format == Format::Table => show(&activation),
+            Ok(activation) => done.push(activation),
+            Err(reason) => {
+                output::note(format_args!("meridian: {}: {reason}", plan.key_id));
+                refused += 1;
+            }
+        }
+    }
+    if format == Format::Json {
+        output::sorted_json(&done)?;
+    }
+    if refused == 0 { Ok(()) } else { Err(Failure::failed(format!("{refused} rotations were not activated")).into()) }
+}
+
+fn show(done: &rotation::Activation) {
+    let without = if done.without_regions.is_empty() { "none".to_owned() } else { done.without_regions.join(", ") };
+    output::line(format_args!("{} encrypts with material {} now; without {without}.", done.key_id, done.material_id));
 }

@@ -83,6 +83,8 @@ impl ControlState {
             | ControlChange::PutResidencyRules(_)
             | ControlChange::PutCheckpoints(..)
             | ControlChange::PutAuditBreak(_)
+            | ControlChange::PutOperators(_)
+            | ControlChange::PutLeftRegions(..)
             | ControlChange::PutKeyHistory(_)
             | ControlChange::PutJournal(_)
             | ControlChange::DeleteJournal(_)

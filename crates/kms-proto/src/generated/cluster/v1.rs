@@ -261,6 +261,14 @@ pub struct StatusResponse {
     /// in force.
     #[prost(string, repeated, tag = "100")]
     pub reload_faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How far a change of the root key has come; empty unless node.toml has \[previous_root_key\]. "checking". "failed": the
+    /// store still needs the previous key. "rewrapping": the new key opens the store, and the previous one is still needed
+    /// after the loss of the disk. "done".
+    #[prost(string, tag = "280")]
+    pub root_key_change: ::prost::alloc::string::String,
+    /// Why the change has failed.
+    #[prost(string, tag = "281")]
+    pub root_key_fault: ::prost::alloc::string::String,
     /// The settings in force that should be the same in every Region, by their keys in node.toml.
     #[prost(btree_map = "string, string", tag = "240")]
     pub settings: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
@@ -3178,6 +3186,248 @@ pub mod upgrade_server {
                 }
                 "/meridian.cluster.v1.Upgrade/FinishUpgrade" => {
                     call.unary(it, |it, request| Box::pin(it.finish_upgrade(request)))
+                }
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateOperatorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// "read", "backup", "failover" or "admin".
+    #[prost(string, tag = "2")]
+    pub rights: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateOperatorResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListOperatorsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListOperatorsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub operators: ::prost::alloc::vec::Vec<list_operators_response::Operator>,
+    #[prost(message, repeated, tag = "2")]
+    pub revoked_certificates: ::prost::alloc::vec::Vec<list_operators_response::Revocation>,
+    /// The index of the control log up to which the lists hold.
+    #[prost(uint64, tag = "3")]
+    pub applied_index: u64,
+}
+/// Nested message and enum types in `ListOperatorsResponse`.
+pub mod list_operators_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Operator {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub rights: ::prost::alloc::string::String,
+        /// Absent for the operator that `meridian init` has made.
+        #[prost(uint64, optional, tag = "3")]
+        pub created_at_ms: ::core::option::Option<u64>,
+        #[prost(uint64, optional, tag = "4")]
+        pub revoked_at_ms: ::core::option::Option<u64>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Revocation {
+        #[prost(string, tag = "1")]
+        pub serial: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "2")]
+        pub revoked_at_ms: u64,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeOperatorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeOperatorResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeCertificateRequest {
+    /// In hexadecimal digits, with or without colons.
+    #[prost(string, tag = "1")]
+    pub serial: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeCertificateResponse {}
+pub mod operators_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct OperatorsClient(rpc::Client);
+    impl OperatorsClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn create_operator(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateOperatorRequest>,
+        ) -> rpc::Reply<'_, super::CreateOperatorResponse> {
+            self.0.unary("/meridian.cluster.v1.Operators/CreateOperator", request)
+        }
+        pub fn list_operators(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListOperatorsRequest>,
+        ) -> rpc::Reply<'_, super::ListOperatorsResponse> {
+            self.0.unary("/meridian.cluster.v1.Operators/ListOperators", request)
+        }
+        pub fn revoke_operator(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeOperatorRequest>,
+        ) -> rpc::Reply<'_, super::RevokeOperatorResponse> {
+            self.0.unary("/meridian.cluster.v1.Operators/RevokeOperator", request)
+        }
+        pub fn revoke_certificate(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeCertificateRequest>,
+        ) -> rpc::Reply<'_, super::RevokeCertificateResponse> {
+            self.0.unary("/meridian.cluster.v1.Operators/RevokeCertificate", request)
+        }
+    }
+}
+pub mod operators_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Operators";
+    pub trait Operators: Send + Sync + 'static {
+        fn create_operator(
+            &self,
+            request: tonic::Request<super::CreateOperatorRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::CreateOperatorResponse>>> + Send;
+        fn list_operators(
+            &self,
+            request: tonic::Request<super::ListOperatorsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListOperatorsResponse>>> + Send;
+        fn revoke_operator(
+            &self,
+            request: tonic::Request<super::RevokeOperatorRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::RevokeOperatorResponse>>> + Send;
+        fn revoke_certificate(
+            &self,
+            request: tonic::Request<super::RevokeCertificateRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::RevokeCertificateResponse>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Operators>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.cluster.v1.Operators/CreateOperator" => {
+                    call.unary(it, |it, request| Box::pin(it.create_operator(request)))
+                }
+                "/meridian.cluster.v1.Operators/ListOperators" => {
+                    call.unary(it, |it, request| Box::pin(it.list_operators(request)))
+                }
+                "/meridian.cluster.v1.Operators/RevokeOperator" => {
+                    call.unary(it, |it, request| Box::pin(it.revoke_operator(request)))
+                }
+                "/meridian.cluster.v1.Operators/RevokeCertificate" => {
+                    call.unary(it, |it, request| Box::pin(it.revoke_certificate(request)))
+                }
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlanPromotionsRequest {
+    /// Selects the keys whose primary Region this is. If empty, selects the keys that have left the answering Region.
+    #[prost(string, tag = "1")]
+    pub from_region: ::prost::alloc::string::String,
+    /// `next_after` of the previous page.
+    #[prost(string, tag = "2")]
+    pub after_key_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PlanPromotionsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<PlannedPromotion>,
+    /// Empty on the last page.
+    #[prost(string, tag = "2")]
+    pub next_after: ::prost::alloc::string::String,
+    /// Keys of this page's range whose rotation waits for `from_region`, whichever their primary Region is.
+    #[prost(string, repeated, tag = "3")]
+    pub waiting_rotations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlannedPromotion {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub primary_region: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub epoch: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub replica_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Why the answering Region cannot become the primary Region; empty if it can.
+    #[prost(string, tag = "5")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteKeysRequest {
+    /// The keys, each with its epoch in the plan.
+    #[prost(btree_map = "string, uint64", tag = "1")]
+    pub epochs: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// Whether the keys remember the Region that they leave, so that its plan without `from_region` lists them.
+    #[prost(bool, tag = "2")]
+    pub is_departure: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteKeysResponse {
+    /// The keys whose primary Region is another one after the call, each with the reason.
+    #[prost(btree_map = "string, string", tag = "1")]
+    pub skipped: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+}
+pub mod failover_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct FailoverClient(rpc::Client);
+    impl FailoverClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn plan_promotions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanPromotionsRequest>,
+        ) -> rpc::Reply<'_, super::PlanPromotionsResponse> {
+            self.0.unary("/meridian.cluster.v1.Failover/PlanPromotions", request)
+        }
+        pub fn promote_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteKeysRequest>,
+        ) -> rpc::Reply<'_, super::PromoteKeysResponse> {
+            self.0.unary("/meridian.cluster.v1.Failover/PromoteKeys", request)
+        }
+    }
+}
+pub mod failover_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Failover";
+    pub trait Failover: Send + Sync + 'static {
+        fn plan_promotions(
+            &self,
+            request: tonic::Request<super::PlanPromotionsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::PlanPromotionsResponse>>> + Send;
+        fn promote_keys(
+            &self,
+            request: tonic::Request<super::PromoteKeysRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::PromoteKeysResponse>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Failover>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.cluster.v1.Failover/PlanPromotions" => {
+                    call.unary(it, |it, request| Box::pin(it.plan_promotions(request)))
+                }
+                "/meridian.cluster.v1.Failover/PromoteKeys" => {
+                    call.unary(it, |it, request| Box::pin(it.promote_keys(request)))
                 }
 
                 _ => rpc::unknown_method(),

@@ -78,7 +78,7 @@ pub struct ControlCommand {
     pub at_ms: u64,
     #[prost(
         oneof = "control_command::Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131"
     )]
     pub body: ::core::option::Option<control_command::Body>,
 }
@@ -161,6 +161,10 @@ pub mod control_command {
         /// Needs format level 7.
         #[prost(message, tag = "110")]
         RestoreDirectoryRow(super::RestoreDirectoryRow),
+        #[prost(message, tag = "130")]
+        MovePrimaries(super::MovePrimaries),
+        #[prost(message, tag = "131")]
+        ChangeOperators(super::ChangeOperators),
     }
 }
 /// The replica of the proposing Region that was added at `added_at_ms`.
@@ -1471,6 +1475,84 @@ pub struct UnreportedKey {
     #[prost(uint32, tag = "1")]
     pub format: u32,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MovePrimaries {
+    #[prost(string, tag = "1")]
+    pub to: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<move_primaries::Key>,
+    #[prost(bool, tag = "3")]
+    pub is_departure: bool,
+}
+/// Nested message and enum types in `MovePrimaries`.
+pub mod move_primaries {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Key {
+        #[prost(string, tag = "1")]
+        pub key_id: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "2")]
+        pub expected_epoch: u64,
+    }
+}
+/// The Regions that a key has left, oldest first.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeftRegions {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(string, tag = "2")]
+    pub key_id: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeOperators {
+    #[prost(oneof = "change_operators::Change", tags = "1, 2, 3")]
+    pub change: ::core::option::Option<change_operators::Change>,
+}
+/// Nested message and enum types in `ChangeOperators`.
+pub mod change_operators {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        /// Has no times.
+        #[prost(message, tag = "1")]
+        Create(super::Operator),
+        /// A name.
+        #[prost(string, tag = "2")]
+        Revoke(::prost::alloc::string::String),
+        #[prost(string, tag = "3")]
+        RevokeSerial(::prost::alloc::string::String),
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Operator {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub rights: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "3")]
+    pub created_at_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub revoked_at_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Operators {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub named: ::prost::alloc::vec::Vec<Operator>,
+    #[prost(message, repeated, tag = "3")]
+    pub revoked_serials: ::prost::alloc::vec::Vec<operators::Revocation>,
+}
+/// Nested message and enum types in `Operators`.
+pub mod operators {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Revocation {
+        #[prost(string, tag = "1")]
+        pub serial: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "2")]
+        pub at_ms: u64,
+    }
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum RotationType {
@@ -1670,6 +1752,7 @@ pub enum RefusalKind {
     TooManyMembers = 104,
     KeyWasDestroyed = 105,
     MembersChanged = 120,
+    LastAdministrator = 130,
 }
 impl RefusalKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1717,6 +1800,7 @@ impl RefusalKind {
             Self::TooManyMembers => "REFUSAL_KIND_TOO_MANY_MEMBERS",
             Self::KeyWasDestroyed => "REFUSAL_KIND_KEY_WAS_DESTROYED",
             Self::MembersChanged => "REFUSAL_KIND_MEMBERS_CHANGED",
+            Self::LastAdministrator => "REFUSAL_KIND_LAST_ADMINISTRATOR",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1761,6 +1845,7 @@ impl RefusalKind {
             "REFUSAL_KIND_TOO_MANY_MEMBERS" => Some(Self::TooManyMembers),
             "REFUSAL_KIND_KEY_WAS_DESTROYED" => Some(Self::KeyWasDestroyed),
             "REFUSAL_KIND_MEMBERS_CHANGED" => Some(Self::MembersChanged),
+            "REFUSAL_KIND_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
             _ => None,
         }
     }

@@ -1,0 +1,99 @@
+//! Lists, creates and revokes operators, and revokes certificates. Every change can be repeated.
+
+use crate::{Client, ClientError, Result, text};
+use kms_proto::cluster::v1 as pb;
+use kms_types::{OperatorName, RegionName, Rights, SerialNumber};
+use serde::Serialize;
+
+/// The operators and revocations of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Listing {
+    /// The Region whose view this is.
+    pub answered_by: String,
+    /// The operators, revoked ones too.
+    pub operators: Vec<Operator>,
+    /// The certificates that are revoked by their serial number.
+    pub revoked_certificates: Vec<Revocation>,
+}
+
+/// One operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Operator {
+    /// Its name.
+    pub name: String,
+    /// The name of its rights.
+    pub rights: String,
+    /// When it was created; `None` for the one of `meridian init`.
+    pub created_at: Option<String>,
+    /// When it was revoked.
+    pub revoked_at: Option<String>,
+}
+
+/// One revoked certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Revocation {
+    /// Its serial number, in hexadecimal digits.
+    pub serial: String,
+    /// When it was revoked.
+    pub revoked_at: String,
+}
+
+/// Reads the lists in the Region that has applied most of the control log.
+///
+/// # Errors
+/// Fails when no Region answers.
+pub async fn list(client: &Client) -> Result<Listing> {
+    let region = newest(client).await?;
+    let listed = client.ask(&region, client.operators(&region)?.list_operators(pb::ListOperatorsRequest {})).await?;
+    let operators = listed.operators.into_iter().map(|it| Operator {
+        name: it.name,
+        rights: it.rights,
+        created_at: it.created_at_ms.map(text::time),
+        revoked_at: it.revoked_at_ms.map(text::time),
+    });
+    let revoked = listed.revoked_certificates.into_iter();
+    let revoked = revoked.map(|it| Revocation { serial: it.serial, revoked_at: text::time(it.revoked_at_ms) });
+    Ok(Listing {
+        answered_by: region.to_string(),
+        operators: operators.collect(),
+        revoked_certificates: revoked.collect(),
+    })
+}
+
+/// Lists an operator in the cluster. `kms_tls::pki` issues its certificate.
+///
+/// # Errors
+/// Fails when the name has other rights or is revoked, or no majority answers.
+pub async fn create(client: &Client, name: &OperatorName, rights: Rights) -> Result<()> {
+    let (region, request) =
+        (newest(client).await?, pb::CreateOperatorRequest { name: name.to_string(), rights: rights.to_string() });
+    client.change(&region, client.operators(&region)?.create_operator(request)).await.map(drop)
+}
+
+/// Revokes every certificate of an operator, permanently.
+///
+/// # Errors
+/// Fails for an unknown name and for the last administrator, or when no majority answers.
+pub async fn revoke(client: &Client, name: &OperatorName) -> Result<()> {
+    let (region, request) = (newest(client).await?, pb::RevokeOperatorRequest { name: name.to_string() });
+    client.change(&region, client.operators(&region)?.revoke_operator(request)).await.map(drop)
+}
+
+/// Revokes one certificate, permanently.
+///
+/// # Errors
+/// Fails for the client's own certificate, or when no majority answers.
+pub async fn revoke_certificate(client: &Client, serial: &SerialNumber) -> Result<()> {
+    let (region, request) = (newest(client).await?, pb::RevokeCertificateRequest { serial: serial.to_string() });
+    client.change(&region, client.operators(&region)?.revoke_certificate(request)).await.map(drop)
+}
+
+async fn newest(client: &Client) -> Result<RegionName> {
+    let (answered, failed): (Vec<_>, Vec<_>) =
+        client.statuses().await?.into_iter().partition(|(_, status)| status.is_ok());
+    let newest = answered.into_iter().rev().max_by_key(|(_, status)| status.as_ref().map_or(0, |it| it.applied_index));
+    let failure = || failed.into_iter().filter_map(|(_, status)| status.err()).reduce(ClientError::or_more_telling);
+    newest
+        .map(|(region, _)| region)
+        .ok_or_else(|| failure().unwrap_or_else(|| ClientError::unavailable("no Region answers")))
+}

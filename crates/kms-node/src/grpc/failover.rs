@@ -1,0 +1,95 @@
+//! `meridian.cluster.v1.Failover`: makes this Region the primary Region of many keys.
+
+use super::recording::{Call, record_move};
+use super::status::{check_count, from_control_log, invalid};
+use crate::node::handles::Handles;
+use kms_audit::{Elements, Member, ServiceEvent};
+use kms_core::control::MOVES_MAX;
+use kms_proto::cluster::v1 as pb;
+use kms_proto::cluster::v1::failover_server::Failover;
+use kms_service::ControlLog as _;
+use kms_types::{KeyId, RegionName};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tonic::{Request, Response, Status};
+
+/// Longest wait for the read barrier of a plan. It includes an election.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct FailoverService {
+    handles: Arc<Handles>,
+}
+
+impl FailoverService {
+    pub(super) const fn new(handles: Arc<Handles>) -> Self {
+        Self { handles }
+    }
+}
+
+/// Promotes the keys, and records each one that has moved.
+async fn promote(handles: Arc<Handles>, asked: pb::PromoteKeysRequest) -> Result<pb::PromoteKeysResponse, Status> {
+    check_count("keys", asked.epochs.len(), MOVES_MAX)?;
+    let epochs = asked.epochs.into_iter().map(|(key_id, epoch)| Ok((KeyId::parse(&key_id)?, epoch)));
+    let (epochs, started) = (epochs.collect::<Result<_, _>>().map_err(invalid)?, Instant::now());
+    let done =
+        handles.service.promote_keys(epochs, asked.is_departure).await.map_err(|error| from_control_log(&error))?;
+    let peers = handles.control.status().peers;
+    let unreachable: Vec<_> = peers.into_iter().filter(|peer| !peer.reachable).map(|peer| peer.region).collect();
+    let (to, duration) = (handles.service.region(), started.elapsed());
+    let mut records = Vec::new();
+    for (key, from, epoch) in &done.moved {
+        let event =
+            ServiceEvent::PromotePrimaryRegion { key, from, to, epoch: *epoch, unreachable: &unreachable, duration };
+        records.push(record_move(&handles, event, *epoch, done.index));
+    }
+    futures::future::try_join_all(records).await?;
+    Ok(pb::PromoteKeysResponse {
+        skipped: done.skipped.into_iter().map(|(key_id, why)| (key_id.to_string(), why)).collect(),
+    })
+}
+
+impl Failover for FailoverService {
+    async fn plan_promotions(
+        &self,
+        request: Request<pb::PlanPromotionsRequest>,
+    ) -> Result<Response<pb::PlanPromotionsResponse>, Status> {
+        let pb::PlanPromotionsRequest { from_region, after_key_id } = request.into_inner();
+        let from = (!from_region.is_empty()).then(|| RegionName::parse(&from_region)).transpose().map_err(invalid)?;
+        let after = (!after_key_id.is_empty()).then(|| KeyId::parse(&after_key_id)).transpose().map_err(invalid)?;
+        if after.is_none() {
+            self.handles.control.read_barrier(BARRIER_DEADLINE).await.map_err(|error| from_control_log(&error))?;
+        }
+        let page = self.handles.service.plan_promotions(from.as_ref(), after.as_ref());
+        let keys = page.keys.into_iter().map(|(set, obstacle)| pb::PlannedPromotion {
+            key_id: set.key_id.to_string(),
+            primary_region: set.primary.to_string(),
+            epoch: set.epoch,
+            replica_regions: set
+                .holders
+                .keys()
+                .filter(|region| **region != set.primary)
+                .map(ToString::to_string)
+                .collect(),
+            obstacle: obstacle.unwrap_or_default(),
+        });
+        Ok(Response::new(pb::PlanPromotionsResponse {
+            keys: keys.collect(),
+            next_after: page.next_after.map(|key_id| key_id.to_string()).unwrap_or_default(),
+            waiting_rotations: page.waiting_rotations.iter().map(ToString::to_string).collect(),
+        }))
+    }
+
+    async fn promote_keys(
+        &self,
+        request: Request<pb::PromoteKeysRequest>,
+    ) -> Result<Response<pb::PromoteKeysResponse>, Status> {
+        let shown = Elements::new().number(Member::KEYS, request.get_ref().epochs.len() as u64);
+        let detached = async |asked| {
+            // The keys get their records also if the operator interrupts the command.
+            let work = tokio::spawn(promote(Arc::clone(&self.handles), asked));
+            work.await.map_err(|error| Status::internal(error.to_string()))?
+        };
+        Call::change("PromoteKeys", shown).make(&self.handles, request, detached).await
+    }
+}

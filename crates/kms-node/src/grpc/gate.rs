@@ -1,0 +1,56 @@
+//! The check before every gRPC call: its certificate is not revoked, and an operator has the right that the call needs.
+
+use super::recording::Call;
+use super::rights::{self, Need};
+use crate::node::handles::Handles;
+use crate::tls::Peer;
+use http::request::Parts;
+use kms_audit::Elements;
+use kms_tls::PeerIdentity;
+use kms_types::Rights;
+use std::sync::Arc;
+use tonic::Status;
+use tonic::metadata::MetadataMap;
+
+/// Returns whether a call needs no [`admit`]: it is that of a Region or a principal whose certificate is in force.
+pub(super) fn is_open<B>(handles: &Handles, request: &http::Request<B>) -> bool {
+    request.extensions().get::<Peer>().is_some_and(|Peer { certificate, .. }| {
+        !matches!(certificate.identity, PeerIdentity::Operator(..)) && !handles.tls.revocations().cover(certificate)
+    })
+}
+
+/// Decides about a call. The refusal of an operator in force is recorded. That of a revoked certificate is only logged,
+/// so that its holder cannot fill the audit log.
+pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), Status> {
+    let peer = head.extensions.get::<Peer>().ok_or_else(|| Status::unauthenticated("no client certificate"))?;
+    let method = rights::of(head.uri.path());
+    let is_reading = matches!(method, Some((_, Need::Anyone | Need::Right(Rights::Read))));
+    // It is the way to a majority when every Region is a copy, so there is nothing to catch up with.
+    let precedes_a_leader = matches!(method, Some(("AcceptRestored", _)));
+    if !is_reading && !precedes_a_leader && !handles.caught_up.is_done() && handles.control.status().doubt.is_some() {
+        // A new or older store may not know a revocation yet.
+        handles.caught_up.done().await;
+    }
+    let certificate = &peer.certificate;
+    if handles.tls.revocations().cover(certificate) {
+        tracing::warn!(serial = %certificate.serial, holder = ?certificate.identity, "a revoked certificate was refused");
+        return Err(Status::permission_denied(format!("the certificate {} is revoked", certificate.serial)));
+    }
+    let PeerIdentity::Operator(name, held) = &certificate.identity else { return Ok(()) };
+    let (method, needed) = match method {
+        Some((_, Need::Anyone | Need::OtherHolder)) => return Ok(()),
+        Some((method, Need::Right(needed))) => (method, needed),
+        None => return Err(Status::unimplemented("this Region does not know the method")),
+    };
+    // The list wins over a certificate that claims more.
+    let listed = handles.control.state().operators().named.get(name).map(|entry| entry.rights);
+    let lacking = [Some(*held), listed].into_iter().flatten().find(|rights| !rights.include(needed));
+    let Some(rights) = lacking else { return Ok(()) };
+    let refusal = Status::permission_denied(format!(
+        "{method} needs the right `{needed}`, and the operator {name} has `{rights}`"
+    ));
+    let request =
+        tonic::Request::from_parts(MetadataMap::from_headers(head.headers.clone()), head.extensions.clone(), ());
+    let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &request)?;
+    recording.finish::<()>(Err(refusal)).await.map(drop)
+}

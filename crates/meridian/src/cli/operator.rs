@@ -1,0 +1,153 @@
+//! `meridian operator`: operators with names and limited rights, and their revocation.
+
+use super::cluster::ClusterArgs;
+use super::confirm::confirm;
+use crate::exit::Failure;
+use crate::output::{self, Format};
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use kms_client::cluster::{ClusterEndpoint, ClusterFile};
+use kms_client::{Cluster, operators};
+use kms_files::files;
+use kms_tls::pki::{self, Authority};
+use kms_types::{OperatorName, Rights};
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "cluster.toml";
+
+/// Give each operator a name and limited rights, and revoke them.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  meridian operator create on-call --rights failover --out on-call --cluster prod/cluster.toml
+  meridian operator list
+  meridian operator revoke on-call
+
+Rights:
+  read       status, keys, principals, audit logs and plans
+  backup     backups, and nothing else
+  failover   read, promote, and rotation activate
+  admin      everything
+
+The certificate of `meridian init` is that of the administrator `operator`.")]
+pub(crate) struct OperatorArgs {
+    #[command(subcommand)]
+    command: OperatorCommand,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum OperatorCommand {
+    /// Write a directory with a certificate and a cluster.toml. Repeat the command to renew the certificate.
+    Create {
+        /// Name in certificates and audit records: a-z, 0-9, `.`, `_` and `-`.
+        #[arg(value_parser = OperatorName::parse)]
+        name: OperatorName,
+        /// read, backup, failover or admin.
+        #[arg(long, value_parser = Rights::parse)]
+        rights: Rights,
+        /// Directory to write to; must not exist or be empty.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Directory with ca.pem and ca-key.pem [default: that of the cluster file's ca.pem].
+        #[arg(long, value_name = "DIR")]
+        authority: Option<PathBuf>,
+    },
+    /// List the operators, and the revoked certificates.
+    List {
+        /// Output format.
+        #[arg(long, value_enum, default_value_t)]
+        output: Format,
+    },
+    /// Refuse every certificate of an operator from now on. The name cannot be used again.
+    Revoke {
+        /// The operator.
+        #[arg(value_parser = OperatorName::parse)]
+        name: OperatorName,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
+    let runtime = super::runtime()?;
+    match args.command {
+        OperatorCommand::Create { name, rights, out, authority } => {
+            let present = args.cluster.find()?;
+            let written = write(&present, &name, rights, &out, authority.as_deref())?;
+            // A new administrator lists itself, so the key of the authority is enough after all others are lost.
+            let client = args.cluster.connect_to(if rights == Rights::Admin { written } else { present })?;
+            if let Err(error) = runtime.block_on(operators::create(&client, &name, rights)) {
+                std::fs::remove_dir_all(&out).with_context(|| format!("{error}; remove {}", out.display()))?;
+                return Err(error.into());
+            }
+            output::line(format_args!(
+                "The operator {name} has the right `{rights}`: --cluster {}",
+                out.join(FILE).display()
+            ));
+        }
+        OperatorCommand::List { output } => {
+            show(&runtime.block_on(operators::list(&args.cluster.connect()?))?, output)?
+        }
+        OperatorCommand::Revoke { name, yes } => {
+            confirm(&format!("Revoke the operator {name} permanently?"), yes)?;
+            runtime.block_on(operators::revoke(&args.cluster.connect()?, &name))?;
+            output::line(format_args!("The operator {name} is revoked."));
+        }
+    }
+    Ok(())
+}
+
+/// Writes the operator's directory, and returns the cluster as it names it.
+fn write(
+    cluster: &Cluster,
+    name: &OperatorName,
+    rights: Rights,
+    out: &Path,
+    authority: Option<&Path>,
+) -> anyhow::Result<Cluster> {
+    // A refusal removes the directory again, so it must hold nothing else.
+    if out.exists() && out.read_dir().with_context(|| format!("cannot read {}", out.display()))?.next().is_some() {
+        return Err(Failure::failed(format!("{} is not empty", out.display())).into());
+    }
+    let authority = authority.or_else(|| cluster.tls.ca.parent()).unwrap_or(Path::new("."));
+    let authority =
+        Authority::open(&cluster.cluster_id, authority).context("name the authority's directory with --authority")?;
+    authority.check_dates()?;
+    let issued = authority.issue_named_operator(name, rights)?;
+    issued.verify_with(&cluster.tls.ca)?;
+    files::create_private_directory(out).with_context(|| format!("cannot create {}", out.display()))?;
+    issued.write(out, "operator")?;
+    files::copy_private(&cluster.tls.ca, &out.join(pki::CA_CERTIFICATE))?;
+    let endpoints = cluster.endpoints.iter();
+    let file = ClusterFile {
+        cluster_id: cluster.cluster_id.to_string(),
+        ca: pki::CA_CERTIFICATE.into(),
+        cert: "operator.pem".into(),
+        key: "operator-key.pem".into(),
+        endpoints: endpoints
+            .map(|(region, grpc)| ClusterEndpoint { region: region.to_string(), grpc: grpc.clone() })
+            .collect(),
+    };
+    files::create_private(&out.join(FILE), toml::to_string(&file)?.as_bytes())?;
+    Ok(Cluster::from_file(&out.join(FILE))?)
+}
+
+fn show(listing: &operators::Listing, format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::json(listing);
+    }
+    let time = |time: &Option<String>| time.clone().unwrap_or_else(|| "-".to_owned());
+    let rows = listing
+        .operators
+        .iter()
+        .map(|it| vec![it.name.clone(), it.rights.clone(), time(&it.created_at), time(&it.revoked_at)]);
+    output::line(output::table(&["OPERATOR", "RIGHTS", "CREATED", "REVOKED"], rows));
+    if !listing.revoked_certificates.is_empty() {
+        let rows = listing.revoked_certificates.iter().map(|it| vec![it.serial.clone(), it.revoked_at.clone()]);
+        output::line(format_args!("\n{}", output::table(&["CERTIFICATE", "REVOKED"], rows)));
+    }
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Named operators on an installed cluster: their rights, their records, and the revocation of certificates.
+
+use kms_proto::cluster::v1::{StatusRequest, cluster_client::ClusterClient};
+use meridian_tests::installed::Installed;
+use meridian_tests::mutual_tls::{Identity, connect};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
+use std::process::{Command, Output, Stdio};
+
+fn program(cluster: &Installed, line: &str) -> Command {
+    let mut command = Command::new(meridian_tests::binary::meridian());
+    command.args(line.split(' ')).current_dir(cluster.directory()).stdin(Stdio::null());
+    command
+}
+
+fn command(cluster: &Installed, operator: &str, line: &str) -> Command {
+    program(cluster, &format!("{line} --cluster {operator}/cluster.toml"))
+}
+
+/// Runs a command with the directory of an operator; `.` is that of `meridian init`.
+fn run(cluster: &Installed, operator: &str, line: &str) -> (bool, String) {
+    let Output { status, stdout, stderr } = command(cluster, operator, line).output().unwrap();
+    (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
+}
+
+fn does(cluster: &Installed, operator: &str, line: &str) -> String {
+    let (is_done, text) = run(cluster, operator, line);
+    assert!(is_done, "{operator}: {line}: {text}");
+    text
+}
+
+fn is_refused(cluster: &Installed, operator: &str, line: &str, reason: &str) {
+    let (is_done, text) = run(cluster, operator, line);
+    assert!(!is_done && text.contains(reason), "{operator}: {line}: {text}");
+}
+
+async fn start(operators: &[(&str, &str)]) -> Installed {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    cluster.serve_http();
+    cluster.configure(US, "\n[backup]\nrecipients = [\"any\"]\n");
+    cluster.start_all().await;
+    let is_latest = || async { run(&cluster, ".", "upgrade finish --yes").0.then_some(()) };
+    eventually("the latest format level is in force", is_latest).await;
+    for (name, rights) in operators {
+        does(&cluster, ".", &format!("operator create {name} --rights {rights} --out {name}"));
+    }
+    cluster
+}
+
+async fn refuse_revoked(cluster: &Installed, operator: &str, regions: &[&str]) {
+    eventually("the Regions refuse the certificate", || async {
+        let text = run(cluster, operator, "status").1;
+        regions.iter().all(|region| text.contains(&format!("Region {region}: the certificate"))).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_operator_has_its_rights_and_its_name_in_the_records() {
+    let cluster = start(&[("viewer", "read"), ("timer", "backup"), ("pager", "failover")]).await;
+    let key = keys::create_primary(&cluster.kms(US)).await;
+    keys::replicate(&cluster.kms(US), &cluster.kms(EU), &key).await;
+    assert!(program(&cluster, "backup keygen --out safe").output().unwrap().status.success());
+    let (backup, promote) =
+        (format!("backup {US} --recipient safe/recipient.pub --to backups"), format!("promote {key} --to {EU} --yes"));
+    std::fs::create_dir(cluster.directory().join("backups")).unwrap();
+
+    for line in ["status", "keys list", "region list", "operator list", "audit tail", "promote --from us-east-1 --plan"]
+    {
+        does(&cluster, "viewer", line);
+    }
+    for line in
+        [&backup, &promote, "promote --from us-east-1 --yes", "operator revoke pager --yes", "identity user create x"]
+    {
+        is_refused(&cluster, "viewer", line, "the operator viewer has `read`");
+    }
+    does(&cluster, "timer", &backup);
+    is_refused(&cluster, "timer", "keys list", "needs the right `read`");
+    does(&cluster, "pager", &promote);
+    is_refused(&cluster, "pager", &backup, "needs the right `backup`");
+    is_refused(&cluster, ".", "operator create viewer --rights admin --out more", "has `read`");
+    assert!(!cluster.directory().join("more").exists());
+
+    let records = does(&cluster, "viewer", "audit search --principal pager --output json");
+    assert!(
+        records.contains("certificateSerial") && records.contains("Promote") && records.contains("BackUpRegion"),
+        "{records}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
+    let mut cluster = start(&[("viewer", "read")]).await;
+    let tail = cluster.directory().join("tail");
+    let file = std::fs::File::create(&tail).unwrap();
+    let mut follower =
+        command(&cluster, "viewer", "audit tail --follow").stdout(file).stderr(Stdio::null()).spawn().unwrap();
+    let has = |text: &str| std::fs::read_to_string(&tail).unwrap().contains(text);
+    let before = keys::create(&cluster.kms(EU)).await;
+    eventually("the stream shows records", || async { has(&before).then_some(()) }).await;
+
+    is_refused(&cluster, ".", "operator revoke operator --yes", "last administrator");
+    does(&cluster, ".", "operator revoke viewer --yes");
+    refuse_revoked(&cluster, "viewer", &REGIONS).await;
+    let after = keys::create(&cluster.kms(EU)).await;
+    does(&cluster, ".", "operator create second --rights admin --out second");
+    does(&cluster, "second", "operator revoke operator --yes");
+    refuse_revoked(&cluster, ".", &REGIONS).await;
+    // The authority's key alone makes an administrator.
+    does(&cluster, ".", "operator create third --rights admin --out third");
+    follower.kill().unwrap();
+    follower.wait().unwrap();
+    assert!(!has(&after));
+
+    REGIONS.iter().for_each(|region| cluster.kill(region));
+    cluster.start_without_waiting(US);
+    refuse_revoked(&cluster, "viewer", &[US]).await;
+    std::fs::remove_dir_all(cluster.data_dir(AP)).unwrap();
+    cluster.start_again(EU).await;
+    cluster.start_again(AP).await;
+    refuse_revoked(&cluster, "viewer", &REGIONS).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_with_a_revoked_certificate_is_cut_off_until_it_has_a_new_one() {
+    let cluster = start(&[]).await;
+    let directory = cluster.directory();
+    let operator = Identity { certificate: directory.join("operator.pem"), key: directory.join("operator-key.pem") };
+    let reaches = async |from: &str, to: &str, expected: bool| {
+        let channel = connect(&cluster.grpc(from), from, &cluster.authority(), Some(&operator)).await.unwrap();
+        eventually(&format!("{from} reaches {to}: {expected}"), || async {
+            let status = ClusterClient::new(channel.clone()).status(StatusRequest::default()).await.ok()?.into_inner();
+            status.peers.iter().any(|peer| peer.region == to && peer.reachable == expected).then_some(())
+        })
+        .await;
+    };
+    is_refused(&cluster, ".", "certificates revoke operator.pem --yes", "the certificate of this call");
+    reaches(US, AP, true).await;
+    does(&cluster, ".", &format!("certificates revoke {AP}/node.pem --yes"));
+    reaches(US, AP, false).await;
+    reaches(AP, EU, false).await;
+
+    assert!(program(&cluster, &format!("certificates renew . {AP}")).output().unwrap().status.success());
+    cluster.reload(AP);
+    reaches(US, AP, true).await;
+    reaches(AP, EU, true).await;
+}
