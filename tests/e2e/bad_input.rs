@@ -125,7 +125,8 @@ async fn a_body_of_ten_megabytes_is_too_large() {
     for address in [cluster.api(US), cluster.front_door()] {
         let answer = RawRequest::signed(&address, &signer(), "CreateKey", &body).send(&address).await;
         assert_eq!(answer.status, 413, "{answer:?}");
-        assert!(format!("{answer:?}").contains(" bytes or more, and the limit is 1048576 bytes."), "{answer:?}");
+        let sizes = format!("it has {} bytes or more, and the limit is 1048576 bytes.", body.len());
+        assert!(String::from_utf8_lossy(&answer.body).contains(&sizes), "{answer:?}");
         let (_, name, _) = error(&answer);
         assert_eq!(name, "RequestEntityTooLargeException");
     }

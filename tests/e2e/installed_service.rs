@@ -60,7 +60,8 @@ impl Machine {
         assert_ne!(text, here);
         std::fs::write(&config, here).unwrap();
         // The user may have no access to the directory of the build.
-        std::fs::copy(binary::meridian(), machine.path("meridian")).unwrap();
+        // A file that this process writes stays open in the children that other tests fork meanwhile, and cannot be run.
+        assert!(Command::new("cp").arg(binary::meridian()).arg(machine.path("meridian")).status().unwrap().success());
         machine
     }
 
