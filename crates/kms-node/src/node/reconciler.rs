@@ -15,6 +15,7 @@ use kms_service::{Progress, Service};
 use kms_types::KeyId;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::ops::Bound;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,6 +36,8 @@ const FAILED_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct PendingKeys {
     keys: Mutex<BTreeSet<KeyId>>,
+    /// The key that was taken last.
+    last_taken: Mutex<Option<KeyId>>,
     wake: Notify,
     /// Keys that changed since their events were last recorded; at most all keys.
     changed: Mutex<BTreeSet<KeyId>>,
@@ -78,9 +81,13 @@ impl PendingKeys {
         self.keys.lock().len()
     }
 
+    /// Takes keys in turn, continuing after the last one. Lowest first, high IDs would wait as long as new keys arrive.
     fn take(&self, most: usize, except: &BTreeSet<KeyId>) -> Vec<KeyId> {
-        let mut keys = self.keys.lock();
-        let taken: Vec<_> = keys.iter().filter(|k| !except.contains(k)).take(most).copied().collect();
+        let (mut keys, mut last) = (self.keys.lock(), self.last_taken.lock());
+        let later = keys.range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
+        let earlier = keys.iter().take_while(|key| Some(**key) <= *last);
+        let taken: Vec<_> = later.chain(earlier).filter(|k| !except.contains(k)).take(most).copied().collect();
+        *last = taken.last().copied().or(*last);
         for key in &taken {
             keys.remove(key);
         }
@@ -209,5 +216,21 @@ pub(crate) async fn run(
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_high_key_id_gets_its_turn_while_lower_ones_keep_arriving() {
+        let key = |digit: &str| KeyId::parse(&format!("mrk-{}", digit.repeat(32))).unwrap();
+        let (pending, none) = (PendingKeys::default(), BTreeSet::new());
+        pending.add([key("1"), key("f")]);
+        assert_eq!(pending.take(1, &none), [key("1")]);
+        pending.add([key("0"), key("1")]);
+        assert_eq!(pending.take(1, &none), [key("f")]);
+        assert_eq!(pending.take(5, &none), [key("0"), key("1")]);
     }
 }
