@@ -1,0 +1,1 @@
+"""The examples of the pages on other people's tools, run with those tools."""
