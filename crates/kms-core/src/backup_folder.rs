@@ -10,7 +10,7 @@ use crate::backup::KeyBackup;
 use crate::control::{ControlBody, ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::regional::{Amendment, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState, RowChange};
 use kms_types::{KeyId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl RegionalBody {
@@ -53,8 +53,8 @@ pub struct Fold {
     has_full: bool,
     /// The sum of all generations; `None` while that is the store's state.
     sum: Option<RegionalState>,
-    /// Destroyed keys, which an older copy must not add again.
-    destroyed: BTreeSet<KeyId>,
+    /// Destroyed keys as they were last. An older copy must not add them again.
+    destroyed: BTreeMap<KeyId, Arc<KeyRecord>>,
     /// Single-Region keys that an older copy has added to the sum. The files with their destruction may be gone.
     from_copy: BTreeSet<KeyId>,
 }
@@ -72,13 +72,13 @@ impl Fold {
         let before = std::mem::replace(&mut self.store, state);
         let had_full = std::mem::replace(&mut self.has_full, true);
         let gone = before.keys_after(None).filter(|it| self.store.key(&it.key_id).is_none() && !is_released(it));
-        self.destroyed.extend(gone.map(|record| record.key_id));
+        self.destroyed.extend(gone.map(|record| (record.key_id, Arc::clone(record))));
         let Some(sum) = &mut self.sum else { return };
         if had_full {
             before.amendments_to(&self.store).into_iter().for_each(|amendment| replay(sum, amendment));
             return;
         }
-        for record in self.store.keys_after(None).filter(|record| !self.destroyed.contains(&record.key_id)) {
+        for record in self.store.keys_after(None).filter(|record| !self.destroyed.contains_key(&record.key_id)) {
             let is_new = sum.key(&record.key_id).is_none();
             replay_key(sum, None, record);
             if is_new {
@@ -105,14 +105,18 @@ impl Fold {
         let is_recorded =
             deleted.is_some_and(|it| self.from_copy.remove(&it.key_id) && !it.state().is_pending_deletion());
         match (&mut self.sum, change) {
-            (Some(sum), RegionalChange::PutKey(record)) => replay_key(sum, self.store.key(&record.key_id), record),
+            (Some(sum), RegionalChange::PutKey(record)) => {
+                let from = self.store.key(&record.key_id);
+                let revived = self.destroyed.get(&record.key_id).and_then(|last| revived(last, from, record));
+                replay_key(sum, from, revived.as_ref().unwrap_or(record));
+            }
             (Some(sum), RegionalChange::DeleteKey(_)) if !is_recorded => {
                 deleted.iter().for_each(|it| replay_destruction(sum, it))
             }
             (Some(sum), other) => sum.absorb(other),
             (None, _) => {}
         }
-        self.destroyed.extend(deleted.filter(|record| !is_released(record)).map(|record| record.key_id));
+        self.destroyed.extend(deleted.filter(|it| !is_released(it)).map(|it| (it.key_id, Arc::clone(it))));
         self.store.absorb(change);
     }
 
@@ -123,6 +127,10 @@ impl Fold {
         if let Some(sum) = self.sum.as_mut().filter(|sum| !is_destroyed(sum)) {
             replay_key(sum, None, record);
         }
+        if self.store.key(&record.key_id).is_none() {
+            // An operator has brought the key back.
+            self.destroyed.remove(&record.key_id);
+        }
         self.store.absorb(&RegionalChange::PutKey(Arc::clone(record)));
     }
 
@@ -130,6 +138,14 @@ impl Fold {
     #[must_use]
     pub fn last(&self) -> &RegionalState {
         self.sum.as_ref().unwrap_or(&self.store)
+    }
+
+    /// Returns whether an older copy has destroyed a single-Region key whose deletion another store had cancelled. Such a
+    /// key stays in [`Self::last`], and a restore returns it only if an operator names it.
+    #[must_use]
+    pub fn is_disputed(&self, key_id: &KeyId) -> bool {
+        let is_gone = self.destroyed.contains_key(key_id) && self.store.key(key_id).is_none();
+        !key_id.is_multi_region() && is_gone && self.last().key(key_id).is_some()
     }
 
     /// Returns the state of the store that wrote the latest generation.
@@ -272,6 +288,24 @@ fn replay_key(sum: &mut RegionalState, from: Option<&Arc<KeyRecord>>, to: &Arc<K
         }
     };
     sum.absorb(&RegionalChange::PutKey(Arc::new(record)));
+}
+
+/// Returns how a destroyed replica counts that the control log creates again, because `recover` has undone its removal:
+/// as disabled, and with its last properties. Returns `None` for any other change.
+fn revived(last: &KeyRecord, from: Option<&Arc<KeyRecord>>, to: &KeyRecord) -> Option<Arc<KeyRecord>> {
+    let is_new = from.is_none_or(|from| from.lifecycle == Lifecycle::Creating);
+    if !(is_new && to.is_multi_region() && to.created_at == last.created_at) {
+        return None;
+    }
+    let mut record = to.clone();
+    if from.is_none() {
+        (record.policy, record.policy_names) = (Arc::clone(&last.policy), last.policy_names);
+        (record.description, record.tags) = (last.description.clone(), last.tags.clone());
+    }
+    if record.lifecycle == Lifecycle::Enabled {
+        record.lifecycle = Lifecycle::Disabled;
+    }
+    Some(Arc::new(record))
 }
 
 /// Returns whether a destroyed resource went with its Region, not at a caller's request. A restore can return it.

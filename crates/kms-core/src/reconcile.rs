@@ -7,11 +7,12 @@ mod task;
 pub use task::{Install, Place, Task};
 
 use crate::control::{
-    ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion, ResidencyRule,
-    Subject,
+    ControlBody, ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion,
+    RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, Lifecycle, RegionalBody};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
+use std::collections::BTreeMap;
 
 /// One step for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -173,6 +174,25 @@ fn reseal_step(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<
         let materials: Vec<_> = holder.unopened.iter().filter(|id| record.has_material(id)).copied().collect();
         (!materials.is_empty()).then(|| Step::Reseal { region: other.clone(), materials })
     })
+}
+
+/// Returns the command with which a Region withdraws its report of boxes that `opens` with the key in its entry. A
+/// repeated report can arrive after a new box, and no other holder may be left to seal the material again.
+#[must_use]
+pub fn withdrawn_report(
+    entry: &RegionEntry,
+    set: &KeySet,
+    opens: impl Fn(&KeyMaterialId, &SealedBox) -> bool,
+) -> Option<ControlBody> {
+    let reported = set.holders.get(&entry.region)?.unopened.iter();
+    let boxes = reported.filter_map(|id| Some((id, set.material(id)?.boxes.get(&entry.region)?)));
+    let boxes: BTreeMap<_, _> = boxes.filter(|(id, it)| opens(id, it)).map(|(id, it)| (*id, it.clone())).collect();
+    if boxes.is_empty() {
+        return None;
+    }
+    let (region, registered_at) = (entry.region.clone(), entry.registered_at);
+    let body = ResealMaterial { key_id: set.key_id, region, registered_at, boxes };
+    Some(ControlBody::Recovery(RecoveryBody::ResealMaterial(body)))
 }
 
 /// Returns the independent properties of this Region's key resource if the control log lacks them or has outdated ones.

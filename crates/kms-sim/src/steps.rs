@@ -57,6 +57,12 @@ impl<B: Boxes> Place<'_, B> {
     pub fn next_task(&self, key_id: &KeyId) -> Option<Task> {
         let Self { region, control, regional, knowledge, boxes, latest, day } = *self;
         let has_sealing_key = control.region(region).is_none_or(|entry| boxes.is_named_by(entry));
+        let may_act = has_sealing_key && knowledge == Knowledge::Current;
+        let opens = |id: &KeyMaterialId, sealed: &SealedBox| may_act && boxes.open(sealed).as_ref() == Some(id);
+        let held = control.region(region).zip(control.key_set(key_id));
+        if let Some(body) = held.and_then(|(entry, set)| reconcile::withdrawn_report(entry, set, opens)) {
+            return Some(Task::Propose(body));
+        }
         let default_policy = &|_: &_| String::new();
         let place =
             reconcile::Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy };

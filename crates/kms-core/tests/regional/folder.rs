@@ -224,6 +224,39 @@ fn a_destruction_on_record_removes_a_key_that_only_an_older_copy_has_brought_int
 }
 
 #[test]
+fn a_key_that_an_older_copy_has_destroyed_is_disputed_in_every_later_generation() {
+    let mut site = Recorded::new(Region::with_keys(2));
+    site.does(delete_at(key(1), Some(1)));
+    let copy = site.region.state.clone();
+    site.does(RegionalBody::CancelDeletion(key(1)));
+    site.continue_on(copy);
+    assert!(!site.fold.is_disputed(&key(1)));
+    site.does(RegionalBody::DestroyKey(key(1)));
+    site.continue_on(RegionalState::default());
+    assert_eq!([1, 2].map(|n| site.fold.is_disputed(&key(n))), [true, false]);
+}
+
+#[test]
+fn a_destroyed_replica_that_the_control_log_creates_again_is_disabled_with_its_last_policy() {
+    let recover = |site: &mut Recorded| {
+        site.does(super::create_replica(multi()));
+        let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
+        site.does(RegionalBody::InstallMaterial(body));
+    };
+    let mut site = Recorded::new(Region::with_keys(0));
+    recover(&mut site);
+    site.does(policy(multi(), "strict"));
+    site.does(delete_at(multi(), Some(1)));
+    let created_at = site.region.state.key(&multi()).unwrap().created_at;
+    site.does(RegionalBody::DestroyReplica { key_id: multi(), created_at });
+    site.continue_on(RegionalState::default());
+    recover(&mut site);
+    site.amend();
+    let replica = site.region.state.key(&multi()).unwrap();
+    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Disabled));
+}
+
+#[test]
 fn a_replica_that_waits_for_its_material_gets_its_last_policy() {
     let mut site = Recorded::new(Region::with_keys(0));
     site.does(super::create_replica(multi()));

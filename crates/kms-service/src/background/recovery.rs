@@ -2,9 +2,12 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
+use kms_core::behind::Knowledge;
 use kms_core::control::{ControlBody, KeySet, RecoveryBody, RegionEntry, ResealMaterial};
+use kms_core::reconcile;
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 impl Service {
     /// Returns whether this Region has the sealing key that the list of Regions names. Otherwise it can open no box,
@@ -41,6 +44,16 @@ impl Service {
             self.unopened().forget(key_id, &materials);
         }
         reported
+    }
+
+    /// Returns the command that withdraws the report of boxes which do open.
+    pub(super) fn withdrawn_report(&self, key_id: &KeyId) -> Option<ControlBody> {
+        let (set, line) = self.published().read(|_, control| {
+            Some((Arc::clone(control.key_set(key_id)?), Arc::clone(control.region(self.region())?)))
+        })?;
+        let may_act = || self.published().knowledge() == Knowledge::Current && self.has_own_sealing_key();
+        let opens = |id: &_, sealed: &_| may_act() && self.keyring().open(key_id, id, set.spec, sealed).is_ok();
+        reconcile::withdrawn_report(&line, &set, opens)
     }
 
     /// Seals material again for a Region whose boxes do not open.

@@ -23,7 +23,7 @@ impl Service {
             return Ok(Progress::Quiet);
         }
         for _ in 0..STEPS_MAX {
-            let task = self.next_task(key_id);
+            let task = self.withdrawn_report(key_id).map(Task::Propose).or_else(|| self.next_task(key_id));
             let rule = if let Some(Task::Forbidden(rule)) = &task { Some(rule.as_str()) } else { None };
             self.published().note_refused_residency(*key_id, rule);
             let Some(task) = task else { return Ok(Progress::Quiet) };

@@ -63,6 +63,7 @@ impl World {
             fold.next_generation();
         }
         let keys = KeyBackup::all(fold.last(), &folder.key_sets).into_iter();
+        let keys = keys.filter(|key| !fold.is_disputed(&key.record.key_id));
         let keys = self.written_and_read(keys.filter_map(|key| missing_in(fold.store(), key)).collect());
         self.sites[at].restores += 1;
         let restoring = self.restoring(Arc::new(Backup { at, cluster, origin, keys }));

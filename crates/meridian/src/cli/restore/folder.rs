@@ -25,6 +25,7 @@ use kms_node::node::backup_folder::files::{Generation, RegionFiles, needed_gener
 use kms_proto::cluster::v1 as pb;
 use kms_proto::folder_codec::encode_amendment;
 use kms_types::{KeyId, RegionName};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -45,7 +46,7 @@ pub(super) fn verify(directory: &Path, identity: &BackupIdentity, format: Format
         let listed = files.list()?;
         let contents = Contents::read(&files, &listed, &needed_generations(&listed), identity)?;
         if let Some(origin) = contents.generations.last().filter(|_| contents.damage.is_empty()) {
-            let survey = InMemory::of(&contents, origin, &RegionalState::default(), identity)?.survey;
+            let survey = InMemory::of(&contents, origin, &RegionalState::default(), &BTreeSet::new(), identity)?.survey;
             let lines = FolderReport::new(&contents, false).file_lines();
             lines.iter().for_each(|line| output::note(format_args!("{line}.")));
             survey.print(format)?;
@@ -76,6 +77,8 @@ pub(super) struct Folder<'a> {
     /// Whether the last generation that was read is that of the Region's present store.
     has_present_store: bool,
     keys_only: bool,
+    /// Keys that an older copy has destroyed, and that the operator has not named.
+    disputed: BTreeSet<KeyId>,
 }
 
 impl<'a> Folder<'a> {
@@ -112,7 +115,9 @@ impl<'a> Folder<'a> {
         let contents = Contents::read(&files, &listed, &generations, identity)?;
         terms.is_current = has_present_store;
         let keys_only = terms.keys_only;
-        let folder = Self { client, identity, files, generations, contents, status, has_present_store, keys_only };
+        let key_ids = contents.fold.last().keys_after(None).map(|record| record.key_id);
+        let disputed = key_ids.filter(|it| contents.fold.is_disputed(it) && !terms.brought_back.contains(it)).collect();
+        let folder = Self { client, identity, files, generations, contents, status, has_present_store, keys_only, disputed };
         if !terms.new_cluster {
             folder.check_signatures(&folder.contents).await?;
         }
@@ -137,6 +142,7 @@ impl<'a> Folder<'a> {
             contents,
             origin,
             if self.has_present_store { contents.fold.store() } else { &empty },
+            &self.disputed,
             self.identity,
         )
     }
@@ -212,7 +218,7 @@ impl<'a> Folder<'a> {
     }
 
     fn report(&self, amendments: &[Amendment]) -> FolderReport {
-        FolderReport::new(&self.contents, self.has_present_store).with(amendments)
+        FolderReport::new(&self.contents, self.has_present_store).with(amendments, &self.disputed)
     }
 
     /// The recipient's public key is no secret, so only the signatures show that the Region has written the files.

@@ -10,6 +10,8 @@ use kms_crypto::{BackupIdentity, BackupSealer, KeyMaterial};
 use kms_node::node::system::SystemEntropy;
 use kms_proto::backup_codec::{BackupEnd, encode_end, encode_header, encode_key, encode_shared};
 use kms_proto::control_codec::row_to_change;
+use kms_types::KeyId;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The bytes of a backup, and what they have.
@@ -20,11 +22,13 @@ pub(in crate::cli::restore) struct InMemory {
 }
 
 impl InMemory {
-    /// Seals what `present` lacks of the folder's last state. The header and the signature are those of `origin`.
+    /// Seals what `present` lacks of the folder's last state, except the `skipped` keys. The header and the signature are
+    /// those of `origin`.
     pub(super) fn of(
         contents: &Contents,
         origin: &GenerationEnd,
         present: &RegionalState,
+        skipped: &BTreeSet<KeyId>,
         identity: &BackupIdentity,
     ) -> anyhow::Result<Self> {
         let mut header = origin.signed.header.clone();
@@ -38,7 +42,7 @@ impl InMemory {
         }
         let mut keys = 0;
         for key in KeyBackup::all(contents.fold.last(), &contents.key_sets) {
-            let Some(key) = missing_in(present, key) else { continue };
+            let Some(key) = missing_in(present, key).filter(|it| !skipped.contains(&it.record.key_id)) else { continue };
             let materials = materials(contents, &key)?;
             keys += 1;
             for part in key.into_parts() {

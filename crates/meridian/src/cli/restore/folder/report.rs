@@ -3,6 +3,7 @@
 use super::contents::Contents;
 use kms_client::text::time;
 use kms_core::regional::{Amendment, KeyRecord, Lifecycle, RowChange};
+use kms_types::KeyId;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -23,6 +24,8 @@ pub(in crate::cli::restore) struct FolderReport {
     enabled: BTreeSet<String>,
     other_policy: BTreeSet<String>,
     pending_deletion: BTreeSet<String>,
+    /// Keys that an older copy has destroyed.
+    disputed: BTreeSet<String>,
     aliases: usize,
     grants: usize,
 }
@@ -40,7 +43,8 @@ impl FolderReport {
         }
     }
 
-    pub(super) fn with(mut self, amendments: &[Amendment]) -> Self {
+    pub(super) fn with(mut self, amendments: &[Amendment], disputed: &BTreeSet<KeyId>) -> Self {
+        self.disputed = disputed.iter().map(ToString::to_string).collect();
         for amendment in amendments {
             match amendment {
                 Amendment::Key(RowChange { from, to: Some(to) }) => self.add_key(from.as_deref(), to),
@@ -79,6 +83,7 @@ impl FolderReport {
             (&self.enabled, "of them are enabled again"),
             (&self.other_policy, "of them get another key policy"),
             (&self.pending_deletion, "keys are pending deletion again; a waiting period that has ended starts again"),
+            (&self.disputed, "keys that an older copy has destroyed are skipped, unless --destroyed names them"),
         ];
         for (keys, text) in lists.into_iter().filter(|(keys, _)| !keys.is_empty()) {
             let named: Vec<&str> = keys.iter().take(NAMED_MAX).map(String::as_str).collect();
@@ -116,6 +121,7 @@ impl FolderReport {
             "enabled_keys": self.enabled,
             "keys_with_other_policy": self.other_policy,
             "keys_pending_deletion": self.pending_deletion,
+            "keys_destroyed_by_an_older_copy": self.disputed,
             "amended_aliases": self.aliases,
             "revoked_grants": self.grants,
         })
