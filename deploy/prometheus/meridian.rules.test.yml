@@ -94,6 +94,23 @@ tests:
             exp_annotations:
               summary: "eu does not reach Region us-east-1"
               description: "If the Region itself answers, check the network between the two."
+  - name: keys whose primary Region is cut off
+    interval: 30s
+    input_series:
+      - {series: 'meridian_peer_reachable{job="meridian", instance="us", region="eu-west-1"}', values: "0x20"}
+      - {series: 'meridian_peer_reachable{job="meridian", instance="eu", region="ap-southeast-1"}', values: "1x20"}
+      - {series: 'meridian_keys_with_unreachable_primary{job="meridian", instance="us", region="us-east-1"}', values: "0x20"}
+      - {series: 'meridian_keys_with_unreachable_primary{job="meridian", instance="us", region="eu-west-1"}', values: "3x20"}
+      - {series: 'meridian_keys_with_unreachable_primary{job="meridian", instance="eu", region="us-east-1"}', values: "7x20"}
+      - {series: 'meridian_keys_with_unreachable_primary{job="meridian", instance="eu", region="eu-west-1"}', values: "0x20"}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: MeridianPrimaryRegionUnreachable
+        exp_alerts:
+          - exp_labels: {severity: warning, region: us-east-1}
+            exp_annotations:
+              summary: "7 keys have their primary Region in us-east-1, which is unreachable"
+              description: "Their replicas work, but the keys cannot be rotated, replicated or deleted. `meridian promote --from us-east-1` moves them."
   - name: a Region that is left behind
     interval: 30s
     input_series:

@@ -30,6 +30,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not reach Region {{ $labels.region }}"
           description: "If the Region itself answers, check the network between the two."
+      - alert: MeridianPrimaryRegionUnreachable
+        # A Region that reaches no other one would report all of them, and itself as reachable.
+        expr: min by (region) (meridian_keys_with_unreachable_primary{job="meridian"} and on (instance) (sum by (instance) (meridian_peer_reachable{job="meridian"}) > 0)) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} keys have their primary Region in {{ $labels.region }}, which is unreachable"
+          description: "Their replicas work, but the keys cannot be rotated, replicated or deleted. `meridian promote --from {{ $labels.region }}` moves them."
       - alert: MeridianClocksDiffer
         expr: abs(meridian_peer_clock_ahead_seconds{job="meridian"}) > 1
         for: 1m

@@ -22,6 +22,8 @@ fn is_kept(report: &Value) -> bool {
 async fn a_lost_region_is_practised_and_the_signed_report_cannot_be_changed() {
     let cluster = Cluster::start();
     let key_id = key_everywhere(&cluster).await;
+    let elsewhere = keys::create_primary(&cluster.direct(US)).await;
+    keys::replicate(&cluster.direct(US), &cluster.direct(AP), &elsewhere).await;
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path().to_str().unwrap();
     let drill = ["drill", "region-loss", "--key", "alias/drilled", "--from", US, "--to", EU, "--measure", "1s"];
@@ -45,6 +47,12 @@ async fn a_lost_region_is_practised_and_the_signed_report_cannot_be_changed() {
     assert!(!users.stdout.contains("drill-"), "the drill left users: {users:?}");
 
     verified_offline(&cluster, directory).await;
+
+    drop(cluster.cli_async(&["promote", &key_id, "--to", US, "--yes"]).await.done());
+    let all = cluster.cli_async(&[&drill[..], &["--all-keys", "--no-rotation"]].concat()).await.done();
+    assert!(format!("{all:?}").contains(&format!("Moved away from {US}: 2 keys")), "{all:?}");
+    let returned = cluster.cli_async(&["promote", "--back-to", US, "--yes", "--output", "json"]).await.done().json();
+    assert_eq!(returned["result"]["moved"], 2);
 }
 
 /// Checks that the signature covers both files of a report, and that the Region has recorded it.

@@ -1,7 +1,7 @@
 //! `promote --from` and `--back-to` on an installed cluster.
 
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
+use meridian_tests::{AP, EU, REGIONS, US, eventually, http1, keys};
 use serde_json::{Value, json};
 
 async fn promote(cluster: &Installed, options: &[&str]) -> Value {
@@ -12,6 +12,17 @@ async fn promote(cluster: &Installed, options: &[&str]) -> Value {
 async fn primary(cluster: &Installed, key_id: &str) -> String {
     let described = cluster.kms(US).describe_key().key_id(key_id).send().await.unwrap().key_metadata.unwrap();
     described.multi_region_configuration.unwrap().primary_key.unwrap().region.unwrap()
+}
+
+/// Waits until `status` and the metric count this many keys whose primary Region is unreachable.
+async fn stranded_keys_become(cluster: &Installed, count: u64) {
+    let series = format!("meridian_keys_with_unreachable_primary{{region=\"{US}\"}} {count}\n");
+    eventually("the keys without a primary Region are counted", || async {
+        let metrics = String::from_utf8(http1::get(&cluster.operations(AP), "/metrics").await.body).unwrap();
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        (metrics.contains(&series) && status["keys_with_unreachable_primary"] == count).then_some(())
+    })
+    .await;
 }
 
 fn ids(keys: &Value) -> Vec<&str> {
@@ -41,7 +52,9 @@ async fn all_keys_leave_a_dead_region_and_exactly_those_return() {
     let before = keys::material(&eu, &foreign).await;
     eventually("the other Regions have a leader", rotate).await;
 
+    stranded_keys_become(&cluster, 5).await;
     let left = promote(&cluster, &["--from", US]).await;
+    stranded_keys_become(&cluster, 2).await;
     assert_eq!((ids(&left["plan"]["blocked"]), &left["result"]["moved"]), (vec![doomed.as_str()], &json!(3)), "{left}");
     assert_eq!(
         (&left["plan"]["without_replica"], &left["plan"]["waiting_rotations"]),

@@ -26,6 +26,7 @@ pub mod ports;
 pub mod random;
 pub mod recording;
 pub mod released;
+pub mod requests;
 pub mod search;
 pub mod sigv4;
 pub mod skipping;

@@ -35,7 +35,9 @@ impl fmt::Display for Event {
                 write!(f, "Waiting for an answer of {} …", regions.join(", "))
             }
             Self::AliasResolved { region, alias, key_id } => write!(f, "In {region}, {alias} is the key {key_id}."),
-            Self::PrimariesMoved(count) => write!(f, "{count} keys have another primary Region now."),
+            Self::PrimariesMoved(count) => {
+                write!(f, "The primary Region of {} has moved.", crate::text::counted(count, "key"))
+            }
             Self::Step(text) => write!(f, "{text} …"),
             Self::Setback(error) => error.fmt(f),
         }

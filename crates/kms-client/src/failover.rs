@@ -3,9 +3,10 @@
 //! Each candidate says what keeps it from taking each key. The Region that is left is never asked, so it does not matter
 //! how it fails.
 
+use crate::promote::Move;
 use crate::{Client, ClientError, ErrorKind, Event, Result, paging, text};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kms_core::control::MOVES_MAX;
+use kms_core::control::{FormatLevel, MOVES_MAX};
 use kms_proto::cluster::v1::{PlanPromotionsRequest, PlanPromotionsResponse, PlannedPromotion, PromoteKeysRequest};
 use kms_types::RegionName;
 use serde::Serialize;
@@ -71,19 +72,19 @@ pub async fn plan_departure(client: &Client, from: &RegionName, to: Option<&Regi
     }
     let candidates = to.map_or_else(|| client.regions_except(Some(from)), |to| vec![to.clone()]);
     let answers = futures::future::join_all(candidates.iter().map(|region| view(client, region, from.as_str()))).await;
-    let (mut views, mut failures) = (Vec::new(), Vec::new());
+    let (mut views, mut failures) = (Vec::new(), BTreeMap::new());
     for (region, answer) in candidates.iter().zip(answers) {
         match answer {
             Ok(view) => views.push((region.as_str(), view)),
-            Err(error) => failures.push(error),
+            Err(error) => drop(failures.insert(region.as_str(), error)),
         }
     }
     if views.is_empty() {
         let alone = || ClientError::failed(format!("the cluster has no Region beside {from}"));
-        return Err(failures.into_iter().reduce(ClientError::or_more_telling).unwrap_or_else(alone));
+        return Err(failures.into_values().reduce(ClientError::or_more_telling).unwrap_or_else(alone));
     }
-    failures.into_iter().for_each(|error| client.report(Event::Setback(error)));
-    Ok(Plan::of(from, true, to, &views))
+    failures.values().for_each(|error| client.report(Event::Setback(error.clone())));
+    Ok(Plan::of(from, true, to, &views, &failures))
 }
 
 /// Plans the return of the keys that have left a Region by [`plan_departure`]. Changes nothing.
@@ -91,7 +92,7 @@ pub async fn plan_departure(client: &Client, from: &RegionName, to: Option<&Regi
 /// # Errors
 /// Fails when that Region does not answer, or reaches no majority.
 pub async fn plan_return(client: &Client, to: &RegionName) -> Result<Plan> {
-    Ok(Plan::of(to, false, Some(to), &[(to.as_str(), view(client, to, "").await?)]))
+    Ok(Plan::of(to, false, Some(to), &[(to.as_str(), view(client, to, "").await?)], &BTreeMap::new()))
 }
 
 /// Moves the keys that are ready.
@@ -120,6 +121,36 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
     Ok(done)
 }
 
+/// Returns whether the cluster can move many keys in one command, which needs a finished upgrade.
+pub(crate) async fn is_possible(client: &Client, through: &RegionName) -> Result<bool> {
+    Ok(client.status_of(through).await?.format_level >= Some(FormatLevel::COPIES.0))
+}
+
+/// Moves the keys that are ready for their chosen Regions, and returns the others. No key remembers the Region that it
+/// leaves.
+pub(crate) async fn move_ready(client: &Client, moves: Vec<Move>) -> Result<Vec<Move>> {
+    let mut routes = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for wanted in moves {
+        let route = (wanted.from_region.clone(), wanted.to_region.clone());
+        routes.entry(route).or_default().insert(wanted.key_id.clone(), wanted);
+    }
+    let mut left = Vec::new();
+    for ((from, to), mut wanted) in routes {
+        let to = client.known(&to)?;
+        if is_possible(client, &to).await? {
+            let views = [(to.as_str(), view(client, &to, &from).await?)];
+            let mut plan = Plan::of(&to, false, Some(&to), &views, &BTreeMap::new());
+            plan.ready.retain(|key| wanted.contains_key(&key.key_id));
+            let skipped: BTreeSet<_> = apply(client, &plan).await?.skipped.into_iter().map(|key| key.key_id).collect();
+            for key in plan.ready.iter().filter(|key| !skipped.contains(&key.key_id)) {
+                wanted.remove(&key.key_id);
+            }
+        }
+        left.extend(wanted.into_values());
+    }
+    Ok(left)
+}
+
 async fn promote(client: &Client, to: RegionName, request: PromoteKeysRequest) -> Result<Done> {
     let asked = request.epochs.len();
     let answer = client.change(&to, client.failover(&to)?.promote_keys(request)).await?;
@@ -139,12 +170,13 @@ async fn view(client: &Client, region: &RegionName, from: &str) -> Result<Vec<Pl
 }
 
 impl Plan {
-    /// Combines the views of the candidates, which are in the order of preference.
+    /// Combines the views of the candidates, which are in the order of preference. `failures` has the other candidates.
     fn of(
         region: &RegionName,
         is_departure: bool,
         only: Option<&RegionName>,
         views: &[(&str, Vec<PlanPromotionsResponse>)],
+        failures: &BTreeMap<&str, ClientError>,
     ) -> Self {
         let (mut keys, mut rotations) = (BTreeMap::<&str, Vec<(&str, &PlannedPromotion)>>::new(), BTreeSet::new());
         for (candidate, pages) in views {
@@ -159,7 +191,7 @@ impl Plan {
                 (key_id.to_owned(), offers.first().map_or(&[][..], |(_, key)| &key.replica_regions));
             let obstacle = |wanted: &str| match offers.iter().find(|(candidate, _)| *candidate == wanted) {
                 Some((_, key)) => key.obstacle.clone(),
-                None => format!("{wanted} does not answer"),
+                None => failures.get(wanted).map_or_else(|| format!("{wanted} was not asked"), ToString::to_string),
             };
             if let Some((to, key)) = offers.iter().find(|(_, key)| key.obstacle.is_empty()) {
                 ready.push(Ready { key_id, epoch: key.epoch, to_region: (*to).to_owned() });
@@ -183,7 +215,7 @@ impl Plan {
     /// Returns the question that an operator answers before [`apply`].
     pub fn question(&self) -> String {
         let direction = if self.is_departure { "away from" } else { "back to" };
-        format!("Move the primary Region of {} keys {direction} {}?", self.ready.len(), self.region)
+        format!("Move the primary Region of {} {direction} {}?", text::counted(self.ready.len(), "key"), self.region)
     }
 
     /// Returns the plan as labelled lines. Long lists are summed up.
@@ -264,12 +296,13 @@ mod tests {
             ("alone", &[], "none"),
             ("far", &["eu", "sa"], "none"),
         ]);
-        let plan = Plan::of(&RegionName::parse("us-east-1").unwrap(), true, None, &[("eu", eu), ("ap", ap)]);
+        let failures = BTreeMap::from([("sa", ClientError::failed("sa refuses"))]);
+        let plan = Plan::of(&RegionName::parse("us-east-1").unwrap(), true, None, &[("eu", eu), ("ap", ap)], &failures);
         let facts: Vec<_> = plan.facts().iter().map(|(label, text)| format!("{label}: {text}")).collect();
         let expected = [
             "Ready: to ap, 1: second",
             "Ready: to eu, 1: both",
-            "Blocked: rule; sa does not answer, 1: far",
+            "Blocked: rule; sa refuses, 1: far",
             "No replica: 1: alone",
             "Rotations: none",
         ];

@@ -1,6 +1,6 @@
 //! Moves the primary Region of multi-Region keys, also while the present one is down.
 
-use crate::{Client, ClientError, ErrorKind, Event, Result, keys};
+use crate::{Client, ClientError, ErrorKind, Event, Result, failover, keys};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_proto::kms::v1::{PromoteRequest, PromoteResponse, PromoteResult};
 use kms_types::RegionName;
@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Keys that [`apply_all`] moves at the same time.
+/// Single promotions that [`apply_all`] makes at the same time.
 const CONCURRENCY: usize = 8;
 /// Pause before a key is tried again whose new primary Region is still catching up.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -120,14 +120,15 @@ pub async fn attempt(client: &Client, key_id: &str, to: &RegionName) -> Result<O
     Route::direct(key_id, to).unreviewed(client).await
 }
 
-/// Moves many keys, several at a time. A key that has left its primary Region already stays where it is, so a repeated
-/// call continues.
+/// Moves many keys as [`failover::apply`] does. Keys that are not ready yet follow one by one, as do all keys while an
+/// upgrade is not finished. A key that has left its primary Region already stays where it is, so a repeated call continues.
 ///
 /// # Errors
 /// Fails when a Region refuses, or does not catch up in time. Keys that have moved stay where they are.
 pub async fn apply_all(client: &Client, moves: Vec<Move>) -> Result<()> {
     let count = moves.len();
-    let moving = futures::stream::iter(moves).map(|wanted| move_one(client, wanted));
+    let moving =
+        futures::stream::iter(failover::move_ready(client, moves).await?).map(|wanted| move_one(client, wanted));
     moving.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
     if count > 0 {
         client.report(Event::PrimariesMoved(count));

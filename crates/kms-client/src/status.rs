@@ -4,6 +4,7 @@ mod backup_folder;
 mod clock_differences;
 mod group;
 mod outlook;
+mod primaries;
 mod redundancy;
 mod region;
 mod root_key;
@@ -41,6 +42,8 @@ pub struct Status {
     pub keys_without_usable_copy: Option<u64>,
     /// Multi-Region keys with material that only silent Regions can have; `None` if that is unknown.
     pub keys_with_unknown_copies: Option<u64>,
+    /// Multi-Region keys whose primary Region is unreachable; `None` if that is unknown.
+    pub keys_with_unreachable_primary: Option<u64>,
     /// Regions that the leader does not reach.
     pub cut_off_regions: Vec<String>,
     /// Regions that answer and do not belong to the leader's group.
@@ -51,7 +54,7 @@ pub struct Status {
     pub joining_regions: Vec<String>,
     /// Sentences for operators: the verdict on control changes, those on cryptography, and then what needs attention.
     pub outlook: Vec<String>,
-    /// Further sentences, about backup folders and settings.
+    /// Further sentences, about primary Regions, backup folders and settings.
     #[serde(skip)]
     pub notes: Vec<String>,
     /// The Region that leads the control log.
@@ -83,12 +86,15 @@ impl Status {
             can_lose_before_cryptography_stops: outlook.redundancy.spare(),
             keys_without_usable_copy: counted.map(|counted| counted.without_copy_count),
             keys_with_unknown_copies: counted.map(|counted| counted.unknown_count),
+            keys_with_unreachable_primary: primaries::unreachable(&answers).map(|counts| counts.values().sum()),
             cut_off_regions: group.cut_off.clone(),
             regions_in_other_groups: group.strangers.clone(),
             differing_settings: settings::differences(&answers),
             joining_regions: outlook.joining.clone(),
             outlook: outlook.sentences(),
-            notes: [backup_folder::sentences(&answers), settings::sentences(&answers)].concat(),
+            notes: [primaries::sentences, backup_folder::sentences, settings::sentences]
+                .map(|of| of(&answers))
+                .concat(),
             leader: group.leader.clone(),
             problem: silence(&answers).or_else(|| outlook.problem()).or_else(|| backup_folder::problem(&answers)),
             regions: answers,

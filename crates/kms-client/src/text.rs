@@ -9,6 +9,13 @@ pub fn time(millis: u64) -> String {
     instant.map_or_else(|| "-".to_owned(), |instant| instant.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
 
+/// Formats a number with a noun whose plural ends in "s".
+pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
+    let count = count.to_string();
+    let ending = if count == "1" { "" } else { "s" };
+    format!("{count} {noun}{ending}")
+}
+
 /// Formats a number of keys and the first of them.
 pub(crate) fn list(keys: &[String]) -> String {
     list_of(keys.len() as u64, keys)

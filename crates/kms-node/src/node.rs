@@ -43,6 +43,7 @@ pub mod system;
 mod tasks;
 pub(crate) mod traces;
 mod unacknowledged;
+pub(crate) mod unreachable_primaries;
 mod workers;
 
 use crate::config::NodeConfig;

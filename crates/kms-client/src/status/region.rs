@@ -69,6 +69,8 @@ pub struct RegionStatus {
     pub keys_not_installed: u64,
     /// Keys with a rotation in progress.
     pub keys_staged: u64,
+    /// For each Region that it does not reach, the number of keys whose primary Region that is.
+    pub keys_by_unreachable_primary: BTreeMap<String, u64>,
     /// Steps that it still has to take for the control log, such as installing material.
     pub pending_steps: u64,
     /// How long it accepts users and roles without confirmation by a majority; `None` on a witness.
@@ -223,6 +225,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             keys_behind: status.keys_behind,
             keys_not_installed: status.keys_not_installed,
             keys_staged: status.keys_staged,
+            keys_by_unreachable_primary: status.keys_by_unreachable_primary.into_iter().collect(),
             pending_steps: status.pending_steps,
             identity_lease_ms: status.identity_lease_ms,
             identity_confirmed_age_ms: status.identity_confirmed_age_ms,

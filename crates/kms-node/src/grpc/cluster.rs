@@ -6,8 +6,8 @@ mod key_counts;
 
 use super::recording::Call;
 use super::{pages, status};
-use crate::node::audit;
 use crate::node::handles::Handles;
+use crate::node::{audit, unreachable_primaries};
 use key_counts::KeyCounts;
 use kms_audit::{Elements, Member};
 use kms_control::{ControlError, MemberPart};
@@ -68,7 +68,7 @@ impl Cluster for ClusterService {
         let handles = &self.handles;
         let control = handles.control.status();
         let counts = KeyCounts::take(handles, &control.peers);
-        let missing = handles.missing.count();
+        let (missing, stranded) = (handles.missing.count(), unreachable_primaries::count(handles, &control.peers));
         let now = handles.clock.now();
         let state = handles.control.state();
         let store_lost_at = state.region(handles.service.region()).and_then(|line| line.recovery.store_lost_at);
@@ -119,6 +119,10 @@ impl Cluster for ClusterService {
                 .region(handles.service.region())
                 .is_some_and(|it| handles.registration.is_unconfirmed(it)),
             keys_staged: count(counts.staged),
+            keys_by_unreachable_primary: stranded
+                .into_iter()
+                .map(|(region, keys)| (region.to_string(), keys))
+                .collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: handles.commit.to_owned(),
             uptime_ms: millis(handles.started.elapsed()),

@@ -30,6 +30,7 @@ use clap::{Args, Subcommand};
 use fault::{Cut, Fault};
 use kms_node::config::parse_duration;
 use kms_types::RegionName;
+use region_loss::Scope;
 use report::{Conducted, Report};
 use restore::single_region::Folder;
 use stage::Stage;
@@ -42,7 +43,7 @@ use std::time::Duration;
 #[command(after_help = "\
 Examples:
   meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --report lost-region
-  meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --cut isolate
+  meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --cut isolate --all-keys
   meridian drill rotation --key alias/orders
   meridian drill restore --key alias/orders --region eu-west-1
   meridian drill verify lost-region                  offline, with the public keys of the cluster
@@ -80,6 +81,9 @@ enum DrillCommand {
         /// Do not rotate the key.
         #[arg(long)]
         no_rotation: bool,
+        /// Move all keys away from the lost Region, as `meridian promote --from` does.
+        #[arg(long)]
+        all_keys: bool,
         #[command(flatten)]
         settings: Settings,
     },
@@ -164,8 +168,8 @@ pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
         DrillCommand::Verify { directory, data_dir } => {
             return verify::run(&directory, data_dir.as_deref(), &cluster, output);
         }
-        DrillCommand::RegionLoss { from, to, cut, no_rotation, settings } => {
-            (Asked::RegionLoss { from, to, cut, is_rotating: !no_rotation }, settings)
+        DrillCommand::RegionLoss { from, to, cut, no_rotation, all_keys, settings } => {
+            (Asked::RegionLoss { from, to, cut, scope: Scope { is_rotating: !no_rotation, all_keys } }, settings)
         }
         DrillCommand::Rotation { settings } => (Asked::Rotation, settings),
         DrillCommand::Restore { region, backup, identity, settings } => {
@@ -181,14 +185,14 @@ pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
 
 /// A drill as asked for.
 enum Asked {
-    RegionLoss { from: String, to: String, cut: Cut, is_rotating: bool },
+    RegionLoss { from: String, to: String, cut: Cut, scope: Scope },
     Rotation,
     Restore { region: String, folder: Option<(PathBuf, PathBuf)> },
 }
 
 /// A drill that the cluster can bear and the operator has agreed to.
 enum Plan {
-    RegionLoss { fault: Fault, to: RegionName, is_rotating: bool },
+    RegionLoss { fault: Fault, to: RegionName, scope: Scope },
     Rotation,
     Restore { fault: Fault, folder: Option<Folder> },
 }
@@ -211,9 +215,7 @@ impl Plan {
 
     async fn conduct(&self, stage: &Stage, settings: &Settings) -> anyhow::Result<Conducted> {
         match self {
-            Self::RegionLoss { fault, to, is_rotating } => {
-                region_loss::conduct(stage, fault, to, *is_rotating, settings).await
-            }
+            Self::RegionLoss { fault, to, scope } => region_loss::conduct(stage, fault, to, *scope, settings).await,
             Self::Rotation => Ok(rotation::conduct(stage, settings).await),
             Self::Restore { fault, folder } => restore::conduct(stage, fault, folder.as_ref(), settings).await,
         }
@@ -234,7 +236,7 @@ async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &Cluste
     };
     match asked {
         Asked::Rotation => Ok(Plan::Rotation),
-        Asked::RegionLoss { from, to, cut, is_rotating } => {
+        Asked::RegionLoss { from, to, cut, scope } => {
             let (from, to) = (stage.operator.known(&from)?, stage.operator.known(&to)?);
             if from != key.primary {
                 let primary = &key.primary;
@@ -248,9 +250,10 @@ async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &Cluste
             is_held(&to)?;
             stage.check_loss_of(&from).await?;
             if stage.development.is_none() {
-                confirm(&format!("Begin a drill in which you cut {from} off from its clients?"), settings.yes)?;
+                let keys = if scope.all_keys { ", and all keys leave it" } else { "" };
+                confirm(&format!("Begin a drill in which you cut {from} off from its clients{keys}?"), settings.yes)?;
             }
-            Ok(Plan::RegionLoss { fault: fault(from, cut), to, is_rotating })
+            Ok(Plan::RegionLoss { fault: fault(from, cut), to, scope })
         }
         Asked::Restore { region, folder } => {
             let region = stage.operator.known(&region)?;

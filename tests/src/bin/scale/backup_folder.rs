@@ -1,9 +1,9 @@
 //! The cost of the backup folder: the same requests to a Region with one and a Region without, in alternating rounds.
 
 use crate::region::encrypt;
-use crate::requests::{Requests, member};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
+use meridian_tests::requests::{Requests, member};
 use meridian_tests::{US, keys};
 use std::iter::repeat_n;
 use std::time::Instant;

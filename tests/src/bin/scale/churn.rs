@@ -1,7 +1,7 @@
 //! The disk of a Region while multi-Region keys are created, replicated and deleted.
 
-use crate::requests::{Requests, member};
 use kms_store::{Keyspace, SledStore, StoreOptions, scan_prefix};
+use meridian_tests::requests::{Requests, member};
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, eventually_within, search};
 use std::iter::{once, repeat_n};
 use std::path::Path;

@@ -1,11 +1,11 @@
 //! Three Regions and their control log: many principals, a long absence, a lost disk, shared changes, and no work.
 
-use crate::requests::Requests;
 use crate::{cpu_seconds, metric, region};
 use futures::StreamExt as _;
 use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::{CreateUserRequest, UserName};
 use meridian_tests::mutual_tls::{Identity, connect};
+use meridian_tests::requests::Requests;
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, keys};
 use std::time::{Duration, Instant};
 

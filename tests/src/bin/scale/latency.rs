@@ -1,7 +1,7 @@
 //! One connection to one Region, compared with the disk on which the Region stores its audit records.
 
 use crate::region::encrypt;
-use crate::requests::Requests;
+use meridian_tests::requests::Requests;
 use meridian_tests::{Cluster, US, keys};
 use std::fs::File;
 use std::iter::repeat_n;

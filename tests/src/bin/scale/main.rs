@@ -8,11 +8,9 @@
 mod backup_folder;
 mod churn;
 mod control;
-mod departure;
 mod latency;
 mod overload;
 mod region;
-mod requests;
 
 use meridian_tests::{Cluster, http1};
 use std::process::ExitCode;
@@ -25,7 +23,6 @@ async fn main() -> ExitCode {
         Some("versions") => region::versions(count(10_000)).await,
         Some("grants") => region::grants(count(100_000)).await,
         Some("churn") => churn::measure(count(100_000)).await,
-        Some("departure") => departure::measure(count(10_000)).await,
         Some("principals") => control::principals(count(10_000)).await,
         Some("absence") => control::absence(count(100_000)).await,
         Some("lost-disk") => control::lost_disk(count(400)).await,
@@ -36,7 +33,7 @@ async fn main() -> ExitCode {
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|churn|departure|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
+                "usage: scale keys|versions|grants|churn|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }

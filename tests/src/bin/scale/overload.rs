@@ -1,7 +1,7 @@
 //! One Region whose clients ask for more than it can answer.
 
 use crate::region::encrypt;
-use crate::requests::{Requests, body_length};
+use meridian_tests::requests::{Requests, body_length};
 use meridian_tests::{Cluster, US, keys};
 use std::iter::once;
 use std::ops::Range;

@@ -1,8 +1,8 @@
 //! One Region with many keys, material versions or grants.
 
-use crate::requests::{Requests, member};
 use crate::{cpu_seconds, memory_mib};
 use meridian_tests::random::Random;
+use meridian_tests::requests::{Requests, member};
 use meridian_tests::{Cluster, ClusterOptions, US, eventually_within, keys};
 use std::iter::{once, repeat_n, repeat_with};
 use std::time::{Duration, Instant};

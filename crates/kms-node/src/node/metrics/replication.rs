@@ -4,6 +4,7 @@
 
 use super::super::handles::Handles;
 use super::super::unacknowledged::PeerProgress;
+use super::super::unreachable_primaries;
 use super::exposition::{Exposition, Kind};
 use super::gauge::{Value as _, gauge, gauge_of_region};
 use kms_core::control::{ControlState, Holder, HolderStatus, Holding, RegionRole};
@@ -32,7 +33,14 @@ pub(super) fn observe(node: &Handles, series: &mut Exposition) {
         }
         (full, lags, staged(control))
     });
+    let stranded = unreachable_primaries::count(node, &status.peers);
     for region in regions {
+        gauge_of_region(
+            "meridian_keys_with_unreachable_primary",
+            "Keys whose primary Region this is, while it does not answer probes; otherwise 0",
+            region.as_str(),
+            stranded.get(&region).copied().unwrap_or_default(),
+        );
         let here: Vec<u64> =
             lags.iter().filter(|((_, at), _)| *at == region).map(|(_, since)| elapsed(now, *since)).collect();
         let longest = here.iter().copied().max().unwrap_or_default();

@@ -15,6 +15,15 @@ const IMPAIRED: Duration = Duration::from_secs(2);
 /// Pause between two checks for the first shared change.
 const POLL_PAUSE: Duration = Duration::from_millis(10);
 
+/// What the drill does besides moving its own key.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Scope {
+    /// It rotates its key without the lost Region.
+    pub(super) is_rotating: bool,
+    /// It moves every other key away from the lost Region too.
+    pub(super) all_keys: bool,
+}
+
 /// Conducts the drill.
 ///
 /// # Errors
@@ -23,7 +32,7 @@ pub(super) async fn conduct(
     stage: &Stage,
     fault: &Fault,
     to: &RegionName,
-    is_rotating: bool,
+    scope: Scope,
     settings: &Settings,
 ) -> anyhow::Result<Conducted> {
     let (journal, from) = (&stage.journal, fault.region());
@@ -33,7 +42,11 @@ pub(super) async fn conduct(
 
     let cut = fault.begin(&stage.operator).await?;
     stage.load.cut();
-    let promoted = steps::promote(stage, to, Instant::now() + settings.give_up()).await;
+    let until = Instant::now() + settings.give_up();
+    let promoted = match scope.all_keys {
+        true => steps::leave(stage, from, to, until).await,
+        false => steps::promote(stage, to, until).await,
+    };
     match &promoted {
         Ok(at) => journal.step_at(*at, "promoted", format!("{to} is the primary Region.")),
         Err(reason) => journal.step("not promoted", format!("{to} was not promoted: {reason}.")),
@@ -44,7 +57,7 @@ pub(super) async fn conduct(
         journal.step_at(*at, "changed", format!("The first shared change after the cut succeeds, {after} after it."));
     }
     let mut rotation = None;
-    if is_rotating && promoted.is_ok() {
+    if scope.is_rotating && promoted.is_ok() {
         let began = journal.now();
         let rotated = steps::rotate(stage, to, Some(from), Instant::now() + settings.give_up()).await;
         match &rotated {
@@ -87,10 +100,13 @@ pub(super) async fn conduct(
     let ended = journal.now();
     let findings = steps::check(stage, Some(from), goals).await;
     let times = vec![("promotion", promotion.ok()), ("first_shared_change", change.ok()), ("recovery", recovery.ok())];
-    let notes = promoted.is_ok().then(|| {
-        let key = stage.key.id();
-        format!("{to} stays the primary Region. This moves it back: meridian promote {key} --to {from}")
-    });
+    let notes = match scope.all_keys {
+        true => Some(format!("The keys stay where they are. This returns them: meridian promote --back-to {from}")),
+        false => promoted.is_ok().then(|| {
+            let key = stage.key.id();
+            format!("{to} stays the primary Region. This moves it back: meridian promote {key} --to {from}")
+        }),
+    };
     Ok(Conducted {
         findings,
         times,

@@ -6,7 +6,7 @@ use super::load::{POLICIES, decrypt, number_in};
 use super::stage::Stage;
 use super::verdict::{Changes, Ciphertexts, Findings, Goal};
 use kms_client::keys::{self, Description};
-use kms_client::{Client, ClientError, promote};
+use kms_client::{Client, ClientError, failover, promote, text};
 use kms_proto::cluster::v1::{ActivateRotationRequest, SyncRequest};
 use kms_proto::kms::v1::RotateKeyOnDemandRequest;
 use kms_types::RegionName;
@@ -43,6 +43,30 @@ pub(super) async fn promote(stage: &Stage, to: &RegionName, until: Instant) -> O
             return Ok(stage.journal.now());
         }
         retry(until, refusal).await?;
+    }
+}
+
+/// Moves all keys away from a Region: to `to` if it can take them, and otherwise to any other Region. Tries again while
+/// no majority answers. A key that has a replica and cannot move fails the step.
+pub(super) async fn leave(stage: &Stage, from: &RegionName, to: &RegionName, until: Instant) -> Outcome {
+    let (client, mut moved) = (for_one_call(stage), 0);
+    loop {
+        let attempt = async {
+            moved += failover::apply(&client, &failover::plan_departure(&client, from, Some(to)).await?).await?.moved;
+            let plan = failover::plan_departure(&client, from, None).await?;
+            let done = failover::apply(&client, &plan).await?;
+            moved += done.moved;
+            plan.check(Some(&done)).map(|()| plan.without_replica.len())
+        };
+        match attempt.await {
+            Ok(staying) => {
+                let (moved, staying) = (text::counted(moved, "key"), text::counted(staying, "key"));
+                stage.journal.step("left", format!("Moved away from {from}: {moved}. Without a replica: {staying}."));
+                return Ok(stage.journal.now());
+            }
+            Err(error) if error.is_unavailable() => retry(until, error.to_string()).await?,
+            Err(error) => return Err(error.to_string()),
+        }
     }
 }
 

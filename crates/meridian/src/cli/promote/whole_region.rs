@@ -32,8 +32,8 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
         Format::Json => output::json(&serde_json::json!({ "plan": plan, "result": done }))?,
         Format::Table if plan.ready.is_empty() => output::line("\nNo key was moved."),
         Format::Table => {
-            let took = began.elapsed().as_millis();
-            output::line(format_args!("\n{} keys have another primary Region now: done in {took} ms.", done.moved));
+            let (keys, took) = (kms_client::text::counted(done.moved, "key"), began.elapsed().as_millis());
+            output::line(format_args!("\nThe primary Region of {keys} has moved in {took} ms."));
         }
     }
     Ok(plan.check(Some(&done))?)

@@ -1,8 +1,10 @@
 //! The output of `meridian recover`.
 
 use crate::output;
+use kms_client::promote::Move;
 use kms_client::recover::{AffectedKey, Formed, Majority, Plan, Recovery};
 use kms_client::text::time;
+use std::collections::BTreeSet;
 
 /// Most keys of one kind that the text lists. JSON has all of them.
 const KEYS_LISTED_MAX: usize = 20;
@@ -102,12 +104,16 @@ fn may_be_lost(plan: &Plan) -> Vec<String> {
 
 /// Prints the commands that give each key a living primary Region.
 fn print_promotions(plan: &Plan) {
-    let commands: Vec<String> =
-        plan.moves().iter().map(|it| format!("meridian promote {} --to {}", it.key_id, it.to_region)).collect();
+    let moves = plan.moves();
+    let command = |it: &Move| match plan.can_leave_regions {
+        true => format!("meridian promote --from {}", it.from_region),
+        false => format!("meridian promote {} --to {}", it.key_id, it.to_region),
+    };
+    let commands: BTreeSet<String> = moves.iter().map(command).collect();
     if commands.is_empty() {
         return;
     }
-    output::line(format_args!("\nKeys whose primary Region is lost: {}. Afterwards, move it", commands.len()));
+    output::line(format_args!("\nKeys whose primary Region is lost: {}. Afterwards, move it", moves.len()));
     commands.iter().take(KEYS_LISTED_MAX).for_each(|command| output::line(format_args!("  {command}")));
     more(commands.len()).iter().for_each(|sentence| output::line(format_args!("  {sentence}")));
 }

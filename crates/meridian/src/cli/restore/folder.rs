@@ -117,7 +117,8 @@ impl<'a> Folder<'a> {
         let keys_only = terms.keys_only;
         let key_ids = contents.fold.last().keys_after(None).map(|record| record.key_id);
         let disputed = key_ids.filter(|it| contents.fold.is_disputed(it) && !terms.brought_back.contains(it)).collect();
-        let folder = Self { client, identity, files, generations, contents, status, has_present_store, keys_only, disputed };
+        let folder =
+            Self { client, identity, files, generations, contents, status, has_present_store, keys_only, disputed };
         if !terms.new_cluster {
             folder.check_signatures(&folder.contents).await?;
         }

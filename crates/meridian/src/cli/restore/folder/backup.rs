@@ -42,7 +42,9 @@ impl InMemory {
         }
         let mut keys = 0;
         for key in KeyBackup::all(contents.fold.last(), &contents.key_sets) {
-            let Some(key) = missing_in(present, key).filter(|it| !skipped.contains(&it.record.key_id)) else { continue };
+            let Some(key) = missing_in(present, key).filter(|it| !skipped.contains(&it.record.key_id)) else {
+                continue;
+            };
             let materials = materials(contents, &key)?;
             keys += 1;
             for part in key.into_parts() {

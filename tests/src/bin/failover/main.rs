@@ -4,7 +4,7 @@
 //! ```text
 //! cargo build --release && cargo run --release -p meridian-tests --bin failover -- [--runs 50] [--latency 50]
 //! ```
-//! `--latency` is the one-way latency between Regions in milliseconds. The time includes the start of the command. Run
+//! With `--keys 10000` it measures instead how all keys leave a Region. `--latency` is the one-way latency between Regions in milliseconds. The time includes the start of the command. Run
 //! it on a machine without other work.
 #![expect(
     clippy::expect_used,
@@ -12,6 +12,8 @@
     clippy::print_stdout,
     reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
 )]
+
+mod departure;
 
 use meridian_tests::{Cluster, ClusterOptions, REGIONS, eventually, keys};
 use rustix::process::{Pid, Signal, kill_process};
@@ -32,7 +34,10 @@ struct Run {
 fn main() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().expect("a runtime");
     let (runs, latency) = (argument("--runs").unwrap_or(50), argument("--latency").unwrap_or(50));
-    runtime.block_on(measure(runs, latency));
+    match argument("--keys") {
+        Some(keys) => runtime.block_on(departure::measure(keys.try_into().expect("a count"), latency)),
+        None => runtime.block_on(measure(runs, latency)),
+    }
 }
 
 fn argument(name: &str) -> Option<u64> {

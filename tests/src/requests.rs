@@ -1,23 +1,29 @@
 //! Many requests on blocking connections. They are signed in advance, so that the client takes little of the machine.
+#![expect(clippy::unwrap_used, reason = "a failed step ends the measurement")]
 
-use meridian_tests::Cluster;
-use meridian_tests::sigv4::{self, Signer};
+use crate::Cluster;
+use crate::sigv4::{self, Signer};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 /// Signed requests to one Region.
-pub(crate) struct Requests {
-    pub(crate) address: String,
-    pub(crate) texts: Vec<String>,
+#[derive(Debug)]
+pub struct Requests {
+    /// Address of the Region's API.
+    pub address: String,
+    /// The requests as they are sent.
+    pub texts: Vec<String>,
 }
 
 impl Requests {
-    pub(crate) fn new(cluster: &Cluster, region: &str, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
+    /// Signs requests to a Region of a development cluster.
+    pub fn new(cluster: &Cluster, region: &str, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
         Self::to(cluster.api(region), &Signer::administrator(region), operation, bodies)
     }
 
-    pub(crate) fn to(address: String, signer: &Signer, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
+    /// Signs requests to any address.
+    pub fn to(address: String, signer: &Signer, operation: &str, bodies: impl Iterator<Item = String>) -> Self {
         let time = sigv4::time(0);
         let (key, target) = (signer.signing_key(&time[..8]), format!("TrentService.{operation}"));
         let json = "application/x-amz-json-1.1";
@@ -31,7 +37,7 @@ impl Requests {
     }
 
     /// Sends all requests, which must succeed, and returns the bodies of the answers in order.
-    pub(crate) fn send(&self, connections: usize) -> Vec<String> {
+    pub fn send(&self, connections: usize) -> Vec<String> {
         std::thread::scope(|scope| {
             let shares = self.texts.chunks(self.texts.len().div_ceil(connections));
             let threads: Vec<_> =
@@ -41,7 +47,7 @@ impl Requests {
     }
 
     /// Sends all requests on one connection, and returns how long each took.
-    pub(crate) fn times(&self) -> Vec<Duration> {
+    pub fn times(&self) -> Vec<Duration> {
         let mut exchange = self.connect();
         let time = |text| {
             let started = Instant::now();
@@ -70,11 +76,11 @@ impl Requests {
 }
 
 /// Returns a text member of an answer, at any depth.
-pub(crate) fn member(body: &str, name: &str) -> Option<String> {
+pub fn member(body: &str, name: &str) -> Option<String> {
     Some(body.split_once(&format!("\"{name}\":\""))?.1.split_once('"')?.0.to_owned())
 }
 
 /// Returns the length that the head of an answer announces.
-pub(crate) fn body_length(head: &str) -> usize {
+pub fn body_length(head: &str) -> usize {
     head.rsplit_once("Content-Length: ").and_then(|(_, rest)| rest.lines().next()).unwrap().parse().unwrap()
 }
