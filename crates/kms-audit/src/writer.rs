@@ -25,9 +25,10 @@ use engine::Engine;
 use shared::Shared;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
 /// Most records that wait for the disk. Further requests are refused, because the disk is too slow for them.
@@ -78,9 +79,12 @@ impl Pending {
 pub struct AuditLog {
     log: LogName,
     ports: WriterPorts,
-    queue: Option<SyncSender<Pending>>,
-    thread: Option<JoinHandle<()>>,
-    closed_days: Option<ClosedDays>,
+    /// `None` ends the log.
+    queue: SyncSender<Option<Pending>>,
+    writer: Thread,
+    /// What [`Self::close`] ends.
+    running: Mutex<(Option<JoinHandle<()>>, Option<ClosedDays>)>,
+    is_closed: AtomicBool,
     shared: Arc<Shared>,
     unrecordable: Unrecordable,
     deadline: Duration,
@@ -114,9 +118,10 @@ impl AuditLog {
         let mut opened = Self {
             log: log.clone(),
             ports,
-            queue: Some(queue),
-            thread: Some(thread),
-            closed_days: None,
+            queue,
+            writer: thread.thread().clone(),
+            running: Mutex::new((Some(thread), None)),
+            is_closed: AtomicBool::new(false),
             shared,
             unrecordable: options.unrecordable,
             deadline: options.deadline,
@@ -124,7 +129,8 @@ impl AuditLog {
         if options.compress_closed_days {
             let volume = Arc::clone(&opened.ports.volume);
             let closed_days = ClosedDays::start(volume, log, Arc::clone(&opened.shared.closing));
-            opened.closed_days = Some(closed_days.map_err(OpenError::io("start the thread that compresses the log"))?);
+            let closed_days = closed_days.map_err(OpenError::io("start the thread that compresses the log"))?;
+            opened.running.get_mut().unwrap_or_else(PoisonError::into_inner).1 = Some(closed_days);
         }
         Ok(opened)
     }
@@ -141,7 +147,7 @@ impl AuditLog {
     /// # Errors
     /// [`AuditError`] with the reason. With fail-open only a closed log is an error.
     pub fn check(&self, priority: Priority) -> Result<(), AuditError> {
-        if self.queue.is_none() {
+        if self.is_closed.load(Ordering::Relaxed) {
             return Err(AuditError::Closed);
         }
         match self.unrecordable {
@@ -153,29 +159,23 @@ impl AuditLog {
     /// Passes a record to the writer and returns immediately. `answer` gets the outcome, on this thread if the record
     /// is refused immediately.
     pub fn submit(&self, record: Record, priority: Priority, answer: RecordedCallback) {
-        let Some(queue) = &self.queue else { return answer(Err(AuditError::Closed)) };
         if let Err(error) = self.check(priority) {
             return answer(Err(error));
         }
         let time = record.time();
         let waiting = self.shared.count_waiting();
         let pending = Pending { record, priority, answer, shared: Arc::clone(&self.shared) };
-        match queue.try_send(pending) {
-            Ok(()) => {
-                if self.shared.gathering.is_completed_by(waiting)
-                    && let Some(writer) = &self.thread
-                {
-                    writer.thread().unpark();
-                }
-            }
-            Err(TrySendError::Full(pending)) => match self.unrecordable {
+        match self.queue.try_send(Some(pending)) {
+            Ok(()) if self.shared.gathering.is_completed_by(waiting) => self.writer.unpark(),
+            Err(TrySendError::Full(Some(pending))) => match self.unrecordable {
                 Unrecordable::Refuse => pending.answer(Err(AuditError::Busy)),
                 Unrecordable::DangerGoOn => {
                     self.shared.count_unrecorded(time);
                     pending.answer(Ok(Receipt::Unrecorded));
                 }
             },
-            Err(TrySendError::Disconnected(pending)) => pending.answer(Err(AuditError::Closed)),
+            Err(TrySendError::Disconnected(Some(pending))) => pending.answer(Err(AuditError::Closed)),
+            Ok(()) | Err(TrySendError::Full(None) | TrySendError::Disconnected(None)) => {}
         }
     }
 
@@ -227,16 +227,19 @@ impl AuditLog {
     }
 
     /// Writes the waiting records, stores that the log ended normally, and ends the thread.
-    pub fn close(&mut self) {
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Relaxed);
+        let (writer, closed_days) = std::mem::take(&mut *self.running.lock().unwrap_or_else(PoisonError::into_inner));
         // This comes before the writer releases the lock of the log, because the next process compresses closed days
         // too.
-        if let Some(mut closed_days) = self.closed_days.take() {
+        if let Some(mut closed_days) = closed_days {
             closed_days.stop();
         }
-        self.queue = None;
-        if let Some(thread) = self.thread.take() {
-            // A callback can be the last owner. It runs on the writer's thread, which cannot wait for itself.
-            if thread.thread().id() != thread::current().id() && thread.join().is_err() {
+        // A callback can be the last owner. It runs on the writer's thread, which ends when the queue is dropped.
+        if let Some(writer) = writer.filter(|_| self.writer.id() != thread::current().id()) {
+            // The queue is disconnected only after a panic, which the join reports.
+            drop(self.queue.send(None));
+            if writer.join().is_err() {
                 tracing::error!("the thread of the audit log panicked");
             }
         }
@@ -249,7 +252,7 @@ impl Drop for AuditLog {
     }
 }
 
-fn run(waiting: &Receiver<Pending>, mut engine: Engine, shared: &Shared, interval: Duration) {
+fn run(waiting: &Receiver<Option<Pending>>, mut engine: Engine, shared: &Shared, interval: Duration) {
     let mut next_tick = Instant::now() + interval;
     loop {
         let is_settled = engine.is_settled();
@@ -260,12 +263,16 @@ fn run(waiting: &Receiver<Pending>, mut engine: Engine, shared: &Shared, interva
         }
         shared.set_busy(true);
         match first {
-            Ok(first) => {
-                engine.write(gather(first, waiting));
+            Ok(Some(first)) => {
+                let (group, is_last) = gather(first, waiting);
+                engine.write(group);
+                if is_last {
+                    return engine.stop();
+                }
                 shared.gathering.wait(|| shared.waiting());
             }
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return engine.stop(),
+            Ok(None) | Err(RecvTimeoutError::Disconnected) => return engine.stop(),
         }
         if Instant::now() >= next_tick {
             engine.tick();
@@ -275,14 +282,15 @@ fn run(waiting: &Receiver<Pending>, mut engine: Engine, shared: &Shared, interva
     }
 }
 
-/// Takes the waiting records, up to the limits of a group.
-fn gather(first: Pending, waiting: &Receiver<Pending>) -> Vec<Pending> {
+/// Takes the waiting records, up to the limits of a group. Also returns whether the log ends after them.
+fn gather(first: Pending, waiting: &Receiver<Option<Pending>>) -> (Vec<Pending>, bool) {
     let mut bytes = first.record.body().len();
     let mut group = vec![first];
     while bytes < GROUP_BYTES_MAX && group.len() < QUEUE_RECORDS_MAX {
         let Ok(next) = waiting.try_recv() else { break };
+        let Some(next) = next else { return (group, true) };
         bytes += next.record.body().len();
         group.push(next);
     }
-    group
+    (group, false)
 }

@@ -203,6 +203,7 @@ async fn serve(
         parts.counted.finish().await;
     }
     handles.control.shutdown().await;
+    Arc::clone(&handles.audit).close().await;
     if let Some(traces) = handles.traces.clone() {
         spawn_blocking(move || traces.stop()).await?;
     }

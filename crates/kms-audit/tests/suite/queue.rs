@@ -89,7 +89,7 @@ fn requests_are_refused_before_any_work_while_the_disk_hangs() {
 #[test]
 fn a_closed_log_refuses_records() {
     let node = Node::new();
-    let mut log = node.open();
+    let log = node.open();
     log.close();
     assert_eq!(log.check(Priority::Operator), Err(AuditError::Closed));
     assert_eq!(log.append(decrypt(1, DAY_ONE), Priority::Operator), Err(AuditError::Closed));

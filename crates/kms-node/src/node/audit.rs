@@ -111,6 +111,15 @@ impl RegionAudit {
         })
     }
 
+    /// Ends the log with the record of a clean stop. Dropping it would not do: a thread that outlives the node may hold it
+    /// until the process ends.
+    pub(crate) async fn close(self: Arc<Self>) {
+        let closing = tokio::time::timeout(DEADLINE, tokio::task::spawn_blocking(move || self.log.close()));
+        if !matches!(closing.await, Ok(Ok(()))) {
+            tracing::warn!("the audit log could not be closed in time");
+        }
+    }
+
     /// Records an event that this Region reports of itself, such as a fault. Nothing else can repeat such a record, so
     /// its ID is drawn.
     ///
