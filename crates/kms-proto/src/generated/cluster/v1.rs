@@ -193,6 +193,9 @@ pub struct StatusResponse {
     /// Key sets held here with a rotation in progress.
     #[prost(uint64, tag = "23")]
     pub keys_staged: u64,
+    /// For each Region that this one does not reach, the number of keys whose primary Region it is. No number is zero.
+    #[prost(btree_map = "string, uint64", tag = "300")]
+    pub keys_by_unreachable_primary: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
     /// How long this Region accepts principals of the directory without confirmation by a majority. Absent on a witness.
     #[prost(uint64, optional, tag = "32")]
     pub identity_lease_ms: ::core::option::Option<u64>,
