@@ -127,8 +127,8 @@ pub fn next_step(region: &RegionName, set: Option<&KeySet>, record: Option<&KeyR
         return Some(step);
     }
     if record.lifecycle == Lifecycle::Creating {
-        // The current material has no box yet that opens.
-        return None;
+        // The current material has no box yet that opens. This Region may still have the last copy of another version.
+        return reseal_step(region, set, record);
     }
     if holder.status != HolderStatus::Ready {
         return Some(Step::ReportReady);

@@ -11,6 +11,7 @@ mod client;
 mod converge;
 mod departure;
 mod event;
+mod failover;
 mod faults;
 mod ledger;
 mod line;

@@ -6,7 +6,7 @@ use kms_core::control::{
     ControlBody, FormatLevel, HolderStatus, KeptProperties, RecoveryBody, Refusal, RegionRole, RegisterRegion,
     ResealMaterial,
 };
-use kms_core::reconcile::{Step, next_step};
+use kms_core::reconcile::{Step, next_step, withdrawn_report};
 use std::collections::{BTreeMap, BTreeSet};
 
 fn log() -> Log {
@@ -127,6 +127,22 @@ fn unopened_boxes_are_sealed_again_only_for_the_key_in_force() {
     assert!(log.state.key_set(&key()).unwrap().holders[&b()].unopened.is_empty());
     log.refuses(&a(), reseal(registered_at), Refusal::BoxesMismatch);
     assert_eq!(log.state.check_invariants(), Ok(()));
+}
+
+#[test]
+fn a_region_withdraws_the_report_of_a_box_that_opens() {
+    let mut log = log();
+    let added_at = log.state.key_set(&key()).unwrap().holders[&b()].added_at;
+    let materials = BTreeSet::from([material(1)]);
+    log.does(&b(), ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials }));
+    let withdrawal = |log: &Log, opens: bool| {
+        withdrawn_report(log.state.region(&b()).unwrap(), log.state.key_set(&key()).unwrap(), |_, _| opens)
+    };
+    assert_eq!(withdrawal(&log, false), None);
+    let command = withdrawal(&log, true).unwrap();
+    log.does(&b(), command);
+    assert!(log.state.key_set(&key()).unwrap().holders[&b()].unopened.is_empty());
+    assert_eq!(withdrawal(&log, true), None);
 }
 
 #[test]

@@ -35,6 +35,9 @@ impl Run {
             match request {
                 Request::Import { .. } => self.count("material imported"),
                 Request::DeleteImport => self.count("import deleted"),
+                Request::TakeOver => self.count("keys moved away"),
+                Request::TakeBack => self.count("keys moved back"),
+                Request::ChangeOperators => self.count("operators changed"),
                 _ => {}
             }
         }
@@ -49,7 +52,8 @@ impl Run {
             0..=8 => Request::Replicate(u8::try_from(self.random.below(4)).unwrap()),
             9..=12 => Request::Rotate,
             13..=14 => Request::ActivateWithoutOthers,
-            15..=17 => Request::Promote,
+            15..=16 => Request::Promote,
+            17 => self.random.pick(&[Request::TakeOver, Request::TakeBack, Request::ChangeOperators]).unwrap(),
             18..=19 => Request::Delete,
             20..=22 => Request::CancelDeletion,
             23..=24 => Request::Disable,

@@ -110,6 +110,18 @@ impl World {
         self.ledger().withdrawals = withdrawals;
     }
 
+    /// Suspends the removals of imported material that an older copy has yet to learn of, and that the control log has lost
+    /// together with its majority.
+    pub(super) fn suspend_unknown_removals(&mut self, at: usize) {
+        let (mut withdrawals, disk) = (self.ledger.withdrawals.clone(), &self.sites[at].disk);
+        for ((_, key_id), all) in withdrawals.iter_mut().filter(|((site, _), _)| *site == at && disk.is_copy) {
+            for withdrawn in all.iter_mut().filter(|it| matches!(it.what, Withdrawal::Import(_))) {
+                withdrawn.is_suspended |= self.is_undone(at, key_id, &withdrawn.what, Some(disk));
+            }
+        }
+        self.ledger().withdrawals = withdrawals;
+    }
+
     /// Makes the suspended withdrawals of a site binding again, after a restore from its backup folder.
     pub(super) fn resume_withdrawals(&mut self, at: usize) {
         let here = self.ledger().withdrawals.iter_mut().filter(|((site, _), _)| *site == at);

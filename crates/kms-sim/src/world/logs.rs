@@ -131,6 +131,7 @@ impl World {
             _ => {}
         }
         self.check_command(&before, sent)?;
+        self.check_departures(&before, body)?;
         if let ControlBody::Membership(change) = body {
             self.start_and_end_nodes(&before, change);
         }

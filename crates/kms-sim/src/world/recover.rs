@@ -77,6 +77,7 @@ impl World {
                 // A copy may have entries that the new group lacks.
                 world.sites[at].copy = None;
                 world.suspend_unknown_withdrawals(at, None);
+                world.suspend_unknown_removals(at);
             }
         });
         // The leader fills the others before it serves.

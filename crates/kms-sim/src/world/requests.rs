@@ -41,6 +41,12 @@ pub enum Request {
     ActivateWithoutOthers,
     /// Makes the Region the primary one.
     Promote,
+    /// Makes it the primary one of all keys with the same primary Region.
+    TakeOver,
+    /// Returns the keys that have left it.
+    TakeBack,
+    /// Creates or revokes an operator.
+    ChangeOperators,
     /// `ScheduleKeyDeletion`.
     Delete,
     /// `CancelKeyDeletion`.
@@ -77,6 +83,8 @@ impl World {
         match (request, key_id, record) {
             (Request::Create(kind), ..) => self.create(at, kind),
             (Request::Join, ..) => self.join(at),
+            (Request::TakeBack, ..) => self.take_back(at),
+            (Request::ChangeOperators, ..) => self.change_operators(at),
             (Request::Leave, ..) => {
                 let (mut command, proposals) = (self.departing(at, Departure::Region, false), self.in_flight.len());
                 self.advance(&mut command) && self.advance(&mut command) && self.in_flight.len() > proposals
@@ -101,6 +109,7 @@ impl World {
             (Request::ImportNew, _) => return self.import_new(at, record),
             (Request::Import { expires }, _) => return self.import_known(at, record, expires),
             (Request::DeleteImport, _) => return self.delete_import(at, record),
+            (Request::TakeOver, _) => return self.take_over(at, &key_id),
             (Request::Promote, _) => return self.promote(at, &key_id),
             (Request::Rotate, _) if !key_id.is_multi_region() => return self.rotate_single_region_key(at, record),
             (Request::Replicate(to), Some(set)) if enabled => self.new_replica(at, &set, record, to),
@@ -162,8 +171,7 @@ impl World {
     fn promote(&mut self, at: usize, key_id: &KeyId) -> bool {
         let site = &self.sites[at];
         let Some(set) = site.view.state.key_set(key_id).filter(|_| self.is_certain(at)) else { return false };
-        let record = site.disk.regional.key(key_id);
-        let usable = record.is_some_and(|r| !r.state().is_pending_deletion() && r.state() != KeyState::Creating);
+        let usable = self.can_be_primary(at, key_id);
         let (from, to, expected_epoch) = (set.primary.clone(), site.region.clone(), set.epoch);
         let body = UpdatePrimary { key_id: *key_id, from, to, expected_epoch };
         usable && body.from != body.to && self.propose(at, ControlBody::UpdatePrimary(body))
