@@ -107,6 +107,16 @@ impl KeyEntry {
         }
     }
 
+    /// Returns the position of a material among the key's versions, from 1. For a multi-Region key it comes from the key
+    /// set, because a Region may install the versions in any order.
+    pub(crate) fn version_of(&self, id: &KeyMaterialId) -> Option<u32> {
+        let index = match &self.set {
+            Some(set) => set.materials.iter().rposition(|m| m.material_id == *id),
+            None => self.record.materials.iter().rposition(|m| m.material_id == *id),
+        };
+        u32::try_from(index?).ok()?.checked_add(1)
+    }
+
     /// Returns the key state that callers see.
     #[must_use]
     pub const fn state(&self) -> KeyState {

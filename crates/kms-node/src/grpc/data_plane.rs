@@ -91,8 +91,11 @@ impl DataPlane {
         };
         let answer = self.handles.service.encrypt(Authenticated { caller, request }).await;
         let answer = answer.map_err(|e| status::from_kms(&e))?;
-        let key_id = answer.key_id.to_string();
-        Ok(pb::EncryptResponse { key_id, ciphertext_blob: answer.ciphertext_blob })
+        Ok(pb::EncryptResponse {
+            key_id: answer.key_id.to_string(),
+            ciphertext_blob: answer.ciphertext_blob,
+            key_material_version: answer.key_material_version.unwrap_or_default(),
+        })
     }
 
     async fn decrypt_as(&self, caller: Caller, request: pb::DecryptRequest) -> Result<pb::DecryptResponse, Status> {

@@ -29,6 +29,8 @@ pub struct EncryptResponse {
     pub ciphertext_blob: Vec<u8>,
     pub key_id: Arc<str>,
     pub encryption_algorithm: EncryptionAlgorithm,
+    /// For a symmetric key, the position of the material among its versions, from 1. Only gRPC returns it.
+    pub key_material_version: Option<u32>,
 }
 
 /// Secret bytes. Wiped when dropped, and not shown by `Debug`.
@@ -82,7 +84,12 @@ impl Service {
         let (ciphertext_blob, material) = self.seal_with(&entry, algorithm, context, &request.plaintext.0)?;
         self.note_use(&entry, &caller, OPERATION);
         caller.details.used(Member::KEY_MATERIAL_ID, material);
-        Ok(EncryptResponse { ciphertext_blob, key_id: entry.arn_text(), encryption_algorithm: algorithm })
+        Ok(EncryptResponse {
+            ciphertext_blob,
+            key_id: entry.arn_text(),
+            encryption_algorithm: algorithm,
+            key_material_version: material.and_then(|id| entry.version_of(&id)),
+        })
     }
 
     /// Encrypts with a checked algorithm. For a symmetric key, also returns the ID of the material.

@@ -17,6 +17,10 @@ pub struct EncryptResponse {
     pub key_id: ::prost::alloc::string::String,
     #[prost(bytes = "vec", tag = "2")]
     pub ciphertext_blob: ::prost::alloc::vec::Vec<u8>,
+    /// Position of the key material among the key's versions: 1 for the first, and higher after each rotation. A Region
+    /// that is cut off may answer a lower number than the others. Meridian 0.1 answers 0.
+    #[prost(uint32, tag = "3")]
+    pub key_material_version: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DecryptRequest {

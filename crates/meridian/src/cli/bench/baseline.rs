@@ -118,7 +118,7 @@ impl Work {
         let Self::Floor(floor) = self else { return Ok(pb::EncryptResponse::default()) };
         let blob = floor.encrypt(&request.key_id, &request.encryption_context, &request.plaintext);
         let ciphertext_blob = blob.ok_or_else(|| tonic::Status::internal("the floor could not encrypt"))?;
-        Ok(pb::EncryptResponse { key_id: request.key_id, ciphertext_blob })
+        Ok(pb::EncryptResponse { key_id: request.key_id, ciphertext_blob, key_material_version: 1 })
     }
 }
 
