@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 22] = [
+const OURS: [(&str, &[&str]); 23] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -60,6 +60,7 @@ const OURS: [(&str, &[&str]); 22] = [
             "kms-crypto",
             "kms-files",
             "kms-http",
+            "kms-kubernetes",
             "kms-node",
             "kms-policy",
             "kms-proto",
@@ -69,6 +70,7 @@ const OURS: [(&str, &[&str]); 22] = [
             "kms-types",
         ],
     ),
+    ("kms-kubernetes", &["kms-files", "kms-http", "kms-proto", "kms-tls", "kms-types"]),
     ("kms-sim", &["kms-core", "kms-proto", "kms-types"]),
     ("kms-enclave-sim", &[]),
     (
@@ -99,10 +101,22 @@ const OWNERS: [(&str, &[&str]); 20] = [
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
     ("hyper", &["kms-http", "kms-node", "meridian", "meridian-tests"]),
     ("clap", &["meridian"]),
-    ("prometheus", &["kms-node"]),
+    ("prometheus", &["kms-kubernetes", "kms-node"]),
     ("opentelemetry", &["kms-node"]),
     ("toml", &["kms-client", "kms-files", "kms-node", "meridian"]),
-    ("tonic", &["kms-client", "kms-control", "kms-proto", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    (
+        "tonic",
+        &[
+            "kms-client",
+            "kms-control",
+            "kms-kubernetes",
+            "kms-proto",
+            "kms-tls",
+            "kms-node",
+            "meridian",
+            "meridian-tests",
+        ],
+    ),
     // JSON occurs in AWS's protocol, policy documents, audit records, keys of identity providers and the output of
     // commands.
     (

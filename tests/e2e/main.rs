@@ -34,6 +34,7 @@ mod installed;
 mod installed_service;
 mod ipv6;
 mod issuer_keys;
+mod kubernetes_plugin;
 mod lease;
 mod long_absence;
 mod lost_disk;

@@ -18,6 +18,7 @@ pub mod collector;
 pub mod http1;
 pub mod installed;
 pub mod keys;
+pub mod kubernetes_plugin;
 pub mod linearise;
 pub mod mutual_tls;
 pub mod offline;

@@ -15,6 +15,11 @@ pub mod cluster {
     pub mod v1;
 }
 
+/// The service that Kubernetes' API server calls on a KMS plugin.
+pub mod kubernetes {
+    pub mod v2;
+}
+
 /// The protocol between Regions.
 pub mod peer {
     pub mod v1;

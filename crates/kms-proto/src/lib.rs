@@ -11,7 +11,7 @@ mod generated;
 pub mod regional_codec;
 pub mod rpc;
 
-pub use generated::{FILE_DESCRIPTOR_SET, cluster, kms, peer, state};
+pub use generated::{FILE_DESCRIPTOR_SET, cluster, kms, kubernetes, peer, state};
 
 /// Bytes or a message that do not have the expected format. Contains the names of format and field, never the value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

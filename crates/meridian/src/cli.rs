@@ -16,6 +16,7 @@ mod health;
 mod identity;
 mod init;
 mod keys;
+mod kubernetes_plugin;
 mod node;
 mod node_directory;
 mod operator;
@@ -82,6 +83,7 @@ enum Command {
     Completions(completions::CompletionsArgs),
     Node(node::NodeArgs),
     Health(health::HealthArgs),
+    KubernetesPlugin(kubernetes_plugin::PluginArgs),
 }
 
 /// Runs the command line of this process.
@@ -132,6 +134,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Completions(args) => completions::run(&args),
         Command::Node(args) => node::run(args),
         Command::Health(args) => health::run(&args),
+        Command::KubernetesPlugin(args) => kubernetes_plugin::run(args),
     }
 }
 

@@ -22,13 +22,13 @@ API_PORT, OPERATIONS_PORT = 8710, 8730
 class Installed:
     """The files of a cluster, and the nodes that were started."""
 
-    def __init__(self, binary: str, hosts: dict[str, str]) -> None:
+    def __init__(self, binary: str, hosts: dict[str, str], cluster_id: str = "clients") -> None:
         self.binary, self.hosts = binary, hosts
         self.work = tempfile.TemporaryDirectory(prefix="meridian-clients-", ignore_cleanup_errors=True)
         self.directory = Path(self.work.name) / "cluster"
         self.authority = self.directory / "ca" / "ca.pem"
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
-        command = [binary, "init", "--out", str(self.directory), "--cluster-id", "clients", "--account", ACCOUNT]
+        command = [binary, "init", "--out", str(self.directory), "--cluster-id", cluster_id, "--account", ACCOUNT]
         command += [word for region, host in hosts.items() for word in ("--region", f"{region}={host}")]
         subprocess.run(command, check=True, capture_output=True, timeout=COMMAND_SECONDS)
         for region, host in hosts.items():

@@ -34,6 +34,8 @@ const FILES: &[&str] = &[
     "state/v1/backup_folder",
 ];
 const PACKAGES: [&str; 4] = ["cluster", "kms", "peer", "state"];
+/// Compiled apart from the others, so that a node's reflection service does not list the plugin's service.
+const KUBERNETES: &str = "kubernetes/v2.proto";
 const CRATE: &str = env!("CARGO_MANIFEST_DIR");
 
 #[test]
@@ -55,18 +57,22 @@ fn generate() -> Vec<(String, Vec<u8>)> {
     let descriptors =
         protox::compile(FILES.iter().map(|name| root.join(format!("meridian/{name}.proto"))), [&root]).unwrap();
     let mut files = vec![("descriptors.bin".to_owned(), descriptors.encode_to_vec())];
-    let requests = descriptors.file.into_iter().map(|file| (Module::from_protobuf_package_name(file.package()), file));
+    let kubernetes = protox::compile([root.join(KUBERNETES)], [&root]).unwrap();
+    let sources = descriptors.file.into_iter().chain(kubernetes.file);
+    let requests = sources.map(|file| (Module::from_protobuf_package_name(file.package()), file));
     let modules = Config::new()
         .btree_map(["."])
         .bytes([".meridian.peer"])
         .service_generator(Box::new(services::Services))
         .generate(requests.collect())
         .unwrap();
-    for package in PACKAGES {
-        let code = &modules[&Module::from_parts(["meridian", package, "v1"])];
+    let own = PACKAGES.map(|it| (format!("meridian.{it}.v1"), format!("meridian/{it}"), format!("{it}/v1.rs")));
+    let plugin = ("v2".to_owned(), "kubernetes".to_owned(), "kubernetes/v2.rs".to_owned());
+    for (package, source, file) in own.into_iter().chain([plugin]) {
+        let code = &modules[&Module::from_protobuf_package_name(&package)];
         let command = "cargo test -p kms-proto --test generated_code";
-        let head = format!("//! Generated from `proto/meridian/{package}` by `{command}`. Do not edit.");
-        files.push((format!("{package}/v1.rs"), formatted(&format!("{head}\n\n{code}"))));
+        let head = format!("//! Generated from `proto/{source}` by `{command}`. Do not edit.");
+        files.push((file, formatted(&format!("{head}\n\n{code}"))));
     }
     files
 }

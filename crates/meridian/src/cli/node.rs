@@ -90,8 +90,8 @@ fn refuse(written: &Written, error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Logs the error with which the node ends. Returns an error that only carries its exit code.
-fn logged(log: &Log, error: &anyhow::Error) -> anyhow::Error {
+/// Logs the error with which the process ends. Returns an error that only carries its exit code.
+pub(super) fn logged(log: &Log, error: &anyhow::Error) -> anyhow::Error {
     log.fatal(with_causes(error.as_ref()));
     Reported(exit_of(error)).into()
 }
