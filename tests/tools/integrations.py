@@ -1,0 +1,48 @@
+"""Runs `docs/integrations.md` with Vault, cosign and sops, on a cluster from `meridian init`."""
+
+import json
+import os
+import re
+import signal
+from pathlib import Path
+
+from harness.checks import equal, holds
+from harness.installed import Installed
+from harness.regions import EU, US
+from packages.tools import ROOT, call
+
+from .shell import Page, production
+
+PAGE = Page(ROOT / "docs/integrations.md")
+TOOLS = ("Vault", "cosign", "sops")
+
+
+def run(binary: Path, _prefix: Path) -> None:
+    with production(binary) as cluster:
+        PAGE.follow("Create the keys")
+        os.environ["AWS_CONFIG_FILE"] = str(cluster.directory / "aws.config")
+        used = {tool: operations_of(tool, cluster, US) for tool in TOOLS}
+        holds("attack-at-dawn" not in Path("secrets.yaml").read_text(), "sops has encrypted the file")
+        cluster.stop(US, signal.SIGKILL)
+        for tool in TOOLS:
+            in_replica = operations_of(f"{tool} through a replica", cluster, EU)
+            holds(in_replica, f"{tool} has called {EU}")
+            equal(used[tool] | in_replica, named_actions(tool), f"the actions that {tool} needs")
+    PAGE.check_complete()
+
+
+def operations_of(section: str, cluster: Installed, region: str) -> set[str]:
+    """Runs a section, and returns the KMS operations that it adds to a Region's audit log."""
+
+    def records() -> list[dict]:
+        search = ["audit", "search", "--data-dir", cluster.directory / region / "data", "--output", "json"]
+        return json.loads(call(cluster.binary, *search, "--principal", "arn:aws:iam::111122223333:user/administrator"))
+
+    before = len(records())
+    PAGE.follow(section)
+    return {record["eventName"] for record in records()[before:]}
+
+
+def named_actions(section: str) -> set[str]:
+    text = PAGE.path.read_text().split(f"\n## {section}\n")[1].split("\n## ")[0]
+    return set(re.findall(r"`kms:(\w+)`", text))
