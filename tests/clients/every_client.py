@@ -33,6 +33,7 @@ SCRIPTS = {
     # Runs its own cluster, with its own principals.
     "access_examples": ["MERIDIAN"],
     "assumed_role": ["MERIDIAN"],
+    "iam": ["MERIDIAN"],
     "web_identity": ["MERIDIAN"],
     "key_spec_matrix": ["MERIDIAN"],
     # Runs a cluster that trusts the root of simulated enclaves.

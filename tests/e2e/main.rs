@@ -28,6 +28,7 @@ mod every_pair;
 mod explain_access;
 mod fail_open;
 mod forwarding;
+mod iam;
 mod identity;
 mod identity_audit;
 mod installed;

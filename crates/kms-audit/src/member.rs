@@ -164,6 +164,15 @@ impl Member {
     pub const NAMESPACE: Self = Self("namespace");
 }
 
+/// Members of requests to IAM that STS and Meridian's own operations do not have.
+#[expect(missing_docs, reason = "the names are the API model's own")]
+impl Member {
+    pub const NEW_PATH: Self = Self("newPath");
+    pub const NEW_USER_NAME: Self = Self("newUserName");
+    pub const SET_AS_DEFAULT: Self = Self("setAsDefault");
+    pub const VERSION_ID: Self = Self("versionId");
+}
+
 /// Members of STS, and of Meridian's own operations: identities, promotion, membership, recovery.
 #[expect(missing_docs, reason = "the names are those of the STS and IAM models, or describe the value")]
 impl Member {

@@ -10,6 +10,8 @@ pub enum EventSource {
     Kms,
     /// The STS API.
     Sts,
+    /// The IAM API.
+    Iam,
     /// The CloudTrail API.
     CloudTrail,
     /// The CloudWatch API.
@@ -25,6 +27,7 @@ impl EventSource {
         match self {
             Self::Kms => "kms.amazonaws.com",
             Self::Sts => "sts.amazonaws.com",
+            Self::Iam => "iam.amazonaws.com",
             Self::CloudTrail => "cloudtrail.amazonaws.com",
             Self::CloudWatch => "monitoring.amazonaws.com",
             Self::Meridian => "meridian",
@@ -34,7 +37,7 @@ impl EventSource {
     /// Returns the caller of an event without a request (`invokedBy`, `sourceIPAddress`, `userAgent`).
     pub(crate) const fn internal(self) -> &'static str {
         match self {
-            Self::Kms | Self::Sts | Self::CloudTrail | Self::CloudWatch => "AWS Internal",
+            Self::Kms | Self::Sts | Self::Iam | Self::CloudTrail | Self::CloudWatch => "AWS Internal",
             Self::Meridian => "Meridian Internal",
         }
     }

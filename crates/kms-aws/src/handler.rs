@@ -11,6 +11,7 @@ pub use protocol::{ApiOperation, Protocol, RequestKind};
 
 use crate::cloudtrail::{CloudTrailOperation, EventHistory};
 use crate::cloudwatch::{CloudWatchFault, CloudWatchOperation, CloudWatchProtocol, KeyFigures, Region};
+use crate::iam::{IamFault, IamOperation};
 use crate::sigv4::{SignatureFault, Verifier};
 use crate::sts::{Form, StsFault, StsOperation, WebIdentityRequest};
 use crate::{Fault, Principals, WireError, operations};
@@ -105,7 +106,7 @@ impl Api {
             return BodyUse::Needed;
         }
         match service {
-            AwsService::Kms | AwsService::CloudTrail | AwsService::CloudWatch => BodyUse::Unneeded,
+            AwsService::Kms | AwsService::CloudTrail | AwsService::CloudWatch | AwsService::Iam => BodyUse::Unneeded,
             AwsService::Sts => BodyUse::Small,
         }
     }
@@ -159,6 +160,10 @@ impl Api {
             AwsService::Sts => {
                 let answered = Box::pin(self.answer_query(&parts, &body, &mut request)).await;
                 answered.map_err(|fault| Failure::of_query(&fault, request_id))
+            }
+            AwsService::Iam => {
+                let answered = Box::pin(self.answer_iam(&parts, &body, &mut request)).await;
+                answered.map_err(|fault| Failure::of_iam(&fault, request_id))
             }
         };
         if !request.record.is_authenticated() {
@@ -300,6 +305,19 @@ impl Api {
         request.record.parameters = shown.parameters;
         request.record.response = shown.response;
         answered
+    }
+
+    async fn answer_iam(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, IamFault> {
+        let form = Form::read(parts, body);
+        let named = form.as_ref().ok().and_then(|form| form.only("Action").ok().flatten());
+        claims::note_action(&mut request.record, AwsService::Iam, named.unwrap_or_default());
+        let caller = self.admit(AwsService::Iam, parts, body, request).map_err(StsFault::from)?;
+        let form = form?;
+        let operation = IamOperation::of(&form)?;
+        request.outcome.operation = Some(ApiOperation::Iam(operation));
+        let Gate { principals, clock, .. } = &self.gate;
+        let again = || self.gate.verifier(AwsService::Iam).verify(principals, parts, body, clock.now()).ok();
+        operation.run(&self.service, &caller, &again, &form, &mut request.record).await
     }
 
     /// Authenticates a request to an address of a service, and stores the caller in the record.

@@ -1,6 +1,6 @@
 //! The AWS protocols: SigV4, JSON 1.1 and the table of error codes.
 //!
-//! STS, CloudTrail's LookupEvents and CloudWatch's figures of keys are served beside KMS.
+//! STS, IAM, CloudTrail's LookupEvents and CloudWatch's figures of keys are served beside KMS.
 //!
 //! [`Api::handle`] turns an HTTP request into a call of [`kms_service::Service`] and its answer back into an HTTP
 //! response. Every request is authenticated before its body is parsed. Every failure is an AWS error. This crate opens
@@ -10,6 +10,7 @@ mod cloudtrail;
 mod cloudwatch;
 mod error;
 mod handler;
+mod iam;
 mod issuer_keys;
 mod json;
 mod next_token;
@@ -27,6 +28,7 @@ pub use error::{ErrorRow, Fault, MessageMember, WireError};
 pub use handler::{
     Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Content, Outcome, Protocol, RequestIds, RequestKind, refusal,
 };
+pub use iam::IamOperation;
 pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};

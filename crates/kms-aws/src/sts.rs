@@ -15,4 +15,5 @@ pub(crate) use error::StsFault;
 pub(crate) use form::{Form, is_query_request};
 pub(crate) use operation::Shown;
 pub use operation::StsOperation;
+pub(crate) use parameters::is_tag_character;
 pub(crate) use web_identity::WebIdentityRequest;

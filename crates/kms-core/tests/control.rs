@@ -20,6 +20,8 @@ mod format_level;
 mod imports;
 #[path = "control/journal.rs"]
 mod journal;
+#[path = "control/managed.rs"]
+mod managed;
 #[path = "control/membership.rs"]
 mod membership;
 #[path = "control/names.rs"]

@@ -81,10 +81,77 @@ pub enum Action {
     GetMetricData,
     GetMetricStatistics,
     ListMetrics,
+    // The actions of the IAM API come last: see `OF_IAM_API`.
+    AttachRolePolicy,
+    AttachUserPolicy,
+    CreateAccessKey,
+    CreatePolicy,
+    CreatePolicyVersion,
+    CreateRole,
+    CreateUser,
+    DeleteAccessKey,
+    DeleteLoginProfile,
+    DeletePolicy,
+    DeletePolicyVersion,
+    DeleteRole,
+    DeleteRolePermissionsBoundary,
+    DeleteRolePolicy,
+    DeleteUser,
+    DeleteUserPermissionsBoundary,
+    DeleteUserPolicy,
+    DetachRolePolicy,
+    DetachUserPolicy,
+    GetLoginProfile,
+    GetPolicy,
+    GetPolicyVersion,
+    GetRole,
+    GetRolePolicy,
+    GetUser,
+    GetUserPolicy,
+    ListAccessKeys,
+    ListAccountAliases,
+    ListAttachedRolePolicies,
+    ListAttachedUserPolicies,
+    ListEntitiesForPolicy,
+    ListGroups,
+    ListGroupsForUser,
+    ListInstanceProfiles,
+    ListInstanceProfilesForRole,
+    ListMfaDevices,
+    ListPolicies,
+    ListPolicyTags,
+    ListPolicyVersions,
+    ListRolePolicies,
+    ListRoleTags,
+    ListRoles,
+    ListSamlProviders,
+    ListSshPublicKeys,
+    ListServiceSpecificCredentials,
+    ListSigningCertificates,
+    ListUserPolicies,
+    ListUserTags,
+    ListUsers,
+    ListVirtualMfaDevices,
+    PutRolePermissionsBoundary,
+    PutRolePolicy,
+    PutUserPermissionsBoundary,
+    PutUserPolicy,
+    SetDefaultPolicyVersion,
+    TagPolicy,
+    TagRole,
+    TagUser,
+    UntagPolicy,
+    UntagRole,
+    UntagUser,
+    UpdateAccessKey,
+    UpdateAssumeRolePolicy,
+    UpdateRole,
+    UpdateRoleDescription,
+    UpdateUser,
 }
 
 /// Every action with its full name, in the order of the enum.
-const NAMES: [(Action, &str); 68] = {
+const NAMES: [(Action, &str); 134] = {
     use Action as A;
     [
         (A::CancelKeyDeletion, "kms:CancelKeyDeletion"),
@@ -155,6 +222,72 @@ const NAMES: [(Action, &str); 68] = {
         (A::GetMetricData, "cloudwatch:GetMetricData"),
         (A::GetMetricStatistics, "cloudwatch:GetMetricStatistics"),
         (A::ListMetrics, "cloudwatch:ListMetrics"),
+        (A::AttachRolePolicy, "iam:AttachRolePolicy"),
+        (A::AttachUserPolicy, "iam:AttachUserPolicy"),
+        (A::CreateAccessKey, "iam:CreateAccessKey"),
+        (A::CreatePolicy, "iam:CreatePolicy"),
+        (A::CreatePolicyVersion, "iam:CreatePolicyVersion"),
+        (A::CreateRole, "iam:CreateRole"),
+        (A::CreateUser, "iam:CreateUser"),
+        (A::DeleteAccessKey, "iam:DeleteAccessKey"),
+        (A::DeleteLoginProfile, "iam:DeleteLoginProfile"),
+        (A::DeletePolicy, "iam:DeletePolicy"),
+        (A::DeletePolicyVersion, "iam:DeletePolicyVersion"),
+        (A::DeleteRole, "iam:DeleteRole"),
+        (A::DeleteRolePermissionsBoundary, "iam:DeleteRolePermissionsBoundary"),
+        (A::DeleteRolePolicy, "iam:DeleteRolePolicy"),
+        (A::DeleteUser, "iam:DeleteUser"),
+        (A::DeleteUserPermissionsBoundary, "iam:DeleteUserPermissionsBoundary"),
+        (A::DeleteUserPolicy, "iam:DeleteUserPolicy"),
+        (A::DetachRolePolicy, "iam:DetachRolePolicy"),
+        (A::DetachUserPolicy, "iam:DetachUserPolicy"),
+        (A::GetLoginProfile, "iam:GetLoginProfile"),
+        (A::GetPolicy, "iam:GetPolicy"),
+        (A::GetPolicyVersion, "iam:GetPolicyVersion"),
+        (A::GetRole, "iam:GetRole"),
+        (A::GetRolePolicy, "iam:GetRolePolicy"),
+        (A::GetUser, "iam:GetUser"),
+        (A::GetUserPolicy, "iam:GetUserPolicy"),
+        (A::ListAccessKeys, "iam:ListAccessKeys"),
+        (A::ListAccountAliases, "iam:ListAccountAliases"),
+        (A::ListAttachedRolePolicies, "iam:ListAttachedRolePolicies"),
+        (A::ListAttachedUserPolicies, "iam:ListAttachedUserPolicies"),
+        (A::ListEntitiesForPolicy, "iam:ListEntitiesForPolicy"),
+        (A::ListGroups, "iam:ListGroups"),
+        (A::ListGroupsForUser, "iam:ListGroupsForUser"),
+        (A::ListInstanceProfiles, "iam:ListInstanceProfiles"),
+        (A::ListInstanceProfilesForRole, "iam:ListInstanceProfilesForRole"),
+        (A::ListMfaDevices, "iam:ListMFADevices"),
+        (A::ListPolicies, "iam:ListPolicies"),
+        (A::ListPolicyTags, "iam:ListPolicyTags"),
+        (A::ListPolicyVersions, "iam:ListPolicyVersions"),
+        (A::ListRolePolicies, "iam:ListRolePolicies"),
+        (A::ListRoleTags, "iam:ListRoleTags"),
+        (A::ListRoles, "iam:ListRoles"),
+        (A::ListSamlProviders, "iam:ListSAMLProviders"),
+        (A::ListSshPublicKeys, "iam:ListSSHPublicKeys"),
+        (A::ListServiceSpecificCredentials, "iam:ListServiceSpecificCredentials"),
+        (A::ListSigningCertificates, "iam:ListSigningCertificates"),
+        (A::ListUserPolicies, "iam:ListUserPolicies"),
+        (A::ListUserTags, "iam:ListUserTags"),
+        (A::ListUsers, "iam:ListUsers"),
+        (A::ListVirtualMfaDevices, "iam:ListVirtualMFADevices"),
+        (A::PutRolePermissionsBoundary, "iam:PutRolePermissionsBoundary"),
+        (A::PutRolePolicy, "iam:PutRolePolicy"),
+        (A::PutUserPermissionsBoundary, "iam:PutUserPermissionsBoundary"),
+        (A::PutUserPolicy, "iam:PutUserPolicy"),
+        (A::SetDefaultPolicyVersion, "iam:SetDefaultPolicyVersion"),
+        (A::TagPolicy, "iam:TagPolicy"),
+        (A::TagRole, "iam:TagRole"),
+        (A::TagUser, "iam:TagUser"),
+        (A::UntagPolicy, "iam:UntagPolicy"),
+        (A::UntagRole, "iam:UntagRole"),
+        (A::UntagUser, "iam:UntagUser"),
+        (A::UpdateAccessKey, "iam:UpdateAccessKey"),
+        (A::UpdateAssumeRolePolicy, "iam:UpdateAssumeRolePolicy"),
+        (A::UpdateRole, "iam:UpdateRole"),
+        (A::UpdateRoleDescription, "iam:UpdateRoleDescription"),
+        (A::UpdateUser, "iam:UpdateUser"),
     ]
 };
 
@@ -264,31 +397,35 @@ impl fmt::Display for Action {
     }
 }
 
+/// The actions of the IAM API.
+pub(crate) const OF_IAM_API: ActionSet = ActionSet::beginning_with(Action::AttachRolePolicy);
+
 /// All but the actions of the account, of custom key stores, and of other services.
-pub(crate) const ON_KEYS: ActionSet = ActionSet::of(&[
-    Action::AssumeRole,
-    Action::AssumeRoleWithWebIdentity,
-    Action::ConnectCustomKeyStore,
-    Action::CreateCustomKeyStore,
-    Action::CreateKey,
-    Action::CreateServiceLinkedRole,
-    Action::DeleteCustomKeyStore,
-    Action::DescribeCustomKeyStores,
-    Action::DisconnectCustomKeyStore,
-    Action::GenerateRandom,
-    Action::GetCallerIdentity,
-    Action::GetMetricData,
-    Action::GetMetricStatistics,
-    Action::ListAliases,
-    Action::ListKeys,
-    Action::ListMetrics,
-    Action::ListRetirableGrants,
-    Action::LookupEvents,
-    Action::SetSourceIdentity,
-    Action::TagSession,
-    Action::UpdateCustomKeyStore,
-])
-.complement();
+pub(crate) const ON_KEYS: ActionSet = OF_IAM_API
+    .with(&[
+        Action::AssumeRole,
+        Action::AssumeRoleWithWebIdentity,
+        Action::ConnectCustomKeyStore,
+        Action::CreateCustomKeyStore,
+        Action::CreateKey,
+        Action::CreateServiceLinkedRole,
+        Action::DeleteCustomKeyStore,
+        Action::DescribeCustomKeyStores,
+        Action::DisconnectCustomKeyStore,
+        Action::GenerateRandom,
+        Action::GetCallerIdentity,
+        Action::GetMetricData,
+        Action::GetMetricStatistics,
+        Action::ListAliases,
+        Action::ListKeys,
+        Action::ListMetrics,
+        Action::ListRetirableGrants,
+        Action::LookupEvents,
+        Action::SetSourceIdentity,
+        Action::TagSession,
+        Action::UpdateCustomKeyStore,
+    ])
+    .complement();
 
 pub(crate) const ON_ROLES: ActionSet = ActionSet::of(&[
     Action::AssumeRole,
@@ -325,34 +462,45 @@ const ACROSS_ACCOUNTS: ActionSet = ActionSet::of(&[
 
 /// A set of actions, one bit each.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ActionSet(u128);
+pub(crate) struct ActionSet([u64; 3]);
 
 impl ActionSet {
     /// Returns the set of these actions.
     pub(crate) const fn of(mut actions: &[Action]) -> Self {
-        let mut bits = 0;
+        let mut set = Self([0; 3]);
         while let [first, rest @ ..] = actions {
-            bits |= 1 << *first as u128;
+            set.insert(*first);
             actions = rest;
         }
-        Self(bits)
+        set
+    }
+
+    /// Returns the set of an action and all that follow it in the enum.
+    const fn beginning_with(first: Action) -> Self {
+        let (mut set, mut place) = (Self([0; 3]), first as usize);
+        while place < NAMES.len() {
+            set.insert(NAMES[place].0);
+            place += 1;
+        }
+        set
     }
 
     pub(crate) const fn contains(self, action: Action) -> bool {
-        self.0 & (1 << action as u128) != 0
+        self.0[action as usize / 64] & (1 << (action as usize % 64)) != 0
     }
 
     /// Returns whether the sets have an action in common.
     pub(crate) const fn meets(self, other: Self) -> bool {
-        self.0 & other.0 != 0
+        let ([a, b, c], [x, y, z]) = (self.0, other.0);
+        (a & x) | (b & y) | (c & z) != 0
     }
 
-    pub(crate) fn is_empty(self) -> bool {
-        !Action::all().any(|action| self.contains(action))
+    pub(crate) const fn is_empty(self) -> bool {
+        !self.meets(const { Self::beginning_with(NAMES[0].0) })
     }
 
-    pub(crate) fn insert(&mut self, action: Action) {
-        self.0 |= 1 << action as u128;
+    pub(crate) const fn insert(&mut self, action: Action) {
+        self.0[action as usize / 64] |= 1 << (action as usize % 64);
     }
 
     pub(crate) const fn with(self, actions: &[Action]) -> Self {
@@ -361,12 +509,14 @@ impl ActionSet {
 
     /// Returns the actions of both sets.
     pub(crate) const fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
+        let ([a, b, c], [x, y, z]) = (self.0, other.0);
+        Self([a | x, b | y, c | z])
     }
 
     /// Returns every action that is not in this set.
     pub(crate) const fn complement(self) -> Self {
-        Self(!self.0)
+        let [a, b, c] = self.0;
+        Self([!a, !b, !c])
     }
 }
 
@@ -385,7 +535,11 @@ mod tests {
         for (place, (action, name)) in NAMES.iter().enumerate() {
             assert_eq!((*action as usize, action.as_str(), Action::parse(name)), (place, *name, Some(*action)));
         }
-        assert!(NAMES.len() <= 128);
+        assert!(NAMES.len() <= 192);
+        for action in Action::all().filter(|action| *action != Action::CreateServiceLinkedRole) {
+            assert_eq!(OF_IAM_API.contains(action), action.as_str().starts_with("iam:"), "{action}");
+            assert!(!action.is_on_key() || action.is_of_kms(), "{action}");
+        }
         assert_eq!(Action::parse("KMS:decrypt"), Some(Action::Decrypt));
         assert_eq!((Action::kms("Decrypt"), Action::kms("AssumeRole")), (Some(Action::Decrypt), None));
     }

@@ -11,7 +11,7 @@ mod table;
 pub(crate) use claim::Claim;
 pub(crate) use table::NamedKey;
 
-use crate::action::{ActionSet, ON_ROLES};
+use crate::action::{ActionSet, OF_IAM_API, ON_ROLES};
 use crate::document::DocumentKind;
 use std::borrow::Cow;
 
@@ -28,7 +28,7 @@ pub(crate) enum ConditionKey {
     RequestTag(Box<str>),
     /// `aws:ResourceTag/…`, with the tag key in lower case.
     ResourceTag(Box<str>),
-    /// `iam:ResourceTag/…`, a tag of the role to assume, with the tag key in lower case.
+    /// `iam:ResourceTag/…`, a tag of the role to assume or of the resource of IAM, with the tag key in lower case.
     RoleTag(Box<str>),
     /// `kms:RecipientAttestation:…`, with the name of the measurement in lower case.
     RecipientAttestation(Box<str>),
@@ -145,7 +145,7 @@ impl ConditionKey {
             Self::PrincipalTag(_) | Self::Claim(_) | Self::Elsewhere(_) => table::EVERY_ACTION,
             Self::RequestTag(_) => table::WITH_TAGS,
             Self::ResourceTag(_) => table::WITH_RESOURCE_TAGS,
-            Self::RoleTag(_) => ON_ROLES,
+            Self::RoleTag(_) => ON_ROLES.union(OF_IAM_API),
             Self::RecipientAttestation(_) => table::WITH_RECIPIENT,
             Self::Unknown(_) => ActionSet::of(&[]),
         }

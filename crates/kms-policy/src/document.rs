@@ -137,6 +137,12 @@ impl PolicyDocument {
         keys.find(|key| key.is_new()).map(|key| key.name().into_owned())
     }
 
+    /// Returns whether an Allow has an action of the IAM API, whatever its resources and conditions.
+    #[must_use]
+    pub fn may_allow_iam(&self) -> bool {
+        self.statements.iter().any(Statement::allows_iam)
+    }
+
     /// Sets the epoch at which the document was written: its names mean the principals that had them then.
     #[must_use]
     pub fn with_names(self, names: NameEpoch) -> Self {

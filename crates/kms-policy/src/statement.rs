@@ -1,7 +1,7 @@
 //! One statement of a policy, compiled.
 
 use crate::PolicyError;
-use crate::action::{Action, ActionSet};
+use crate::action::{Action, ActionSet, OF_IAM_API};
 use crate::arn::ArnPattern;
 use crate::condition::Condition;
 use crate::condition_key::ConditionKey;
@@ -13,7 +13,7 @@ use crate::principal::{Named, Principals};
 use crate::request::RequestContext;
 use crate::warning::{Doubt, Reading};
 use kms_types::NameEpoch;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// What a statement does when it applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +134,11 @@ impl Statement {
         all.filter(|_| !self.actions.is_empty())
     }
 
+    /// Returns whether the statement is an Allow with an action of the IAM API.
+    pub(crate) fn allows_iam(&self) -> bool {
+        self.effect == Effect::Allow && self.actions.meets(OF_IAM_API)
+    }
+
     /// Returns the keys of all conditions and variables.
     fn keys(&self) -> impl Iterator<Item = &ConditionKey> {
         self.conditions.iter().flat_map(Condition::keys).chain(self.resources.patterns().flat_map(Pattern::keys))
@@ -252,8 +257,9 @@ fn parse_resources(value: &Json, syntax: Syntax, reading: &mut Reading) -> Resul
 
 /// Returns the actions that the patterns match, ignoring case. Variables are not resolved.
 fn parse_actions(value: &Json, reading: &mut Reading) -> Result<ActionSet, PolicyError> {
+    static NAMES: LazyLock<Vec<(Action, String)>> =
+        LazyLock::new(|| Action::all().map(|it| (it, it.as_str().to_ascii_lowercase())).collect());
     let mut set = ActionSet::default();
-    let names: Vec<(Action, String)> = Action::all().map(|it| (it, it.as_str().to_ascii_lowercase())).collect();
     for text in texts(value, "Action")? {
         let has_form = text.split_once(':').is_some_and(|(vendor, name)| {
             let letters = |text: &str| {
@@ -267,7 +273,7 @@ fn parse_actions(value: &Json, reading: &mut Reading) -> Result<ActionSet, Polic
         }
         let pattern = Pattern::glob(&text.to_ascii_lowercase(), Syntax { variables: false, identity_keys: false })?;
         let mut is_known = false;
-        for (action, name) in &names {
+        for (action, name) in &*NAMES {
             if pattern.matches_plainly(name) {
                 set.insert(*action);
                 is_known = true;

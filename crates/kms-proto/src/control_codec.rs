@@ -18,6 +18,8 @@
 //! | 0x23 | epoch, 8 bytes | session token key |
 //! | 0x24 | index, 8 bytes | deleted principal |
 //! | 0x25 | | time of the backup from which the directory has returned |
+//! | 0x26 | account, name | managed policy |
+//! | 0x27 | | switch of the IAM API |
 //! | 0x28 | index, 8 bytes | journal entry |
 //! | 0x2d | | residency rules |
 //! | 0x2e | key ID | history of a key |

@@ -237,6 +237,15 @@ impl Identity {
         std::iter::once(&*self.arn).chain(role)
     }
 
+    /// Returns whether the principal's policies and boundary have an Allow for an action of the IAM API. Conditions and
+    /// Deny statements are not evaluated.
+    #[must_use]
+    pub fn may_call_iam(&self) -> bool {
+        let allows = |policy: &NamedPolicy| policy.document.may_allow_iam();
+        (self.kind == IdentityKind::Root || self.policies.iter().any(allows))
+            && self.boundary.as_ref().is_none_or(allows)
+    }
+
     /// Returns the principal for policy decisions.
     #[must_use]
     pub fn principal(&self) -> Principal<'_> {

@@ -2,6 +2,7 @@
 //!
 //! It follows the control state. Unchanged entries are reused, so only new secrets are opened.
 
+mod managed;
 mod roles;
 mod users;
 
@@ -11,10 +12,11 @@ pub use users::DirectoryKey;
 use crate::policy_warnings::log_warnings;
 use crate::{Identity, Keyring, Lease};
 use arc_swap::ArcSwap;
-use kms_core::control::identity::{IdentityChange, IdentityState};
+use kms_core::control::identity::{IdentityChange, IdentityState, PolicyId};
 use kms_crypto::SessionTokenKey;
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
 use kms_types::{Partition, Timestamp};
+use managed::KnownPolicies;
 use roles::KnownRoles;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +31,7 @@ const EXPLAINED_SESSION: &str = "explain-access";
 /// The principals that this Region accepts while the [`Lease`] holds. Changes must be made one at a time.
 #[derive(Debug)]
 pub struct Identities {
-    partition: Partition,
+    policies: KnownPolicies,
     users: KnownUsers,
     roles: ArcSwap<KnownRoles>,
     session_keys: ArcSwap<BTreeMap<u64, Arc<SessionTokenKey>>>,
@@ -41,7 +43,7 @@ impl Identities {
     #[must_use]
     pub fn new(partition: Partition, lease: Arc<Lease>) -> Self {
         Self {
-            partition,
+            policies: KnownPolicies::new(partition),
             users: KnownUsers::default(),
             roles: ArcSwap::default(),
             session_keys: ArcSwap::default(),
@@ -110,13 +112,14 @@ impl Identities {
     pub fn rebuild(&self, state: &IdentityState, keyring: &Keyring) {
         let mut users = self.users.ids();
         users.extend(state.principals().map(|user| user.id.clone()));
-        users.iter().for_each(|id| self.users.load(id, self.partition, state, keyring));
+        users.iter().for_each(|id| self.users.load(id, &self.policies, state, keyring));
+        self.policies.forget_deleted(state);
         self.load_roles(state, keyring);
     }
 
     /// Loads what one change concerns. `state` already has the change.
     pub fn update(&self, change: &IdentityChange, state: &IdentityState, keyring: &Keyring) {
-        let load = |id| self.users.load(&id, self.partition, state, keyring);
+        let load = |id| self.users.load(&id, &self.policies, state, keyring);
         match change {
             IdentityChange::PutPrincipal(user) => load(user.id.clone()),
             IdentityChange::DeletePrincipal(id) => load(id.clone()),
@@ -130,14 +133,35 @@ impl Identities {
             | IdentityChange::DeleteRole(_)
             | IdentityChange::PutSessionKey(_)
             | IdentityChange::DeleteSessionKey(_) => self.load_roles(state, keyring),
-            // Comes with the deletion of its user or role.
-            IdentityChange::PutFormer(_) | IdentityChange::PutRestoredAsOf(_) => {}
+            IdentityChange::PutPolicy(policy) => self.load_holders(&policy.id, state, keyring),
+            IdentityChange::DeletePolicy(_) => self.policies.forget_deleted(state),
+            // A former principal comes with the deletion of its user or role.
+            IdentityChange::PutFormer(_) | IdentityChange::PutRestoredAsOf(_) | IdentityChange::PutIamApi(_) => {}
         }
+    }
+
+    /// Returns the ARNs of the enabled users and roles for which [`Identity::may_call_iam`] holds.
+    #[must_use]
+    pub fn allowed_iam(&self) -> Vec<Arc<str>> {
+        let mut arns = self.users.arns_where(Identity::may_call_iam);
+        let roles = self.roles.load();
+        let allowed = roles.all().filter(|role| role.session(EXPLAINED_SESSION, Timestamp::default()).may_call_iam());
+        arns.extend(allowed.map(|role| Arc::clone(&role.arn)));
+        arns
+    }
+
+    /// Loads the users and roles that refer to a managed policy of this name.
+    fn load_holders(&self, id: &PolicyId, state: &IdentityState, keyring: &Keyring) {
+        let users = state.principals().filter(|user| user.id.account == id.account);
+        for user in users.filter(|user| user.managed.all().any(|to| to.name == id.name)) {
+            self.users.load(&user.id, &self.policies, state, keyring);
+        }
+        self.load_roles(state, keyring);
     }
 
     fn load_roles(&self, state: &IdentityState, keyring: &Keyring) {
         self.session_keys.store(Arc::new(known_session_keys(&self.session_keys.load(), state, keyring)));
-        self.roles.store(Arc::new(KnownRoles::of(self.partition, &self.roles.load(), state)));
+        self.roles.store(Arc::new(KnownRoles::of(&self.policies, &self.roles.load(), state)));
     }
 }
 

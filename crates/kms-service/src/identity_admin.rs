@@ -1,15 +1,18 @@
 //! Operators' changes of the directory of principals. Every change goes through the control log. When the call returns,
 //! the change is effective in this Region.
 
-mod bounds;
+pub(crate) mod bounds;
 mod reseal;
 mod roles;
 mod session_keys;
 
 pub use roles::NewRole;
+pub(crate) use roles::check_session_seconds;
 
-use crate::{AuditDetails, KmsError, Service};
-use kms_core::control::identity::{AccessKeyEntry, CreatePrincipal, IdentityBody, PrincipalChange, PrincipalEntry};
+use crate::{AuditDetails, EntityKind, KmsError, Service};
+use kms_core::control::identity::{
+    AccessKeyEntry, CreatePrincipal, IdentityBody, PrincipalChange, PrincipalEntry, RecipientBoxes,
+};
 use kms_core::control::{ControlBody, ControlState, FormatLevel, Refusal, RegionEntry, RegionRole};
 use kms_crypto::SecretAccessKey;
 use kms_policy::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument, PolicyError};
@@ -40,6 +43,18 @@ pub enum IdentityError {
     /// An invalid value.
     #[error("{0}")]
     Invalid(String),
+    /// Something that depends on the user, role, policy or version must be removed first.
+    #[error("{0}")]
+    Conflict(String),
+    /// The caller is not allowed to make the call, or the IAM API is switched off. Carries the whole message.
+    #[error("{0}")]
+    Denied(String),
+    /// Too many changes wait, or other changes came first too often. Nothing was changed, and the caller can retry.
+    #[error("too many changes of users, roles and policies are in progress; try again")]
+    Busy,
+    /// The cluster has not raised its format level yet, which a new one does within a second.
+    #[error("the cluster has only just been created, or its upgrade is not finished; try again")]
+    Starting,
     /// The Region cannot reach a majority.
     #[error("no majority of Regions is within reach; it is not known whether the change took effect")]
     NoMajority,
@@ -69,6 +84,7 @@ impl Service {
     pub async fn create_principal(&self, new: NewPrincipal) -> Result<Arc<PrincipalEntry>, IdentityError> {
         let unique_id = self.draw_id("AIDA", 17)?;
         let NewPrincipal { id, path, certificate, tags } = new;
+        self.published().file_names().check_free(EntityKind::User, id.account, &id.name)?;
         let body = CreatePrincipal { id: id.clone(), unique_id, path, certificate, tags };
         let what = match &body.certificate {
             None => id.to_string(),
@@ -113,16 +129,11 @@ impl Service {
         user: PrincipalId,
         is_taken: impl Fn(&AccessKeyId) -> bool + Send,
     ) -> Result<(Arc<AccessKeyEntry>, SecretAccessKey), IdentityError> {
-        let internal = |_| IdentityError::Internal;
         for _ in 0..SEAL_ATTEMPTS {
-            let id = AccessKeyId::parse(&self.draw_id("AKIA", 16)?).map_err(|_invalid| IdentityError::Internal)?;
+            let (id, boxes, secret) = self.draw_access_key()?;
             if is_taken(&id) {
                 continue;
             }
-            let secret = self.keyring().new_secret_access_key().map_err(internal)?;
-            let regions = self.published().read(|_, control| serving(control));
-            let boxes = self.keyring().seal_secret_access_key(&id, &secret, regions.iter().map(AsRef::as_ref));
-            let boxes = boxes.map_err(internal)?;
             let body = IdentityBody::CreateAccessKey { id: id.clone(), user: user.clone(), boxes };
             match self.propose_identity(body).await? {
                 Ok(()) => {
@@ -135,6 +146,16 @@ impl Service {
             }
         }
         Err(IdentityError::Internal)
+    }
+
+    /// Creates the ID and the secret of an access key, and seals the secret to the Regions that serve requests.
+    pub(crate) fn draw_access_key(&self) -> Result<(AccessKeyId, RecipientBoxes, SecretAccessKey), IdentityError> {
+        let internal = |_| IdentityError::Internal;
+        let id = AccessKeyId::parse(&self.draw_id("AKIA", 16)?).map_err(|_invalid| IdentityError::Internal)?;
+        let secret = self.keyring().new_secret_access_key().map_err(internal)?;
+        let regions = self.published().read(|_, control| serving(control));
+        let boxes = self.keyring().seal_secret_access_key(&id, &secret, regions.iter().map(AsRef::as_ref));
+        Ok((id, boxes.map_err(internal)?, secret))
     }
 
     /// Disables an access key, or enables it again.
@@ -158,9 +179,18 @@ impl Service {
     }
 
     async fn propose_identity(&self, body: IdentityBody) -> Result<Result<(), Refusal>, IdentityError> {
-        let exceeded = bounds::exceeded(&body);
         // The operator's request has its own audit record. The record of the change has its index in the control log.
-        match (self.propose(&AuditDetails::default(), ControlBody::Identity(body)).await, exceeded) {
+        self.propose_identity_for(&AuditDetails::default(), body).await
+    }
+
+    /// Proposes a change, and adds its index to the details of an audit record.
+    pub(crate) async fn propose_identity_for(
+        &self,
+        details: &AuditDetails,
+        body: IdentityBody,
+    ) -> Result<Result<(), Refusal>, IdentityError> {
+        let exceeded = bounds::exceeded(&body);
+        match (self.propose(details, ControlBody::Identity(body)).await, exceeded) {
             (Ok(Err(Refusal::IdentityLimit)), Some(limit)) => Err(IdentityError::Limit(limit)),
             (Ok(outcome), _) => Ok(outcome),
             (Err(KmsError::DependencyTimeout | KmsError::OutcomeUnknown), _) => Err(IdentityError::NoMajority),
@@ -179,7 +209,11 @@ impl Service {
     }
 
     /// Checks a new policy, and that every member stores and applies it. Returns it with the text to store.
-    fn checked_document(&self, text: &str, kind: DocumentKind) -> Result<(PolicyDocument, String), IdentityError> {
+    pub(crate) fn checked_document(
+        &self,
+        text: &str,
+        kind: DocumentKind,
+    ) -> Result<(PolicyDocument, String), IdentityError> {
         let mut text = PolicyDocument::text_to_store(text).to_owned();
         if text.len() > DOCUMENT_BYTES_MAX {
             // As the AWS CLI prints it, most of a large policy is indentation. JSON has no line break within a text.
@@ -215,7 +249,7 @@ pub(crate) fn serving(control: &ControlState) -> Vec<Arc<RegionEntry>> {
     control.regions().filter(|entry| entry.role == RegionRole::Full).cloned().collect()
 }
 
-fn refused(what: &str, refusal: &Refusal) -> IdentityError {
+pub(crate) fn refused(what: &str, refusal: &Refusal) -> IdentityError {
     match refusal {
         Refusal::PrincipalExists | Refusal::AccessKeyExists => IdentityError::Exists(format!("the {what}")),
         Refusal::PrincipalNotFound => IdentityError::NotFound(format!("the {what}")),

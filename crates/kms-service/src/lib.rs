@@ -19,6 +19,7 @@ mod entry;
 mod error;
 mod explain;
 mod failover;
+mod iam;
 mod identities;
 mod identity_admin;
 mod key_generation;
@@ -56,13 +57,20 @@ pub use entry::KeyEntry;
 pub use error::{KeyMisuse, KmsError, Validation};
 pub use explain::{AccessExplanation, AccessQuestion, ExplainedDecision, source_words};
 pub use failover::{PromotedKeys, PromotionsPage};
+pub use iam::{
+    AccountDirectory, Change, Changed, Entity, EntityKind, EntityName, IamCall, NewEntity, PolicyUsage, Reauthenticate,
+};
 pub use identities::{DirectoryKey, Identities, KnownRole};
 pub use identity_admin::{IdentityError, NewPrincipal, NewRole};
 pub use key_uses::{KeyUses, UseClass, UsesByClass};
 pub use keyring::{Keks, Keyring, KeyringError, SecretName};
 pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};
 pub use kms_core::StateFault;
+pub use kms_core::control::identity::{
+    AccessKeyEntry, ManagedPolicies, PolicyEntry, PolicyRef, PolicyVersion, PrincipalEntry, RoleEntry,
+};
 pub use kms_crypto::SecretAccessKey;
+pub use kms_policy::Action;
 pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, TokenKey, WebIdentity};
 pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};

@@ -2,12 +2,12 @@
 //! means (`kms_core::control::identity::Meant`). Principals of the principals file have no history: their name always
 //! means the same principal.
 
-use crate::{Identity, KmsError, Service};
+use crate::{EntityKind, Identity, IdentityError, KmsError, Service};
 use arc_swap::ArcSwap;
-use kms_core::control::identity::{IdentityState, Meant, RoleEntry};
+use kms_core::control::identity::{IdentityState, Meant, NameId, RoleEntry};
 use kms_core::regional::{GrantPrincipal, KeyRecord};
 use kms_policy::{DocumentKind, PolicyDocument, PolicyError, with_principals};
-use kms_types::{AccountId, NameEpoch, Partition};
+use kms_types::{AccountId, IamName, NameEpoch, Partition};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -54,6 +54,27 @@ impl FileNames {
 
     pub(crate) fn has(&self, arn: &str) -> bool {
         self.0.load().contains(arn)
+    }
+
+    /// Returns the ARN of a user or role with this name, whatever its path and letter case.
+    pub(crate) fn like(&self, kind: EntityKind, account: AccountId, name: &str) -> Option<Arc<str>> {
+        let is_like = |arn: &&Arc<str>| {
+            let (its_kind, its_account, its_name) = match NameId::of_arn(arn) {
+                Some(NameId::User(id)) => (EntityKind::User, id.account, id.name),
+                Some(NameId::Role(id)) => (EntityKind::Role, id.account, id.name),
+                None => return false,
+            };
+            (its_kind, its_account) == (kind, account) && its_name.as_str().eq_ignore_ascii_case(name)
+        };
+        self.0.load().iter().find(is_like).cloned()
+    }
+
+    /// Refuses a new name that a principal of the file has. Policies that name that one would also mean the new one.
+    pub(crate) fn check_free(&self, kind: EntityKind, account: AccountId, name: &IamName) -> Result<(), IdentityError> {
+        match self.like(kind, account, name.as_str()) {
+            Some(arn) => Err(IdentityError::Exists(format!("{arn}, a principal of the principals file,"))),
+            None => Ok(()),
+        }
     }
 }
 
@@ -112,9 +133,14 @@ impl Service {
     pub fn trust_of(&self, role: &RoleEntry, directory: &IdentityState) -> ShownTrust {
         let compiled = PolicyDocument::stored(&role.trust, DocumentKind::Trust).with_names(role.trust_names);
         ShownTrust {
-            document: with_principals(&role.trust, |arn| self.gone(arn, role.trust_names, directory)),
+            document: self.shown_trust(role, directory),
             unclaimed: self.unclaimed_names(&compiled, directory),
         }
+    }
+
+    /// Returns the trust policy of a role with the unique IDs of deleted principals, as AWS shows it.
+    pub(crate) fn shown_trust(&self, role: &RoleEntry, directory: &IdentityState) -> String {
+        with_principals(&role.trust, |arn| self.gone(arn, role.trust_names, directory))
     }
 
     /// Returns the names in a document that no principal has had since it was written.

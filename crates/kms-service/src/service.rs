@@ -1,6 +1,7 @@
 //! One Region's KMS.
 
 use crate::acknowledgements::Acknowledgements;
+use crate::iam::Turns;
 use crate::key_uses::UseBoard;
 use crate::known_keys::SharedBarrier;
 use crate::unopened::UnopenedBoxes;
@@ -116,6 +117,7 @@ pub struct Service {
     unopened: UnopenedBoxes,
     unresolved: Unresolved,
     barrier: SharedBarrier,
+    turns: Turns,
 }
 
 impl Service {
@@ -133,6 +135,7 @@ impl Service {
             unopened: UnopenedBoxes::default(),
             unresolved: Unresolved::default(),
             barrier: SharedBarrier::default(),
+            turns: Turns::default(),
         }
     }
 
@@ -214,6 +217,10 @@ impl Service {
 
     pub(crate) fn barrier(&self) -> &SharedBarrier {
         &self.barrier
+    }
+
+    pub(crate) fn turns(&self) -> &Turns {
+        &self.turns
     }
 
     pub(crate) fn control_log(&self) -> &Arc<dyn ControlLog> {

@@ -2,6 +2,7 @@
 
 use super::{ApiOperation, Outcome, Protocol};
 use crate::cloudwatch::{CloudWatchFault, CloudWatchProtocol};
+use crate::iam::IamFault;
 use crate::sts::StsFault;
 use crate::{Fault, WireError};
 use bytes::Bytes;
@@ -39,6 +40,11 @@ impl Failure {
     pub(super) fn of_query(fault: &StsFault, request_id: RequestId) -> Self {
         let (code, status) = fault.row();
         Self { code, status, body: fault.body(request_id), query_error: None, recorded: fault.to_string() }
+    }
+
+    pub(super) fn of_iam(fault: &IamFault, request_id: RequestId) -> Self {
+        let (code, status) = fault.row();
+        Self { code, status, body: fault.body(request_id), query_error: None, recorded: fault.message() }
     }
 
     pub(super) fn of_cloud_watch(fault: &CloudWatchFault, protocol: CloudWatchProtocol, request_id: RequestId) -> Self {

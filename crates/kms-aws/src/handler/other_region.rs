@@ -2,6 +2,7 @@
 
 use super::protocol::AwsService;
 use super::{Api, BodyUse, RequestKind};
+use crate::iam::IamOperation;
 use crate::sigv4::{self, Verifier};
 use crate::sts::{Form, StsOperation};
 use http::request::Parts;
@@ -29,6 +30,10 @@ impl RequestKind {
                 Ok(StsOperation::GetCallerIdentity) => Content::Management,
                 Ok(StsOperation::AssumeRoleWithWebIdentity) => Content::WebIdentity,
                 Ok(StsOperation::AssumeRole) | Err(_) => Content::Secrets,
+            },
+            AwsService::Iam => match Form::read(parts, body).map(|form| IamOperation::of(&form)) {
+                Ok(Ok(operation)) if !operation.returns_secret() => Content::Management,
+                Ok(_) | Err(_) => Content::Secrets,
             },
             AwsService::CloudTrail | AwsService::CloudWatch => Content::Management,
         }
@@ -104,6 +109,13 @@ mod tests {
         assert_eq!(of_sts("AssumeRole"), Content::Secrets);
         assert_eq!(of_sts("GetCallerIdentity&Action=AssumeRole"), Content::Secrets);
         assert_eq!(of_sts("AssumeRoleWithWebIdentity"), Content::WebIdentity);
+        let of_iam = |action: &str| {
+            let uri = format!("/?Version=2010-05-08&Action={action}&X-Amz-Credential=A/20260101/x/iam/aws4_request");
+            let (parts, ()) = http::Request::get(uri).body(()).unwrap().into_parts();
+            RequestKind::of(&parts).content(&parts, b"")
+        };
+        assert_eq!(of_iam("CreateRole"), Content::Management);
+        assert_eq!([of_iam("CreateAccessKey"), of_iam("CreateLoginProfile")], [Content::Secrets; 2]);
     }
 
     #[test]

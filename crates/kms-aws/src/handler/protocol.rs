@@ -3,6 +3,7 @@
 use crate::WireError;
 use crate::cloudtrail::CloudTrailOperation;
 use crate::cloudwatch::{self, CloudWatchOperation, CloudWatchProtocol};
+use crate::iam::IamOperation;
 use crate::sigv4;
 use crate::sts::{StsOperation, is_query_request};
 use http::Method;
@@ -25,11 +26,12 @@ pub(crate) enum AwsService {
     Sts,
     CloudTrail,
     CloudWatch,
+    Iam,
 }
 
 impl AwsService {
     /// Every service, in the order of the enum.
-    pub(super) const ALL: [Self; 4] = [Self::Kms, Self::Sts, Self::CloudTrail, Self::CloudWatch];
+    pub(super) const ALL: [Self; 5] = [Self::Kms, Self::Sts, Self::CloudTrail, Self::CloudWatch, Self::Iam];
 
     /// Returns the service that a request names in `X-Amz-Target` or its path, or else the one for which it is signed.
     pub(super) fn of(parts: &Parts) -> Self {
@@ -39,7 +41,9 @@ impl AwsService {
         let named = parts.headers.get(TARGET).and_then(|value| value.to_str().ok());
         let named = named.and_then(|target| Self::ALL.into_iter().find(|service| service.named_in(target).is_some()));
         let signed_for = || {
-            [Self::CloudTrail, Self::CloudWatch].into_iter().find(|it| sigv4::is_signed_for(parts, it.signing_name()))
+            [Self::CloudTrail, Self::CloudWatch, Self::Iam]
+                .into_iter()
+                .find(|it| sigv4::is_signed_for(parts, it.signing_name()))
         };
         match named.or_else(signed_for) {
             Some(service) => service,
@@ -55,6 +59,7 @@ impl AwsService {
             Self::Sts => sigv4::STS,
             Self::CloudTrail => "cloudtrail",
             Self::CloudWatch => "monitoring",
+            Self::Iam => "iam",
         }
     }
 
@@ -62,7 +67,7 @@ impl AwsService {
     pub(super) fn protocol(self, parts: &Parts) -> Protocol {
         match self {
             Self::Kms | Self::CloudTrail => Protocol::Json,
-            Self::Sts => Protocol::Query,
+            Self::Sts | Self::Iam => Protocol::Query,
             Self::CloudWatch => Protocol::CloudWatch(CloudWatchProtocol::of(parts)),
         }
     }
@@ -71,7 +76,7 @@ impl AwsService {
     pub(super) fn serves(self, parts: &Parts) -> bool {
         let has_method = match self {
             Self::Kms | Self::CloudTrail => parts.method == Method::POST,
-            Self::Sts => parts.method == Method::POST || parts.method == Method::GET,
+            Self::Sts | Self::Iam => parts.method == Method::POST || parts.method == Method::GET,
             Self::CloudWatch => return CloudWatchProtocol::serves(parts),
         };
         has_method && parts.uri.path() == "/"
@@ -82,7 +87,7 @@ impl AwsService {
         match self {
             // The service's historical name.
             Self::Kms => target.strip_prefix("TrentService."),
-            Self::Sts => None,
+            Self::Sts | Self::Iam => None,
             // SDKs write the name with or without its package.
             Self::CloudTrail => {
                 let name = target.strip_prefix("com.amazonaws.cloudtrail.v20131101.").unwrap_or(target);
@@ -106,12 +111,13 @@ impl AwsService {
 
     /// Returns an operation of this service for an audit record.
     pub(super) fn audited(self, name: &str) -> Operation<'static> {
-        // CloudTrail records the operations that Meridian serves of the other services as read-only.
+        // CloudTrail records the operations that Meridian serves of STS, CloudTrail and CloudWatch as read-only.
         let (source, read_only) = match self {
             Self::Kms => {
                 return KmsOperation::parse(name).map_or_else(|| Operation::kms(name.to_owned()), Into::into);
             }
             Self::Sts => (EventSource::Sts, StsOperation::parse(name).is_some()),
+            Self::Iam => (EventSource::Iam, IamOperation::parse(name).is_some_and(IamOperation::is_read_only)),
             Self::CloudTrail => (EventSource::CloudTrail, CloudTrailOperation::parse(name).is_some()),
             Self::CloudWatch => (EventSource::CloudWatch, CloudWatchOperation::ALL.iter().any(|it| it.name() == name)),
         };
@@ -124,7 +130,7 @@ impl AwsService {
 pub enum Protocol {
     /// AWS JSON 1.1, of KMS and CloudTrail.
     Json,
-    /// AWS Query, of STS.
+    /// AWS Query, of STS and IAM.
     Query,
     /// One of CloudWatch's.
     CloudWatch(CloudWatchProtocol),
@@ -170,6 +176,8 @@ impl RequestKind {
             AwsService::Sts => true,
             // They read files of the audit log.
             AwsService::CloudTrail | AwsService::CloudWatch => false,
+            // The operation is in the body, and may be a change.
+            AwsService::Iam => false,
         };
         Self { protocol: service.protocol(parts), is_immediate, service, operation }
     }
@@ -186,10 +194,12 @@ pub enum ApiOperation {
     CloudTrail(CloudTrailOperation),
     /// Of CloudWatch.
     CloudWatch(CloudWatchOperation),
+    /// Of IAM.
+    Iam(IamOperation),
 }
 
 impl ApiOperation {
-    /// Returns every operation.
+    /// Returns every operation except those of IAM, which are too many and too rare for metrics before their first call.
     pub fn all() -> impl Iterator<Item = Self> {
         let kms = KmsOperation::ALL.into_iter().map(Self::Kms);
         let sts = StsOperation::ALL.into_iter().map(Self::Sts);
@@ -199,12 +209,13 @@ impl ApiOperation {
 
     /// Returns the operation's name in its API. No two APIs have an operation of the same name.
     #[must_use]
-    pub const fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Kms(operation) => operation.name(),
             Self::Sts(operation) => operation.name(),
             Self::CloudTrail(operation) => operation.name(),
             Self::CloudWatch(operation) => operation.name(),
+            Self::Iam(operation) => operation.name(),
         }
     }
 }

@@ -25,6 +25,11 @@ impl Elements {
         self.open(BytesStart::new(name), write);
     }
 
+    /// Returns the number of bytes written so far.
+    pub(crate) fn written(&self) -> usize {
+        self.0.get_ref().len()
+    }
+
     fn root(&mut self, namespace: &str, name: &str, write: impl FnOnce(&mut Self)) {
         self.open(BytesStart::new(name).with_attributes([("xmlns", namespace)]), write);
     }

@@ -1,10 +1,12 @@
 //! Raising the format level of a new cluster to the latest one.
 //!
-//! No earlier version has used a cluster that this version has founded, so its founder raises the level automatically.
+//! No earlier version has used a cluster that this version has founded, so its founder raises the level automatically,
+//! and switches the IAM API on.
 //! Every other cluster keeps its level until an operator finishes the upgrade. Until then, its members can return to
 //! the version from which they came.
 
 use super::Inner;
+use kms_core::control::identity::IdentityBody;
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel};
 use kms_store::{Keyspace, WriteBatch};
 use kms_types::Timestamp;
@@ -30,7 +32,7 @@ pub(super) async fn raise(inner: Arc<Inner>) {
     let is_new = || inner.ports.clock.now().since(founded) < NEW_FOR;
     while inner.shared.state().format_level() == FormatLevel::FIRST && is_new() {
         if inner.every_member_reads(FormatLevel::LATEST) {
-            match inner.propose(ControlBody::RaiseFormat(FormatLevel::LATEST)).await {
+            match inner.propose(ControlBody::Identity(IdentityBody::Begin(FormatLevel::LATEST))).await {
                 Ok(committed) if committed.outcome == ControlOutcome::Done => {
                     tracing::info!(level = FormatLevel::LATEST.0, "the new cluster uses the latest format");
                 }

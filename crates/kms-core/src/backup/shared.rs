@@ -7,8 +7,8 @@ use kms_types::NameEpoch;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Users with their access keys, roles, deleted principals and residency rules, or a part of them. Session token keys
-/// are left out, so sessions end with their cluster.
+/// Users with their access keys, roles, managed policies, deleted principals, the switch of the IAM API and residency
+/// rules, or a part of them. Session token keys are left out, so sessions end with their cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedBackup {
     /// The directory of principals.
@@ -55,16 +55,17 @@ impl SharedBackup {
         self.directory.rows().map(ControlChange::Identity).chain(rules)
     }
 
-    /// Returns whether there is no row.
+    /// Returns whether there is nothing to restore. The switch of the IAM API matters only together with principals.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.rows().next().is_none()
+        self.rows().all(|row| matches!(row, ControlChange::Identity(IdentityChange::PutIamApi(_))))
     }
 
     /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
-    /// before is complete: deleted principals first, because they decide whom the names in all texts mean.
+    /// before is complete: deleted principals first, because they decide whom the names in all texts mean. The switch of
+    /// the IAM API and managed policies precede the users and roles whose permissions they decide.
     #[must_use]
-    pub fn stages(&self) -> [Vec<Self>; 2] {
+    pub fn stages(&self) -> [Vec<Self>; 3] {
         let (directory, part) = (&self.directory, |row| Self::from_iter([ControlChange::Identity(row)]));
         let former = directory.former_principals().map(|former| part(IdentityChange::PutFormer(Arc::clone(former))));
         let users = directory.principals().map(|user| {
@@ -73,7 +74,9 @@ impl SharedBackup {
         });
         let roles = directory.roles().map(|role| part(IdentityChange::PutRole(Arc::clone(role))));
         let rules = self.rules.iter().map(|rules| Self { rules: Some(Arc::clone(rules)), ..Self::default() });
-        [former.collect(), users.chain(roles).chain(rules).collect()]
+        let policies = directory.policies().map(|policy| part(IdentityChange::PutPolicy(Arc::clone(policy))));
+        let switch = part(IdentityChange::PutIamApi(directory.serves_iam()));
+        [former.collect(), policies.chain([switch]).collect(), users.chain(roles).chain(rules).collect()]
     }
 
     /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the

@@ -69,7 +69,8 @@ impl FormatLevel {
             Self::MEMBERS => "Regions can be added, replaced and removed, and keys can return from backups.",
             Self::COPIES => {
                 "A restore adds missing key material to existing keys, and keys that were lost with a removed Region can \
-                 be restored. Operators have names, certificates can be revoked, and all keys leave a Region at once."
+                 be restored. Operators have names, certificates can be revoked, and all keys leave a Region at once. \
+                 Policies can be managed ones, and the IAM API can be switched on."
             }
             _ => "",
         }
@@ -87,9 +88,8 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
-            Self::Identity(IdentityBody::Restore(_)) | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => {
-                FormatLevel::COPIES
-            }
+            Self::Identity(IdentityBody::Restore(_) | IdentityBody::Edit { .. })
+            | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => FormatLevel::COPIES,
             Self::MovePrimaries(_) | Self::Operators(_) => FormatLevel::COPIES,
             // Always allowed: the proposer has asked every member.
             Self::RaiseFormat(_)

@@ -1,18 +1,24 @@
-//! The directory of principals: users with their access keys, roles, and the keys of session tokens.
+//! The directory of principals: users with their access keys, roles, managed policies, and the keys of session tokens.
 //!
 //! A secret exists here only as sealed boxes, one for every Region that serves requests.
 
+mod managed;
 mod names;
 mod role;
 mod session_key;
 mod state;
 
+pub use managed::{
+    ATTACHED_MAX, DESCRIPTION_CHARS_MAX, ManagedPolicies, POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PolicyEntry,
+    PolicyId, PolicyRef, PolicyVersion,
+};
 pub use names::{FormerPrincipal, Meant, NameId};
 pub use role::{CreateRole, RoleChange, RoleEntry};
 pub use session_key::{SESSION_KEY_KEPT, SESSION_KEY_PERIOD, SessionKeyEntry};
 pub use state::IdentityState;
+pub(super) use state::is_like;
 
-use super::SealedBox;
+use super::{FormatLevel, SealedBox};
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, RoleId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,6 +42,8 @@ pub struct PrincipalEntry {
     pub policies: BTreeMap<IamName, String>,
     /// The permission boundary: the text of the document.
     pub boundary: Option<String>,
+    /// Managed policies.
+    pub managed: ManagedPolicies,
     /// Tags.
     pub tags: BTreeMap<String, String>,
 }
@@ -143,9 +151,48 @@ pub enum IdentityBody {
         /// The new boxes.
         boxes: RecipientBoxes,
     },
-    /// Stores a row from a backup: a user, a role, an access key, a deleted principal, or the time of the backup. Needs
-    /// [`super::FormatLevel::COPIES`].
+    /// Stores a row from a backup: a user, a role, an access key, a managed policy, a deleted principal, the switch of
+    /// the IAM API, or the time of the backup. Needs [`FormatLevel::COPIES`].
     Restore(IdentityChange),
+    /// Makes a change unless the directory has changed since the proposer read it. So whatever the proposer has checked,
+    /// such as the permissions of its caller, still holds. Needs [`FormatLevel::COPIES`].
+    Edit {
+        /// [`super::ControlState::journal_end`] of the state that the proposer has read.
+        seen: u64,
+        /// The change.
+        edit: DirectoryEdit,
+    },
+    /// Gives a new cluster its format level and switches its IAM API on, in one step. Changes nothing once the level
+    /// has been raised.
+    Begin(FormatLevel),
+}
+
+/// See [`IdentityBody::Edit`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DirectoryEdit {
+    /// Creates or replaces a user, a role, a managed policy or the switch of the IAM API. Creates an access key, or sets
+    /// whether it is enabled.
+    Put(IdentityChange),
+    /// Gives a user another ARN. For texts that name principals, the user is deleted and another one is created, which
+    /// has its access keys, policies and tags.
+    Rename {
+        /// The user.
+        user: PrincipalId,
+        /// The new name.
+        name: IamName,
+        /// The new path.
+        path: IamPath,
+        /// A new unique ID.
+        unique_id: String,
+    },
+    /// Deletes a user with its access keys.
+    DeleteUser(PrincipalId),
+    /// Deletes a role, which ends its sessions.
+    DeleteRole(RoleId),
+    /// Deletes an access key.
+    DeleteAccessKey(AccessKeyId),
+    /// Deletes a managed policy to which no user or role refers.
+    DeletePolicy(PolicyId),
 }
 
 /// See [`IdentityBody::CreatePrincipal`].
@@ -199,4 +246,10 @@ pub enum IdentityChange {
     PutFormer(Arc<FormerPrincipal>),
     /// The directory has returned from a backup of this time.
     PutRestoredAsOf(Timestamp),
+    /// A managed policy is new or changed.
+    PutPolicy(Arc<PolicyEntry>),
+    /// A managed policy was deleted.
+    DeletePolicy(PolicyId),
+    /// The IAM API was switched on or off.
+    PutIamApi(bool),
 }

@@ -117,6 +117,12 @@ pub enum Refusal {
     /// The user or role has no policy of this name, or no permission boundary.
     #[error("the user or role has no such policy")]
     PolicyNotFound,
+    /// A user or role refers to the managed policy.
+    #[error("the policy is attached to a user or role, or is a permissions boundary")]
+    PolicyInUse,
+    /// The directory of principals has changed since the proposer read it.
+    #[error("the directory of principals has changed meanwhile")]
+    DirectoryChanged,
     /// A limit of the directory of principals is reached.
     #[error("a limit of users, roles, access keys, session token keys, policies or tags is reached")]
     IdentityLimit,

@@ -144,6 +144,12 @@ impl ControlState {
         self.journal.values()
     }
 
+    /// Returns the index of the newest change in the journal, or 0 if there is none.
+    #[must_use]
+    pub fn journal_end(&self) -> u64 {
+        self.journal.keys().next_back().copied().unwrap_or_default()
+    }
+
     /// Returns the changes after an index.
     pub fn journal_after(&self, index: u64) -> impl Iterator<Item = &Arc<JournalEntry>> {
         self.journal.range(index.saturating_add(1)..).map(|(_, entry)| entry)

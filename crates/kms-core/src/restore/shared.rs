@@ -1,10 +1,11 @@
-//! Users, roles and residency rules that return to a new cluster. The newest backup decides, in whichever order the
-//! backups of the Regions are restored.
+//! Users, roles, managed policies and residency rules that return to a new cluster. The newest backup decides, in
+//! whichever order the backups of the Regions are restored.
 
 use super::Restorer;
 use crate::backup::SharedBackup;
 use crate::control::identity::{
-    AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PrincipalEntry, RoleEntry,
+    AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PolicyEntry, PolicyId,
+    PrincipalEntry, RoleEntry,
 };
 use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
 use kms_types::AccessKeyId;
@@ -18,6 +19,10 @@ pub enum SharedItem {
     Principal(NameId),
     /// An access key.
     AccessKey(AccessKeyId),
+    /// A managed policy.
+    Policy(PolicyId),
+    /// The switch of the IAM API, with the position that the backup has.
+    IamApi(bool),
     /// The residency rules.
     Rules,
 }
@@ -28,6 +33,10 @@ impl fmt::Display for SharedItem {
             Self::Principal(NameId::User(id)) => write!(f, "user {}/{}", id.account, id.name),
             Self::Principal(NameId::Role(id)) => write!(f, "role {}/{}", id.account, id.name),
             Self::AccessKey(id) => write!(f, "access key {id}"),
+            Self::Policy(id) => write!(f, "managed policy {}/{}", id.account, id.name),
+            Self::IamApi(enabled) => {
+                write!(f, "IAM API (switched {} in the backup)", if *enabled { "on" } else { "off" })
+            }
             Self::Rules => f.write_str("residency rules"),
         }
     }
@@ -67,6 +76,8 @@ impl Restorer {
     pub fn plan_shared(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
         let (saved, directory) = (&part.directory, control.identities());
         let mut plans: Vec<_> = saved.former_principals().map(|former| plan_former(former, directory)).collect();
+        plans.extend(saved.iam_api().and_then(|enabled| self.plan_iam_api(enabled, directory)));
+        plans.extend(saved.policies().map(|policy| self.plan_policy(policy, directory)));
         for user in saved.principals() {
             let plan = self.plan_user(user, directory);
             let is_same = !matches!(plan.fate, SharedFate::Taken | SharedFate::Skipped);
@@ -90,6 +101,32 @@ impl Restorer {
     /// Returns whether the backup is newer than every other from which shared items have returned.
     fn decides(&self, directory: &IdentityState) -> bool {
         directory.restored_as_of().is_none_or(|as_of| as_of < self.terms.origin.taken_at)
+    }
+
+    /// Plans the switch of the IAM API, if the backup has it in the other position. A new cluster has it on, which would
+    /// give new rights to principals whose cluster had it off.
+    fn plan_iam_api(&self, enabled: bool, directory: &IdentityState) -> Option<SharedPlan> {
+        (enabled != directory.serves_iam() && self.decides(directory)).then(|| SharedPlan {
+            item: SharedItem::IamApi(enabled),
+            fate: SharedFate::Replaced,
+            body: Some(restore(IdentityChange::PutIamApi(enabled))),
+        })
+    }
+
+    fn plan_policy(&self, policy: &Arc<PolicyEntry>, directory: &IdentityState) -> SharedPlan {
+        let has_returned =
+            |known: &PolicyEntry| directory.restored_as_of().is_some_and(|as_of| known.created_at < as_of);
+        let fate = match directory.policy(&policy.id) {
+            Some(known) if known == policy => SharedFate::Unchanged,
+            Some(_) if !self.decides(directory) => SharedFate::Unchanged,
+            Some(known) if known.unique_id != policy.unique_id && !has_returned(known) => SharedFate::Taken,
+            Some(_) => SharedFate::Replaced,
+            None if self.decides(directory) => SharedFate::Returns,
+            None => SharedFate::Skipped,
+        };
+        let row = IdentityChange::PutPolicy(Arc::clone(policy));
+        let body = matches!(fate, SharedFate::Returns | SharedFate::Replaced).then(|| restore(row));
+        SharedPlan { item: SharedItem::Policy(policy.id.clone()), fate, body }
     }
 
     fn plan_user(&self, user: &Arc<PrincipalEntry>, directory: &IdentityState) -> SharedPlan {

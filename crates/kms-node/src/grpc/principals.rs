@@ -1,6 +1,7 @@
 //! The directory of principals, as operators change it. Every change is in the audit log, with the names that IAM's own
 //! events have where there is one.
 
+mod entities;
 mod roles;
 mod users;
 
@@ -92,7 +93,10 @@ fn from_identity(error: &IdentityError) -> Status {
         IdentityError::Limit(_) => (Code::FailedPrecondition, "LimitExceeded"),
         IdentityError::Policy(_) => (Code::InvalidArgument, "MalformedPolicyDocument"),
         IdentityError::Invalid(_) => (Code::InvalidArgument, "ValidationError"),
-        IdentityError::NoMajority => (Code::Unavailable, "ServiceUnavailable"),
+        IdentityError::Conflict(_) => (Code::FailedPrecondition, "DeleteConflict"),
+        IdentityError::Denied(_) => (Code::PermissionDenied, "AccessDenied"),
+        IdentityError::Busy => (Code::ResourceExhausted, "Throttling"),
+        IdentityError::NoMajority | IdentityError::Starting => (Code::Unavailable, "ServiceUnavailable"),
         IdentityError::Internal => (Code::Internal, "ServiceFailure"),
     };
     with_code(code, error.to_string(), name)

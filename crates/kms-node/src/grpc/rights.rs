@@ -35,7 +35,11 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Drills", FAILOVER, &["SignReport"]),
     ("meridian.cluster.v1.Failover", READ, &["PlanPromotions"]),
     ("meridian.cluster.v1.Failover", FAILOVER, &["PromoteKeys"]),
-    ("meridian.cluster.v1.Identity", READ, &["ListUsers", "DescribeUser"]),
+    (
+        "meridian.cluster.v1.Identity",
+        READ,
+        &["ListUsers", "DescribeUser", "ListManagedPolicies", "DescribeManagedPolicy", "DescribeIamApi"],
+    ),
     (
         "meridian.cluster.v1.Identity",
         ADMIN,
@@ -50,6 +54,8 @@ const TABLE: &[(&str, Need, &[&str])] = &[
             "DeletePolicy",
             "PutBoundary",
             "DeleteBoundary",
+            "ChangeEntity",
+            "SwitchIamApi",
         ],
     ),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),

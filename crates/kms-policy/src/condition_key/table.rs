@@ -1,7 +1,7 @@
 //! The condition keys of AWS KMS and the global ones, with the actions that have them (AWS KMS Developer Guide,
 //! "AWS KMS condition keys"; IAM User Guide, "AWS global condition context keys").
 
-use crate::action::{Action, ActionSet, ON_KEYS, ON_ROLES};
+use crate::action::{Action, ActionSet, OF_IAM_API, ON_KEYS, ON_ROLES};
 
 /// A condition key with a fixed name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -211,7 +211,7 @@ const WITH_CALLER_ACCOUNT: ActionSet = ON_KEYS.with(&[
 /// Actions on a key, and CreateKey for the key that it creates.
 const WITH_KEY_KIND: ActionSet = ON_KEYS.with(&[Action::CreateKey]);
 /// CreateKey has the tags that it gives to the new key.
-pub(super) const WITH_RESOURCE_TAGS: ActionSet = ON_KEYS.union(ON_ROLES).with(&[Action::CreateKey]);
+pub(super) const WITH_RESOURCE_TAGS: ActionSet = ON_KEYS.union(ON_ROLES).union(OF_IAM_API).with(&[Action::CreateKey]);
 const WITH_DAYS_OF_DISUSE: ActionSet = ActionSet::of(&[Action::DisableKey, Action::ScheduleKeyDeletion]);
 const WITH_BYPASS: ActionSet = ActionSet::of(&[Action::CreateKey, Action::PutKeyPolicy]);
 const WITH_KEY_PAIR: ActionSet =
@@ -277,17 +277,17 @@ pub(super) const WITH_TAGS: ActionSet = ActionSet::of(&[
     Action::AssumeRole,
     Action::AssumeRoleWithWebIdentity,
     Action::CreateKey,
+    Action::CreatePolicy,
+    Action::CreateRole,
+    Action::CreateUser,
+    Action::TagPolicy,
     Action::TagResource,
+    Action::TagRole,
     Action::TagSession,
+    Action::TagUser,
 ]);
-const WITH_TAG_KEYS: ActionSet = ActionSet::of(&[
-    Action::AssumeRole,
-    Action::AssumeRoleWithWebIdentity,
-    Action::CreateKey,
-    Action::TagResource,
-    Action::TagSession,
-    Action::UntagResource,
-]);
+const WITH_TAG_KEYS: ActionSet =
+    WITH_TAGS.with(&[Action::UntagPolicy, Action::UntagResource, Action::UntagRole, Action::UntagUser]);
 
 impl NamedKey {
     /// Looks up a key by its name in lower case.

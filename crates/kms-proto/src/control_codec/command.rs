@@ -229,6 +229,8 @@ fn parse_body(body: Body) -> Result<ControlBody, FormatError> {
         | Body::DeleteRole(_)
         | Body::CreateSessionKey(_)
         | Body::ResealSessionKey(_)
+        | Body::EditDirectory(_)
+        | Body::BeginDirectory(_)
         | Body::RestoreDirectoryRow(_)) => ControlBody::Identity(identity::parse_body(F, body)?),
         Body::SignCheckpoint(m) => ControlBody::SignCheckpoint(checkpoint::parse_checkpoint(F, m)?),
         Body::CountersignCheckpoint(m) => ControlBody::CountersignCheckpoint(checkpoint::parse_countersign(F, m)?),

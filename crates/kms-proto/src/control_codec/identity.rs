@@ -1,6 +1,8 @@
 //! Encodes commands and rows of the directory of principals.
 
+mod edit;
 mod former;
+mod managed;
 mod role;
 mod session_key;
 
@@ -23,13 +25,15 @@ const PRINCIPAL_PREFIX: u8 = 0x20;
 const USER: &[u8] = b"u";
 const ACCESS_KEY_PREFIX: u8 = 0x21;
 const RESTORED_PREFIX: u8 = 0x25;
+const IAM_API_PREFIX: u8 = 0x27;
 
 /// First bytes of the rows of the directory.
-pub(super) const PREFIXES: RangeInclusive<u8> = PRINCIPAL_PREFIX..=RESTORED_PREFIX;
+pub(super) const PREFIXES: RangeInclusive<u8> = PRINCIPAL_PREFIX..=IAM_API_PREFIX;
 
 const PRINCIPAL: Format = Format("principal");
 const ACCESS_KEY: Format = Format("access key");
 const RESTORED: Format = Format("time of a restored directory");
+const IAM_API: Format = Format("switch of the IAM API");
 
 pub(super) fn body(body: &IdentityBody) -> Body {
     match body {
@@ -67,11 +71,21 @@ pub(super) fn body(body: &IdentityBody) -> Body {
         IdentityBody::ResealSessionKey { epoch, boxes } => {
             Body::ResealSessionKey(pb::ResealSessionKey { epoch: *epoch, boxes: recipients(boxes) })
         }
-        IdentityBody::Restore(change) => {
-            let Row { key, value } = to_row(change);
-            Body::RestoreDirectoryRow(pb::RestoreDirectoryRow { key, value: value.unwrap_or_default() })
-        }
+        IdentityBody::Restore(change) => Body::RestoreDirectoryRow(carried_row(change)),
+        IdentityBody::Edit { seen, edit } => Body::EditDirectory(edit::command(*seen, edit)),
+        IdentityBody::Begin(level) => Body::BeginDirectory(level.0),
     }
+}
+
+/// Encodes a row that a command carries.
+fn carried_row(change: &IdentityChange) -> pb::RestoreDirectoryRow {
+    let Row { key, value } = to_row(change);
+    pb::RestoreDirectoryRow { key, value: value.unwrap_or_default() }
+}
+
+fn parse_carried_row(f: Format, row: &pb::RestoreDirectoryRow) -> Result<IdentityChange, FormatError> {
+    let prefix = row.key.first().filter(|prefix| PREFIXES.contains(prefix));
+    decode(*f.required(prefix, "kind of row")?, &row.value)
 }
 
 pub(super) fn parse_body(f: Format, body: Body) -> Result<IdentityBody, FormatError> {
@@ -115,10 +129,9 @@ pub(super) fn parse_body(f: Format, body: Body) -> Result<IdentityBody, FormatEr
         Body::ResealSessionKey(m) => {
             IdentityBody::ResealSessionKey { epoch: m.epoch, boxes: parse_recipients(f, m.boxes)? }
         }
-        Body::RestoreDirectoryRow(m) => {
-            let prefix = m.key.first().filter(|prefix| PREFIXES.contains(prefix));
-            IdentityBody::Restore(decode(*f.required(prefix, "kind of row")?, &m.value)?)
-        }
+        Body::RestoreDirectoryRow(m) => IdentityBody::Restore(parse_carried_row(f, &m)?),
+        Body::EditDirectory(m) => edit::parse_command(f, m)?,
+        Body::BeginDirectory(level) => IdentityBody::Begin(super::parse_level(f, level)?),
         _ => return Err(f.error("kind of command")),
     })
 }
@@ -143,6 +156,14 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             let message = pb::DirectoryRestored { format: VERSION, as_of_ms: at.millis() };
             Row { key: vec![RESTORED_PREFIX], value: Some(message.encode_to_vec()) }
         }
+        IdentityChange::PutPolicy(entry) => {
+            Row { key: managed::row_key(&entry.id), value: Some(managed::encode(entry)) }
+        }
+        IdentityChange::DeletePolicy(id) => Row { key: managed::row_key(id), value: None },
+        IdentityChange::PutIamApi(enabled) => {
+            let message = pb::IamApiSwitch { format: VERSION, enabled: *enabled };
+            Row { key: vec![IAM_API_PREFIX], value: Some(message.encode_to_vec()) }
+        }
         IdentityChange::PutFormer(line) => {
             Row { key: former::row_key(line.deleted), value: Some(former::encode(line)) }
         }
@@ -155,6 +176,12 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         role::PREFIX => role::decode(value),
         session_key::PREFIX => session_key::decode(value),
         former::PREFIX => former::decode(value),
+        managed::PREFIX => managed::decode(value),
+        IAM_API_PREFIX => {
+            let message: pb::IamApiSwitch = IAM_API.message(value)?;
+            IAM_API.version(message.format)?;
+            Ok(IdentityChange::PutIamApi(message.enabled))
+        }
         RESTORED_PREFIX => {
             let message: pb::DirectoryRestored = RESTORED.message(value)?;
             RESTORED.version(message.format)?;
@@ -183,6 +210,8 @@ fn encode_principal(entry: &PrincipalEntry) -> Vec<u8> {
         certificate: entry.certificate.clone(),
         policies: policies(&entry.policies),
         boundary: entry.boundary.clone(),
+        attached: entry.managed.attached.iter().map(managed::reference).collect(),
+        managed_boundary: entry.managed.boundary.as_ref().map(managed::reference),
         tags: pairs(&entry.tags),
     }
     .encode_to_vec()
@@ -200,6 +229,7 @@ fn decode_principal(bytes: &[u8]) -> Result<IdentityChange, FormatError> {
         certificate: m.certificate,
         policies: parse_policies(PRINCIPAL, m.policies)?,
         boundary: m.boundary,
+        managed: managed::parse_references(PRINCIPAL, m.attached, m.managed_boundary)?,
         tags: texts(m.tags),
     })))
 }

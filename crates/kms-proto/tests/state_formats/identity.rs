@@ -1,5 +1,6 @@
 //! Samples and random values of the directory of principals.
 
+mod managed;
 mod roles;
 
 use kms_core::control::identity::{
@@ -38,7 +39,12 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         ("delete-access-key", IdentityBody::DeleteAccessKey { id: id.clone() }),
         ("reseal-access-key", IdentityBody::ResealAccessKey { id, boxes: boxes() }),
     ];
-    bodies.into_iter().chain(roles::bodies()).map(|(name, body)| (name, ControlBody::Identity(body))).collect()
+    bodies
+        .into_iter()
+        .chain(roles::bodies())
+        .chain(managed::bodies())
+        .map(|(name, body)| (name, ControlBody::Identity(body)))
+        .collect()
 }
 
 pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
@@ -51,6 +57,7 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
         certificate: Some("spiffe://cluster/principal/alice".to_owned()),
         policies: BTreeMap::from([(IamName::parse("use-keys").unwrap(), document())]),
         boundary: Some(document()),
+        managed: Default::default(),
         tags: BTreeMap::from([("team".to_owned(), "orders".to_owned())]),
     };
     let key = AccessKeyEntry {
@@ -64,7 +71,11 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
         ("user", IdentityChange::PutPrincipal(Arc::new(user))),
         ("access-key", IdentityChange::PutAccessKey(Arc::new(key))),
     ];
-    rows.into_iter().chain(roles::rows()).map(|(name, row)| (name, ControlChange::Identity(row))).collect()
+    rows.into_iter()
+        .chain(roles::rows())
+        .chain(managed::rows())
+        .map(|(name, row)| (name, ControlChange::Identity(row)))
+        .collect()
 }
 
 fn alice() -> PrincipalId {
@@ -115,6 +126,7 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
         key_id().prop_map(|id| IdentityBody::DeleteAccessKey { id }),
         reseal,
         roles::body(),
+        managed::body(),
     ];
     body.prop_map(ControlBody::Identity)
 }
@@ -128,6 +140,7 @@ pub(crate) fn row() -> impl Strategy<Value = ControlChange> {
             #[rustfmt::skip]
             let entry = PrincipalEntry {
                 id, unique_id, path, created_at, enabled, certificate, policies, boundary, tags,
+                managed: Default::default(),
             };
             IdentityChange::PutPrincipal(Arc::new(entry))
         });
@@ -136,7 +149,7 @@ pub(crate) fn row() -> impl Strategy<Value = ControlChange> {
             IdentityChange::PutAccessKey(Arc::new(AccessKeyEntry { id, user, created_at, enabled, boxes }))
         },
     );
-    prop_oneof![principal, key, roles::row()].prop_map(ControlChange::Identity)
+    prop_oneof![principal, key, roles::row(), managed::row()].prop_map(ControlChange::Identity)
 }
 
 fn any_change() -> impl Strategy<Value = PrincipalChange> {

@@ -54,6 +54,8 @@ pub(super) fn rows() -> Vec<(&'static str, IdentityChange)> {
         max_session_seconds: 7_200,
         policies: BTreeMap::from([(IamName::parse("use-keys").unwrap(), document())]),
         boundary: Some(document()),
+        managed: Default::default(),
+        description: String::new(),
         tags: BTreeMap::from([("team".to_owned(), "orders".to_owned())]),
     };
     let with_names = RoleEntry { trust_names: NameEpoch(41), ..role.clone() };
@@ -108,7 +110,7 @@ pub(super) fn row() -> impl Strategy<Value = IdentityChange> {
         #[rustfmt::skip]
         let entry = RoleEntry {
             id, unique_id, path, created_at, enabled, trust, trust_names, max_session_seconds, policies, boundary,
-            tags,
+            tags, managed: Default::default(), description: String::new(),
         };
         IdentityChange::PutRole(Arc::new(entry))
     });

@@ -243,6 +243,8 @@ fn outcomes() -> Vec<(&'static str, ControlOutcome)> {
         ("access-key-exists", Refusal::AccessKeyExists),
         ("access-key-not-found", Refusal::AccessKeyNotFound),
         ("policy-not-found", Refusal::PolicyNotFound),
+        ("policy-in-use", Refusal::PolicyInUse),
+        ("directory-changed", Refusal::DirectoryChanged),
         ("last-administrator", Refusal::LastAdministrator),
         ("identity-limit", Refusal::IdentityLimit),
         ("residency-forbidden", Refusal::ResidencyForbidden { rule: "eu-only".to_owned() }),

@@ -1,5 +1,6 @@
 //! Roles for requests.
 
+use super::managed::{KnownPolicies, Resolved};
 use super::{BOUNDARY_NAME, compiled, loaded};
 use crate::{Identity, IdentityKind};
 use kms_core::control::identity::{IdentityState, NameId, RoleEntry};
@@ -21,7 +22,7 @@ pub struct KnownRole {
     pub arn: Arc<str>,
     /// The trust policy.
     pub trust: Arc<PolicyDocument>,
-    /// Identity policies.
+    /// Identity policies, inline and managed.
     pub policies: Vec<NamedPolicy>,
     /// The permission boundary, if one is set.
     pub boundary: Option<NamedPolicy>,
@@ -29,6 +30,7 @@ pub struct KnownRole {
     named_since: NameEpoch,
     /// The same epoch for ARNs of sessions, which name the role without its path.
     sessions_named_since: NameEpoch,
+    managed: Resolved,
 }
 
 impl KnownRole {
@@ -57,19 +59,22 @@ impl KnownRole {
         }
     }
 
-    fn of(partition: Partition, entry: &Arc<RoleEntry>, state: &IdentityState) -> Self {
+    fn of(partition: Partition, entry: &Arc<RoleEntry>, managed: Resolved, state: &IdentityState) -> Self {
         let arn = &entry.id.arn(partition, &entry.path);
         let id = NameId::Role(entry.id.clone());
         let trust = loaded(arn, TRUST_NAME, &entry.trust, DocumentKind::Trust);
+        let inline = entry.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text));
+        let boundary = entry.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text));
         Self {
             entry: Arc::clone(entry),
             partition,
             arn: arn.as_str().into(),
             trust: Arc::new(trust.with_names(entry.trust_names)),
-            policies: entry.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text)).collect(),
-            boundary: entry.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text)),
+            policies: inline.chain(managed.attached.iter().cloned()).collect(),
+            boundary: boundary.or_else(|| managed.boundary.clone()),
             named_since: state.named_since(&id, Some(&entry.path)),
             sessions_named_since: state.named_since(&id, None),
+            managed,
         }
     }
 }
@@ -83,18 +88,23 @@ pub(super) struct KnownRoles {
 
 impl KnownRoles {
     /// Returns the enabled roles of the directory. Reuses unchanged ones with their compiled documents.
-    pub(super) fn of(partition: Partition, old: &Self, state: &IdentityState) -> Self {
-        let mut known = Self::default();
+    pub(super) fn of(policies: &KnownPolicies, old: &Self, state: &IdentityState) -> Self {
+        let (mut known, partition) = (Self::default(), policies.partition);
         for entry in state.roles().filter(|role| role.enabled) {
             let arn = entry.id.arn(partition, &entry.path);
+            let managed = policies.resolve(entry.id.account, &entry.managed, state);
             let role = match old.by_arn.get(&arn) {
-                Some(same) if Arc::ptr_eq(&same.entry, entry) => Arc::clone(same),
-                _ => Arc::new(KnownRole::of(partition, entry, state)),
+                Some(same) if Arc::ptr_eq(&same.entry, entry) && same.managed.is_same(&managed) => Arc::clone(same),
+                _ => Arc::new(KnownRole::of(partition, entry, managed, state)),
             };
             known.by_unique_id.insert(entry.unique_id.clone(), Arc::clone(&role));
             known.by_arn.insert(arn, role);
         }
         known
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Arc<KnownRole>> {
+        self.by_arn.values()
     }
 
     pub(super) fn by_arn(&self, arn: &str) -> Option<Arc<KnownRole>> {
@@ -165,7 +175,7 @@ mod tests {
         }
 
         fn known(&self, old: &KnownRoles) -> KnownRoles {
-            KnownRoles::of(Partition::Aws, old, self.0.identities())
+            KnownRoles::of(&KnownPolicies::new(Partition::Aws), old, self.0.identities())
         }
     }
 

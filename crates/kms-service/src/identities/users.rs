@@ -1,10 +1,11 @@
 //! The enabled users of the directory, by access key and by certificate. A change costs the same for any number of them.
 
+use super::managed::{KnownPolicies, Resolved};
 use super::{BOUNDARY_NAME, compiled};
 use crate::{Identity, IdentityKind, Keyring};
 use kms_core::control::identity::{AccessKeyEntry, IdentityState, NameId, PrincipalEntry};
 use kms_crypto::SecretAccessKey;
-use kms_types::{Partition, PrincipalId};
+use kms_types::PrincipalId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,13 +19,15 @@ pub struct DirectoryKey {
     pub identity: Arc<Identity>,
     /// The secret.
     pub secret: Arc<SecretAccessKey>,
-    user: Arc<PrincipalEntry>,
+    /// The user without an access key, from which `identity` was made.
+    user: Arc<Identity>,
 }
 
 /// A user with its compiled policies and its usable access keys.
 #[derive(Debug)]
 struct KnownUser {
     entry: Arc<PrincipalEntry>,
+    managed: Resolved,
     identity: Arc<Identity>,
     keys: Vec<Arc<DirectoryKey>>,
 }
@@ -47,12 +50,18 @@ impl KnownUsers {
         self.by_id.lock().values().map(|user| &user.identity).find(|identity| *identity.arn == *arn).cloned()
     }
 
+    /// Returns the ARNs of the users that meet a condition.
+    pub(super) fn arns_where(&self, condition: impl Fn(&Identity) -> bool) -> Vec<Arc<str>> {
+        let users = self.by_id.lock();
+        users.values().filter(|user| condition(&user.identity)).map(|user| Arc::clone(&user.identity.arn)).collect()
+    }
+
     /// Makes one user and its access keys match the state. Credentials that stay valid are never absent in between.
-    pub(super) fn load(&self, id: &PrincipalId, partition: Partition, state: &IdentityState, keyring: &Keyring) {
+    pub(super) fn load(&self, id: &PrincipalId, policies: &KnownPolicies, state: &IdentityState, keyring: &Keyring) {
         let (mut users, keys, certificates) = (self.by_id.lock(), self.by_access_key.pin(), self.by_certificate.pin());
         let old = users.remove(id);
         let new = state.principal(id).filter(|entry| entry.enabled);
-        let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), partition, state, keyring));
+        let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), policies, state, keyring));
         if let Some(old) = old {
             // After a snapshot, another user may have these credentials already.
             for key in old.keys.iter().filter(|key| new.as_ref().is_none_or(|new| new.key_like(&key.entry).is_none())) {
@@ -80,18 +89,19 @@ impl KnownUser {
     fn new(
         user: &Arc<PrincipalEntry>,
         old: Option<&Self>,
-        partition: Partition,
+        policies: &KnownPolicies,
         state: &IdentityState,
         keyring: &Keyring,
     ) -> Self {
-        let identity = match old.filter(|old| Arc::ptr_eq(&old.entry, user)) {
+        let managed = policies.resolve(user.id.account, &user.managed, state);
+        let identity = match old.filter(|old| Arc::ptr_eq(&old.entry, user) && old.managed.is_same(&managed)) {
             Some(same) => Arc::clone(&same.identity),
-            None => Arc::new(user_identity(user, &user.id.arn(partition, &user.path), state)),
+            None => Arc::new(user_identity(user, &user.id.arn(policies.partition, &user.path), &managed, state)),
         };
         let keys = state.access_keys_of(&user.id).filter(|entry| entry.enabled).filter_map(|entry| {
             let id = entry.id.as_str();
             let secret = match old.and_then(|old| old.key_like(entry)) {
-                Some(same) if Arc::ptr_eq(&same.entry, entry) && Arc::ptr_eq(&same.user, user) => {
+                Some(same) if Arc::ptr_eq(&same.entry, entry) && Arc::ptr_eq(&same.user, &identity) => {
                     return Some(Arc::clone(same));
                 }
                 Some(before) if before.entry.boxes == entry.boxes => Arc::clone(&before.secret),
@@ -103,10 +113,11 @@ impl KnownUser {
                     }
                 },
             };
-            let identity = Arc::new(Identity { access_key_id: Some(id.into()), ..Identity::clone(&identity) });
-            Some(Arc::new(DirectoryKey { entry: Arc::clone(entry), identity, secret, user: Arc::clone(user) }))
+            let user = Arc::clone(&identity);
+            let identity = Arc::new(Identity { access_key_id: Some(id.into()), ..Identity::clone(&user) });
+            Some(Arc::new(DirectoryKey { entry: Arc::clone(entry), identity, secret, user }))
         });
-        Self { entry: Arc::clone(user), keys: keys.collect(), identity }
+        Self { entry: Arc::clone(user), keys: keys.collect(), managed, identity }
     }
 
     fn key_like(&self, entry: &AccessKeyEntry) -> Option<&Arc<DirectoryKey>> {
@@ -115,7 +126,9 @@ impl KnownUser {
 }
 
 /// Returns a user with compiled policies.
-fn user_identity(user: &PrincipalEntry, arn: &str, state: &IdentityState) -> Identity {
+fn user_identity(user: &PrincipalEntry, arn: &str, managed: &Resolved, state: &IdentityState) -> Identity {
+    let inline = user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text));
+    let boundary = user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text));
     Identity {
         arn: arn.into(),
         account: user.id.account,
@@ -123,8 +136,8 @@ fn user_identity(user: &PrincipalEntry, arn: &str, state: &IdentityState) -> Ide
         named_since: state.named_since(&NameId::User(user.id.clone()), Some(&user.path)),
         principal_id: user.unique_id.as_str().into(),
         access_key_id: None,
-        policies: user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text)).collect(),
-        boundary: user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text)),
+        policies: inline.chain(managed.attached.iter().cloned()).collect(),
+        boundary: boundary.or_else(|| managed.boundary.clone()),
         session_policy: None,
         tags: user.tags.clone(),
         token: None,

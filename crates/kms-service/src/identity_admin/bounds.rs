@@ -28,7 +28,8 @@ pub(super) fn exceeded(body: &IdentityBody) -> Option<String> {
     })
 }
 
-fn of_tags(tags: &BTreeMap<String, String>) -> Option<String> {
+/// Describes the limit that tags exceed, if any.
+pub(crate) fn of_tags(tags: &BTreeMap<String, String>) -> Option<String> {
     if tags.contains_key("") {
         return Some("the key of a tag has 0 bytes, and needs at least 1".to_owned());
     }

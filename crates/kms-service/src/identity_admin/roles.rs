@@ -1,7 +1,7 @@
 //! Operators' changes of roles.
 
 use super::IdentityError;
-use crate::Service;
+use crate::{EntityKind, Service};
 use kms_core::control::identity::{CreateRole, IdentityBody, RoleChange, RoleEntry};
 use kms_policy::{DocumentKind, PolicyError};
 use kms_types::{IamPath, RoleId, limits};
@@ -30,6 +30,7 @@ impl Service {
     /// [`IdentityError`].
     pub async fn create_role(&self, new: NewRole) -> Result<Arc<RoleEntry>, IdentityError> {
         let NewRole { id, path, trust, max_session_seconds, tags } = new;
+        self.published().file_names().check_free(EntityKind::Role, id.account, &id.name)?;
         let trust = self.checked_trust(&trust)?;
         let max_session_seconds = max_session_seconds.unwrap_or(limits::ROLE_SESSION_SECONDS_DEFAULT);
         check_session_seconds(max_session_seconds)?;
@@ -69,7 +70,7 @@ impl Service {
     }
 
     /// Checks a new trust policy and the names in it. Returns the text to store.
-    fn checked_trust(&self, text: &str) -> Result<String, IdentityError> {
+    pub(crate) fn checked_trust(&self, text: &str) -> Result<String, IdentityError> {
         let (document, text) = self.checked_document(text, DocumentKind::Trust)?;
         if !document.is_of(self.partition()) || self.refused_name(document.principal_arns()).is_some() {
             return Err(PolicyError::InvalidPrincipal.into());
@@ -86,7 +87,7 @@ impl Service {
     }
 }
 
-fn check_session_seconds(seconds: u32) -> Result<(), IdentityError> {
+pub(crate) fn check_session_seconds(seconds: u32) -> Result<(), IdentityError> {
     let range = limits::ROLE_SESSION_SECONDS;
     if range.contains(&seconds) {
         return Ok(());

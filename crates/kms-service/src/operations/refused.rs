@@ -131,6 +131,8 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
         | Refusal::AccessKeyExists
         | Refusal::AccessKeyNotFound
         | Refusal::PolicyNotFound
+        | Refusal::PolicyInUse
+        | Refusal::DirectoryChanged
         | Refusal::LastAdministrator
         | Refusal::IdentityLimit => KmsError::Internal,
         // The schedule has changed since it was read. The next pass reads it again.

@@ -82,7 +82,7 @@ impl Model {
             | IdentityBody::CreateSessionKey { .. }
             | IdentityBody::ResealSessionKey { .. } => self.follow_roles(at, body)?,
             // Never drawn.
-            IdentityBody::Restore(_) => return None,
+            IdentityBody::Restore(_) | IdentityBody::Begin(_) | IdentityBody::Edit { .. } => return None,
         }
         Some(())
     }

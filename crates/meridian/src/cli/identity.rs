@@ -1,6 +1,9 @@
 //! `meridian identity`: users and roles, their access keys and their policies, for all Regions.
 
 mod documents;
+mod entities;
+mod iam_api;
+mod managed;
 mod policies;
 mod roles;
 mod users;
@@ -29,6 +32,9 @@ Examples:
   meridian identity user disable alice                 effective in every reachable Region within a second
   meridian identity role create operator --trust trust.json
   meridian identity policy put operator use-keys --role --document policy.json
+  meridian identity managed-policy create use-keys --document policy.json
+  meridian identity managed-policy attach use-keys operator --role
+  meridian identity iam-api status                     is the IAM API served, and which principals may call it
   meridian identity session-key rotate --end-sessions  end all sessions of all roles
 
 A user or role with the name of a deleted one gets none of its access. Names in key policies, grants and
@@ -64,9 +70,18 @@ enum IdentityCommand {
     /// Manage the access keys of users.
     #[command(subcommand)]
     AccessKey(users::AccessKeyCommand),
-    /// Manage the identity policies of users and roles.
+    /// Manage the inline policies of users and roles.
     #[command(subcommand)]
     Policy(policies::PolicyCommand),
+    /// Manage policies with versions, which can be attached to several users and roles.
+    #[command(subcommand)]
+    ManagedPolicy(managed::ManagedPolicyCommand),
+    /// Manage the tags of users, roles and managed policies.
+    #[command(subcommand)]
+    Tag(entities::TagCommand),
+    /// Switch the IAM API on or off, through which principals manage all of this.
+    #[command(subcommand)]
+    IamApi(iam_api::IamApiCommand),
     /// Manage the permission boundaries of users and roles.
     #[command(subcommand)]
     Boundary(policies::BoundaryCommand),
@@ -97,6 +112,9 @@ pub(crate) fn run(args: IdentityArgs) -> anyhow::Result<()> {
             IdentityCommand::Role(command) => target.role(command).await,
             IdentityCommand::AccessKey(command) => target.access_key(command).await,
             IdentityCommand::Policy(command) => target.policy(command).await,
+            IdentityCommand::ManagedPolicy(command) => target.managed_policy(command).await,
+            IdentityCommand::Tag(command) => target.tag(command).await,
+            IdentityCommand::IamApi(command) => target.iam_api(command).await,
             IdentityCommand::Boundary(command) => target.boundary(command).await,
             IdentityCommand::SessionKey(command) => target.session_key(command).await,
         }
@@ -114,8 +132,8 @@ impl IdentityCommand {
             Self::AccessKey(command) => {
                 matches!(command, AccessKeyCommand::Create { .. } | AccessKeyCommand::List { .. })
             }
-            Self::Policy(_) | Self::Boundary(_) => true,
-            Self::SessionKey(_) => false,
+            Self::Policy(_) | Self::ManagedPolicy(_) | Self::Tag(_) | Self::Boundary(_) => true,
+            Self::SessionKey(_) | Self::IamApi(_) => false,
         }
     }
 }

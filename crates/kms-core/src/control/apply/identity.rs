@@ -1,14 +1,15 @@
 //! Commands about the directory of principals. Documents are opaque texts here: the proposer has parsed them, and
 //! a Region that cannot parse one denies the request.
 
+mod edit;
 mod restore;
 mod role;
 mod session_key;
 
 use super::Step;
 use crate::control::identity::{
-    AccessKeyEntry, CreatePrincipal, FormerPrincipal, IdentityBody, IdentityChange, NameId, PrincipalChange,
-    PrincipalEntry, RecipientBox, RecipientBoxes,
+    AccessKeyEntry, CreatePrincipal, FormerPrincipal, IdentityBody, IdentityChange, ManagedPolicies, NameId,
+    PrincipalChange, PrincipalEntry, RecipientBox, RecipientBoxes,
 };
 use crate::control::{ControlChange, ControlState, FormatLevel, Mark, Refusal, RegionRole};
 use kms_types::{AccessKeyId, IamName, IamPath, NameEpoch, PrincipalId, RegionName, Timestamp, limits};
@@ -23,7 +24,10 @@ type Changes = Result<Vec<IdentityChange>, Refusal>;
 
 impl ControlState {
     pub(super) fn change_identity(&self, region: &RegionName, mark: Mark, body: &IdentityBody) -> Step {
-        self.check_holds_keys(region)?;
+        // The founder may be a witness, and may not have registered yet.
+        if !matches!(body, IdentityBody::Begin(_)) {
+            self.check_holds_keys(region)?;
+        }
         let Mark { index, at } = mark;
         let changes = match body {
             IdentityBody::CreatePrincipal(body) => self.create_principal(at, body),
@@ -31,11 +35,7 @@ impl ControlState {
             IdentityBody::DeletePrincipal { id } => self.delete_principal(index, id),
             IdentityBody::CreateAccessKey { id, user, boxes } => self.create_access_key(at, id, user, boxes),
             IdentityBody::EnableAccessKey { id, enabled } => self.change_access_key(id, |key| key.enabled = *enabled),
-            IdentityBody::DeleteAccessKey { id } => self
-                .identities
-                .access_key(id)
-                .map(|key| vec![IdentityChange::DeleteAccessKey(key.id.clone())])
-                .ok_or(Refusal::AccessKeyNotFound),
+            IdentityBody::DeleteAccessKey { id } => self.delete_access_key(id),
             IdentityBody::ResealAccessKey { id, boxes } => self.reseal_access_key(id, boxes),
             IdentityBody::CreateRole(body) => self.create_role(at, body),
             IdentityBody::ChangeRole { id, change } => self.change_role(id, change),
@@ -45,9 +45,26 @@ impl ControlState {
             }
             IdentityBody::ResealSessionKey { epoch, boxes } => self.reseal_session_key(*epoch, boxes),
             IdentityBody::Restore(row) => self.restore_row(index, row),
+            IdentityBody::Edit { seen, edit } => self.edit_directory(index, *seen, edit),
+            IdentityBody::Begin(level) => return self.begin_directory(*level),
         }?;
         let changes = changes.into_iter().map(ControlChange::Identity).collect();
         Ok((changes, Vec::new()))
+    }
+
+    fn begin_directory(&self, level: FormatLevel) -> Step {
+        if level < FormatLevel::COPIES {
+            return Err(Refusal::Malformed);
+        }
+        let changes = [ControlChange::PutFormatLevel(level), ControlChange::Identity(IdentityChange::PutIamApi(true))];
+        Ok((if self.format_level == FormatLevel::FIRST { changes.into() } else { Vec::new() }, Vec::new()))
+    }
+
+    /// Refuses a new name that differs from another one only in letter case. Earlier versions accept it, and all members
+    /// must reach the same state.
+    fn check_new_name(&self, id: &NameId) -> Result<(), Refusal> {
+        let is_taken = self.format_level >= FormatLevel::COPIES && self.identities.has_name_like(id);
+        if is_taken { Err(Refusal::PrincipalExists) } else { Ok(()) }
     }
 
     fn create_principal(&self, at: Timestamp, body: &CreatePrincipal) -> Changes {
@@ -59,6 +76,7 @@ impl ControlState {
         if self.identities.principal(&body.id).is_some() {
             return Err(Refusal::PrincipalExists);
         }
+        self.check_new_name(&NameId::User(body.id.clone()))?;
         if body.certificate.as_ref().is_some_and(|uri| self.identities.has_certificate(uri)) {
             return Err(Refusal::PrincipalExists);
         }
@@ -74,6 +92,7 @@ impl ControlState {
             certificate: body.certificate.clone(),
             policies: Default::default(),
             boundary: None,
+            managed: ManagedPolicies::default(),
             tags: body.tags.clone(),
         })
     }
@@ -81,8 +100,8 @@ impl ControlState {
     fn change_principal(&self, id: &PrincipalId, change: &PrincipalChange) -> Changes {
         let found = self.identities.principal(id).ok_or(Refusal::PrincipalNotFound)?;
         let mut entry = PrincipalEntry::clone(found);
-        let PrincipalEntry { enabled, policies, boundary, .. } = &mut entry;
-        Common { enabled, policies, boundary }.change(change, self.format_level)?;
+        let PrincipalEntry { enabled, policies, boundary, managed, .. } = &mut entry;
+        Common { enabled, policies, boundary, managed }.change(change, self.format_level)?;
         put_principal(entry)
     }
 
@@ -126,6 +145,11 @@ impl ControlState {
         Ok(vec![IdentityChange::PutAccessKey(Arc::new(entry))])
     }
 
+    fn delete_access_key(&self, id: &AccessKeyId) -> Changes {
+        self.identities.access_key(id).ok_or(Refusal::AccessKeyNotFound)?;
+        Ok(vec![IdentityChange::DeleteAccessKey(id.clone())])
+    }
+
     fn reseal_access_key(&self, id: &AccessKeyId, boxes: &RecipientBoxes) -> Changes {
         let old = &self.identities.access_key(id).ok_or(Refusal::AccessKeyNotFound)?.boxes;
         let resealed = self.resealed(old, boxes)?;
@@ -160,6 +184,7 @@ struct Common<'a> {
     enabled: &'a mut bool,
     policies: &'a mut BTreeMap<IamName, String>,
     boundary: &'a mut Option<String>,
+    managed: &'a mut ManagedPolicies,
 }
 
 impl Common<'_> {
@@ -180,9 +205,12 @@ impl Common<'_> {
             PrincipalChange::Boundary(Some(document)) => {
                 check_document(document, level)?;
                 *self.boundary = Some(document.clone());
+                self.managed.boundary = None;
             }
             PrincipalChange::Boundary(None) => {
-                self.boundary.take().ok_or(Refusal::PolicyNotFound)?;
+                if self.boundary.take().is_none() {
+                    self.managed.boundary.take().ok_or(Refusal::PolicyNotFound)?;
+                }
             }
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Roles: principals without permanent credentials, which other principals assume in sessions.
 
-use super::PrincipalChange;
+use super::{ManagedPolicies, PrincipalChange};
 use kms_types::{IamName, IamPath, NameEpoch, RoleId, Timestamp};
 use std::collections::BTreeMap;
 
@@ -28,6 +28,10 @@ pub struct RoleEntry {
     pub policies: BTreeMap<IamName, String>,
     /// The permission boundary: the text of the document.
     pub boundary: Option<String>,
+    /// Managed policies.
+    pub managed: ManagedPolicies,
+    /// The description.
+    pub description: String,
     /// Tags.
     pub tags: BTreeMap<String, String>,
 }

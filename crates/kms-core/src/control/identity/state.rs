@@ -1,7 +1,10 @@
 //! The state of the directory of principals.
 
-use super::{AccessKeyEntry, FormerPrincipal, IdentityChange, NameId, PrincipalEntry, RoleEntry, SessionKeyEntry};
-use kms_types::{AccessKeyId, AccountId, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
+use super::{
+    AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, PolicyEntry, PolicyId, PolicyRef,
+    PrincipalEntry, RoleEntry, SessionKeyEntry,
+};
+use kms_types::{AccessKeyId, AccountId, IamName, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -12,6 +15,9 @@ pub struct IdentityState {
     principals: BTreeMap<PrincipalId, Arc<PrincipalEntry>>,
     access_keys: BTreeMap<AccessKeyId, Arc<AccessKeyEntry>>,
     roles: BTreeMap<RoleId, Arc<RoleEntry>>,
+    policies: BTreeMap<PolicyId, Arc<PolicyEntry>>,
+    /// Whether the IAM API is switched on; `None` if it was never switched.
+    iam_api: Option<bool>,
     session_keys: BTreeMap<u64, Arc<SessionKeyEntry>>,
     /// Users and roles that were deleted, in that order.
     pub(super) former: BTreeMap<NameEpoch, Arc<FormerPrincipal>>,
@@ -82,6 +88,51 @@ impl IdentityState {
         self.roles.range((from, Bound::Unbounded)).map(|(_, entry)| entry)
     }
 
+    /// Returns a managed policy.
+    #[must_use]
+    pub fn policy(&self, id: &PolicyId) -> Option<&Arc<PolicyEntry>> {
+        self.policies.get(id)
+    }
+
+    /// Returns all managed policies, ordered by account and name.
+    pub fn policies(&self) -> impl Iterator<Item = &Arc<PolicyEntry>> {
+        self.policies.values()
+    }
+
+    /// Returns the managed policy to which a user or role of an account refers. It is missing only while a restore
+    /// replaces a policy by another one of its name.
+    #[must_use]
+    pub fn referred(&self, account: AccountId, to: &PolicyRef) -> Option<&Arc<PolicyEntry>> {
+        self.policy(&PolicyId { account, name: to.name.clone() }).filter(|policy| policy.unique_id == to.unique_id)
+    }
+
+    /// Returns the managed policies of every user and role of an account.
+    pub fn managed_in(&self, account: AccountId) -> impl Iterator<Item = &ManagedPolicies> {
+        let users = self.principals().filter(move |user| user.id.account == account).map(|user| &user.managed);
+        users.chain(self.roles().filter(move |role| role.id.account == account).map(|role| &role.managed))
+    }
+
+    /// Returns whether the cluster serves the IAM API.
+    #[must_use]
+    pub fn serves_iam(&self) -> bool {
+        self.iam_api == Some(true)
+    }
+
+    /// Returns how the IAM API was last switched, if ever.
+    pub(crate) const fn iam_api(&self) -> Option<bool> {
+        self.iam_api
+    }
+
+    /// Returns whether a user or role has this name, apart from letter case.
+    pub(in crate::control) fn has_name_like(&self, id: &NameId) -> bool {
+        match id {
+            NameId::User(id) => {
+                self.principals.keys().any(|it| it.account == id.account && is_like(&it.name, &id.name))
+            }
+            NameId::Role(id) => self.roles.keys().any(|it| it.account == id.account && is_like(&it.name, &id.name)),
+        }
+    }
+
     /// Returns the session token key of an epoch.
     #[must_use]
     pub fn session_key(&self, epoch: u64) -> Option<&Arc<SessionKeyEntry>> {
@@ -127,18 +178,18 @@ impl IdentityState {
                 self.principals.remove(id);
             }
             IdentityChange::PutAccessKey(entry) => {
+                self.forget_access_key(&entry.id);
                 self.keys_of.entry(entry.user.clone()).or_default().insert(entry.id.clone());
                 self.access_keys.insert(entry.id.clone(), Arc::clone(entry));
             }
-            IdentityChange::DeleteAccessKey(id) => {
-                let Some(entry) = self.access_keys.remove(id) else { return };
-                if let Some(own) = self.keys_of.get_mut(&entry.user) {
-                    own.remove(id);
-                    if own.is_empty() {
-                        self.keys_of.remove(&entry.user);
-                    }
-                }
+            IdentityChange::DeleteAccessKey(id) => self.forget_access_key(id),
+            IdentityChange::PutPolicy(entry) => {
+                self.policies.insert(entry.id.clone(), Arc::clone(entry));
             }
+            IdentityChange::DeletePolicy(id) => {
+                self.policies.remove(id);
+            }
+            IdentityChange::PutIamApi(enabled) => self.iam_api = Some(*enabled),
             IdentityChange::PutRole(entry) => {
                 self.roles.insert(entry.id.clone(), Arc::clone(entry));
             }
@@ -171,6 +222,8 @@ impl IdentityState {
             .chain(session_keys)
             .chain(former)
             .chain(self.restored_as_of.map(IdentityChange::PutRestoredAsOf))
+            .chain(self.policies.values().map(|e| IdentityChange::PutPolicy(Arc::clone(e))))
+            .chain(self.iam_api.map(IdentityChange::PutIamApi))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.
@@ -215,9 +268,24 @@ impl IdentityState {
         Ok(())
     }
 
+    fn forget_access_key(&mut self, id: &AccessKeyId) {
+        let Some(entry) = self.access_keys.remove(id) else { return };
+        if let Some(own) = self.keys_of.get_mut(&entry.user) {
+            own.remove(id);
+            if own.is_empty() {
+                self.keys_of.remove(&entry.user);
+            }
+        }
+    }
+
     fn forget_certificate(&mut self, id: &PrincipalId) {
         if let Some(uri) = self.principals.get(id).and_then(|entry| entry.certificate.as_ref()) {
             self.certificates.remove(uri);
         }
     }
+}
+
+/// Returns whether two names are equal apart from letter case. IAM treats them as the same name.
+pub(in crate::control) fn is_like(one: &IamName, other: &IamName) -> bool {
+    one.as_str().eq_ignore_ascii_case(other.as_str())
 }

@@ -1,5 +1,6 @@
 //! Roles and session token keys.
 
+use super::entities::ShownPolicies;
 use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
     principal_name, settled_level, shown_name, status_word,
@@ -8,11 +9,11 @@ use crate::grpc::pages::page_or_all;
 use crate::grpc::recording::Call;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
-use kms_core::control::identity::{PrincipalChange, RoleChange, RoleEntry, SessionKeyEntry};
+use kms_core::control::identity::{IdentityState, PrincipalChange, RoleChange, RoleEntry, SessionKeyEntry};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::roles_server::Roles;
-use kms_service::{NewRole, ShownTrust};
-use kms_types::{Partition, RoleId};
+use kms_service::{NewRole, Service};
+use kms_types::RoleId;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -46,11 +47,7 @@ impl RolesService {
 
     fn described(&self, entry: &RoleEntry) -> pb::Role {
         let service = &self.handles.service;
-        described(
-            service.partition(),
-            entry,
-            service.published().read(|_, control| service.trust_of(entry, control.identities())),
-        )
+        service.published().read(|_, control| described(service, entry, control.identities()))
     }
 
     async fn change_common(&self, role: Option<pb::RoleName>, change: PrincipalChange) -> Result<pb::Role, Status> {
@@ -89,12 +86,7 @@ impl Roles for RolesService {
             let roles = control.identities().roles_after(after.as_ref());
             let wanted = roles.filter(|entry| account.is_none_or(|account| entry.id.account == account));
             let directory = control.identities();
-            page_or_all(
-                wanted.map(|entry| {
-                    described(self.handles.service.partition(), entry, self.handles.service.trust_of(entry, directory))
-                }),
-                paged,
-            )
+            page_or_all(wanted.map(|entry| described(&self.handles.service, entry, directory)), paged)
         })?;
         Ok(Response::new(pb::ListRolesResponse { roles, truncated }))
     }
@@ -217,7 +209,9 @@ fn of_role(role: Option<&pb::RoleName>) -> Elements<'static> {
     role.map_or_else(Elements::new, |role| shown_name(Member::ROLE_NAME, &role.account, &role.name))
 }
 
-fn described(partition: Partition, entry: &RoleEntry, trust: ShownTrust) -> pb::Role {
+fn described(service: &Service, entry: &RoleEntry, directory: &IdentityState) -> pb::Role {
+    let (partition, trust) = (service.partition(), service.trust_of(entry, directory));
+    let shown = ShownPolicies::new((partition, entry.id.account), entry.boundary.as_ref(), &entry.managed, directory);
     pb::Role {
         role: Some(pb::RoleName { account: entry.id.account.to_string(), name: entry.id.name.to_string() }),
         arn: entry.id.arn(partition, &entry.path),
@@ -229,7 +223,10 @@ fn described(partition: Partition, entry: &RoleEntry, trust: ShownTrust) -> pb::
         unclaimed_names: trust.unclaimed,
         max_session_seconds: entry.max_session_seconds,
         policies: entry.policies.iter().map(|(name, text)| (name.to_string(), text.clone())).collect(),
-        boundary: entry.boundary.clone().unwrap_or_default(),
+        boundary: shown.boundary,
+        boundary_policy: shown.boundary_arn,
+        attached_policies: shown.attached,
+        description: entry.description.clone(),
         tags: entry.tags.clone(),
     }
 }

@@ -1,5 +1,6 @@
 //! Users and their access keys.
 
+use super::entities::{self, ShownPolicies};
 use super::{
     are_deletions_remembered, from_identity, iam_path, invalid, listed_account, missing_in, policy_name,
     principal_name, settled_level, shown_name, status_word,
@@ -200,6 +201,35 @@ impl Identity for IdentityService {
         let change = |user| self.change(Some(user), PrincipalChange::Boundary(None));
         Call::change("DeleteUserPermissionsBoundary", shown).make(&self.handles, request, change).await
     }
+
+    async fn list_managed_policies(
+        &self,
+        request: Request<pb::ListManagedPoliciesRequest>,
+    ) -> Result<Response<pb::ListManagedPoliciesResponse>, Status> {
+        entities::list(&self.handles, request.get_ref()).map(Response::new)
+    }
+
+    async fn describe_managed_policy(
+        &self,
+        request: Request<pb::EntityName>,
+    ) -> Result<Response<pb::ManagedPolicy>, Status> {
+        entities::describe(&self.handles, request.get_ref()).map(Response::new)
+    }
+
+    async fn change_entity(
+        &self,
+        request: Request<pb::ChangeEntityRequest>,
+    ) -> Result<Response<pb::ChangeEntityResponse>, Status> {
+        entities::change(&self.handles, request).await
+    }
+
+    async fn describe_iam_api(&self, _: Request<pb::DescribeIamApiRequest>) -> Result<Response<pb::IamApi>, Status> {
+        Ok(Response::new(entities::describe_api(&self.handles).await))
+    }
+
+    async fn switch_iam_api(&self, request: Request<pb::SwitchIamApiRequest>) -> Result<Response<pb::IamApi>, Status> {
+        entities::switch_api(&self.handles, request).await
+    }
 }
 
 /// Returns the user of a request, for its record.
@@ -214,6 +244,12 @@ fn of_key(id: &str) -> Elements<'static> {
 
 fn user(partition: Partition, entry: &PrincipalEntry, control: &ControlState) -> pb::User {
     let keys = control.identities().access_keys_of(&entry.id);
+    let shown = ShownPolicies::new(
+        (partition, entry.id.account),
+        entry.boundary.as_ref(),
+        &entry.managed,
+        control.identities(),
+    );
     pb::User {
         user: Some(pb::UserName { account: entry.id.account.to_string(), name: entry.id.name.to_string() }),
         arn: entry.id.arn(partition, &entry.path),
@@ -223,7 +259,9 @@ fn user(partition: Partition, entry: &PrincipalEntry, control: &ControlState) ->
         enabled: entry.enabled,
         certificate: entry.certificate.clone().unwrap_or_default(),
         policies: entry.policies.iter().map(|(name, text)| (name.to_string(), text.clone())).collect(),
-        boundary: entry.boundary.clone().unwrap_or_default(),
+        boundary: shown.boundary,
+        boundary_policy: shown.boundary_arn,
+        attached_policies: shown.attached,
         tags: entry.tags.clone(),
         access_keys: keys.map(|key| access_key(key, control)).collect(),
     }

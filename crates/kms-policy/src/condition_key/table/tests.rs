@@ -3,6 +3,8 @@
 use super::*;
 use crate::condition_key::ConditionKey;
 
+const TAGGING_IN_IAM: &str = "iam:CreatePolicy iam:CreateRole iam:CreateUser iam:TagPolicy iam:TagRole iam:TagUser";
+
 #[test]
 fn table_is_in_the_order_of_the_enum() {
     for (place, (key, name, actions)) in TABLE.iter().enumerate() {
@@ -60,18 +62,25 @@ fn each_key_exists_for_its_actions_only() {
         ),
         (
             "aws:RequestTag/a",
-            "CreateKey TagResource sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:TagSession".to_owned(),
+            format!(
+                "CreateKey TagResource sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:TagSession {TAGGING_IN_IAM}"
+            ),
         ),
         (
             "aws:TagKeys",
-            "CreateKey TagResource UntagResource sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:TagSession"
-                .to_owned(),
+            format!(
+                "CreateKey TagResource UntagResource sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:TagSession \
+                 {TAGGING_IN_IAM} iam:UntagPolicy iam:UntagRole iam:UntagUser"
+            ),
         ),
     ];
     for (key, actions) in cases {
         let key = ConditionKey::parse(key).unwrap();
         let mut expected: Vec<Action> =
             actions.split(' ').map(|name| Action::kms(name).or_else(|| Action::parse(name)).unwrap()).collect();
+        if matches!(key, ConditionKey::RoleTag(_)) {
+            expected.extend(Action::all().filter(|action| OF_IAM_API.contains(*action)));
+        }
         expected.sort_unstable();
         let found: Vec<Action> = Action::all().filter(|action| key.actions().contains(*action)).collect();
         assert_eq!(found, expected, "{key:?}");

@@ -1,6 +1,6 @@
 //! Encodes commands and rows of roles.
 
-use super::{parse_name, parse_path, parse_policies, policies};
+use super::{managed, parse_name, parse_path, parse_policies, policies};
 use crate::format::{Format, VERSION, pairs, texts};
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::identity::{CreateRole, IdentityChange, PrincipalChange, RoleChange, RoleEntry};
@@ -94,6 +94,9 @@ pub(super) fn encode(entry: &RoleEntry) -> Vec<u8> {
         max_session_seconds: entry.max_session_seconds,
         policies: policies(&entry.policies),
         boundary: entry.boundary.clone(),
+        attached: entry.managed.attached.iter().map(managed::reference).collect(),
+        managed_boundary: entry.managed.boundary.as_ref().map(managed::reference),
+        description: entry.description.clone(),
         tags: pairs(&entry.tags),
     }
     .encode_to_vec()
@@ -113,6 +116,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<IdentityChange, FormatError> {
         max_session_seconds: m.max_session_seconds,
         policies: parse_policies(ROLE, m.policies)?,
         boundary: m.boundary,
+        managed: managed::parse_references(ROLE, m.attached, m.managed_boundary)?,
+        description: m.description,
         tags: texts(m.tags),
     })))
 }

@@ -959,6 +959,12 @@ pub struct User {
     pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "11")]
     pub access_keys: ::prost::alloc::vec::Vec<AccessKey>,
+    /// ARNs of the attached managed policies.
+    #[prost(string, repeated, tag = "12")]
+    pub attached_policies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// ARN of the managed policy that is the permissions boundary, whose default version is in `boundary`; empty for none.
+    #[prost(string, tag = "13")]
+    pub boundary_policy: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessKey {
@@ -1065,6 +1071,207 @@ pub struct PutBoundaryRequest {
     #[prost(string, tag = "2")]
     pub document: ::prost::alloc::string::String,
 }
+/// A user, a role or a managed policy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EntityName {
+    /// Twelve digits.
+    #[prost(string, tag = "1")]
+    pub account: ::prost::alloc::string::String,
+    #[prost(enumeration = "EntityKind", tag = "2")]
+    pub kind: i32,
+    /// For a managed policy, also its ARN.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ManagedPolicy {
+    #[prost(message, optional, tag = "1")]
+    pub policy: ::core::option::Option<EntityName>,
+    #[prost(string, tag = "2")]
+    pub arn: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub unique_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub created_at_ms: u64,
+    #[prost(string, tag = "5")]
+    pub description: ::prost::alloc::string::String,
+    /// Oldest first.
+    #[prost(message, repeated, tag = "6")]
+    pub versions: ::prost::alloc::vec::Vec<managed_policy::Version>,
+    #[prost(uint32, tag = "7")]
+    pub default_version: u32,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    /// Numbers of the users and roles to which it is attached, and of those whose permissions boundary it is.
+    #[prost(uint64, tag = "9")]
+    pub attachments: u64,
+    #[prost(uint64, tag = "10")]
+    pub boundaries: u64,
+}
+/// Nested message and enum types in `ManagedPolicy`.
+pub mod managed_policy {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Version {
+        #[prost(uint32, tag = "1")]
+        pub number: u32,
+        /// Empty in lists.
+        #[prost(string, tag = "2")]
+        pub document: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "3")]
+        pub created_at_ms: u64,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListManagedPoliciesRequest {
+    /// Twelve digits.
+    #[prost(string, tag = "1")]
+    pub account: ::prost::alloc::string::String,
+    /// Continue after the policy of this name.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListManagedPoliciesResponse {
+    /// By name, about 1 MiB at most.
+    #[prost(message, repeated, tag = "1")]
+    pub policies: ::prost::alloc::vec::Vec<ManagedPolicy>,
+    /// More policies exist. Call again with `after` set to the last name.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ChangeEntityRequest {
+    #[prost(message, optional, tag = "1")]
+    pub entity: ::core::option::Option<EntityName>,
+    #[prost(oneof = "change_entity_request::Change", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    pub change: ::core::option::Option<change_entity_request::Change>,
+}
+/// Nested message and enum types in `ChangeEntityRequest`.
+pub mod change_entity_request {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct CreatePolicy {
+        /// Empty for "/".
+        #[prost(string, tag = "1")]
+        pub path: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub document: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub description: ::prost::alloc::string::String,
+        #[prost(btree_map = "string, string", tag = "4")]
+        pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct DeletePolicy {}
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct CreateVersion {
+        #[prost(string, tag = "1")]
+        pub document: ::prost::alloc::string::String,
+        #[prost(bool, tag = "2")]
+        pub set_as_default: bool,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Tag {
+        #[prost(btree_map = "string, string", tag = "1")]
+        pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Untag {
+        #[prost(string, repeated, tag = "1")]
+        pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Rename {
+        #[prost(string, optional, tag = "1")]
+        pub name: ::core::option::Option<::prost::alloc::string::String>,
+        #[prost(string, optional, tag = "2")]
+        pub path: ::core::option::Option<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Change {
+        /// For managed policies.
+        #[prost(message, tag = "2")]
+        CreatePolicy(CreatePolicy),
+        #[prost(message, tag = "3")]
+        DeletePolicy(DeletePolicy),
+        #[prost(message, tag = "4")]
+        CreateVersion(CreateVersion),
+        #[prost(uint32, tag = "5")]
+        SetDefaultVersion(u32),
+        #[prost(uint32, tag = "6")]
+        DeleteVersion(u32),
+        /// For users and roles: the name or ARN of a managed policy.
+        #[prost(string, tag = "7")]
+        Attach(::prost::alloc::string::String),
+        #[prost(string, tag = "8")]
+        Detach(::prost::alloc::string::String),
+        #[prost(string, tag = "9")]
+        Boundary(::prost::alloc::string::String),
+        /// For all kinds.
+        #[prost(message, tag = "10")]
+        Tag(Tag),
+        #[prost(message, tag = "11")]
+        Untag(Untag),
+        /// For roles.
+        #[prost(string, tag = "12")]
+        Description(::prost::alloc::string::String),
+        /// For users.
+        #[prost(message, tag = "13")]
+        Rename(Rename),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ChangeEntityResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeIamApiRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SwitchIamApiRequest {
+    #[prost(bool, tag = "1")]
+    pub enabled: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IamApi {
+    #[prost(bool, tag = "1")]
+    pub enabled: bool,
+    /// ARNs of enabled users and roles, and of principals of this Region's principals file, whose policies and boundary have
+    /// an Allow for an action of the IAM API. Conditions and Deny statements are not evaluated. At most 1,000.
+    #[prost(string, repeated, tag = "2")]
+    pub allowed_principals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// More such principals exist.
+    #[prost(bool, tag = "3")]
+    pub truncated: bool,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EntityKind {
+    Unspecified = 0,
+    User = 1,
+    Role = 2,
+    Policy = 3,
+}
+impl EntityKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ENTITY_KIND_UNSPECIFIED",
+            Self::User => "ENTITY_KIND_USER",
+            Self::Role => "ENTITY_KIND_ROLE",
+            Self::Policy => "ENTITY_KIND_POLICY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ENTITY_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "ENTITY_KIND_USER" => Some(Self::User),
+            "ENTITY_KIND_ROLE" => Some(Self::Role),
+            "ENTITY_KIND_POLICY" => Some(Self::Policy),
+            _ => None,
+        }
+    }
+}
 pub mod identity_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -1148,6 +1355,36 @@ pub mod identity_client {
         ) -> rpc::Reply<'_, super::User> {
             self.0.unary("/meridian.cluster.v1.Identity/DeleteBoundary", request)
         }
+        pub fn list_managed_policies(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListManagedPoliciesRequest>,
+        ) -> rpc::Reply<'_, super::ListManagedPoliciesResponse> {
+            self.0.unary("/meridian.cluster.v1.Identity/ListManagedPolicies", request)
+        }
+        pub fn describe_managed_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EntityName>,
+        ) -> rpc::Reply<'_, super::ManagedPolicy> {
+            self.0.unary("/meridian.cluster.v1.Identity/DescribeManagedPolicy", request)
+        }
+        pub fn change_entity(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeEntityRequest>,
+        ) -> rpc::Reply<'_, super::ChangeEntityResponse> {
+            self.0.unary("/meridian.cluster.v1.Identity/ChangeEntity", request)
+        }
+        pub fn describe_iam_api(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeIamApiRequest>,
+        ) -> rpc::Reply<'_, super::IamApi> {
+            self.0.unary("/meridian.cluster.v1.Identity/DescribeIamApi", request)
+        }
+        pub fn switch_iam_api(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SwitchIamApiRequest>,
+        ) -> rpc::Reply<'_, super::IamApi> {
+            self.0.unary("/meridian.cluster.v1.Identity/SwitchIamApi", request)
+        }
     }
 }
 pub mod identity_server {
@@ -1202,6 +1439,26 @@ pub mod identity_server {
             &self,
             request: tonic::Request<super::UserName>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::User>>> + Send;
+        fn list_managed_policies(
+            &self,
+            request: tonic::Request<super::ListManagedPoliciesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListManagedPoliciesResponse>>> + Send;
+        fn describe_managed_policy(
+            &self,
+            request: tonic::Request<super::EntityName>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ManagedPolicy>>> + Send;
+        fn change_entity(
+            &self,
+            request: tonic::Request<super::ChangeEntityRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ChangeEntityResponse>>> + Send;
+        fn describe_iam_api(
+            &self,
+            request: tonic::Request<super::DescribeIamApiRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::IamApi>>> + Send;
+        fn switch_iam_api(
+            &self,
+            request: tonic::Request<super::SwitchIamApiRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::IamApi>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Identity>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -1242,6 +1499,21 @@ pub mod identity_server {
                 }
                 "/meridian.cluster.v1.Identity/DeleteBoundary" => {
                     call.unary(it, |it, request| Box::pin(it.delete_boundary(request)))
+                }
+                "/meridian.cluster.v1.Identity/ListManagedPolicies" => {
+                    call.unary(it, |it, request| Box::pin(it.list_managed_policies(request)))
+                }
+                "/meridian.cluster.v1.Identity/DescribeManagedPolicy" => {
+                    call.unary(it, |it, request| Box::pin(it.describe_managed_policy(request)))
+                }
+                "/meridian.cluster.v1.Identity/ChangeEntity" => {
+                    call.unary(it, |it, request| Box::pin(it.change_entity(request)))
+                }
+                "/meridian.cluster.v1.Identity/DescribeIamApi" => {
+                    call.unary(it, |it, request| Box::pin(it.describe_iam_api(request)))
+                }
+                "/meridian.cluster.v1.Identity/SwitchIamApi" => {
+                    call.unary(it, |it, request| Box::pin(it.switch_iam_api(request)))
                 }
 
                 _ => rpc::unknown_method(),
@@ -1636,6 +1908,14 @@ pub struct Role {
     /// ARNs in the trust policy that no principal has. Each means the first principal that will get the name.
     #[prost(string, repeated, tag = "12")]
     pub unclaimed_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// ARNs of the attached managed policies.
+    #[prost(string, repeated, tag = "13")]
+    pub attached_policies: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// ARN of the managed policy that is the permissions boundary, whose default version is in `boundary`; empty for none.
+    #[prost(string, tag = "14")]
+    pub boundary_policy: ::prost::alloc::string::String,
+    #[prost(string, tag = "15")]
+    pub description: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreateRoleRequest {

@@ -78,7 +78,7 @@ pub struct ControlCommand {
     pub at_ms: u64,
     #[prost(
         oneof = "control_command::Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131, 132, 133"
     )]
     pub body: ::core::option::Option<control_command::Body>,
 }
@@ -165,6 +165,11 @@ pub mod control_command {
         MovePrimaries(super::MovePrimaries),
         #[prost(message, tag = "131")]
         ChangeOperators(super::ChangeOperators),
+        #[prost(message, tag = "132")]
+        EditDirectory(super::EditDirectory),
+        /// The format level of a new cluster, whose IAM API is switched on with it. Proposed once every member supports it.
+        #[prost(uint32, tag = "133")]
+        BeginDirectory(u32),
     }
 }
 /// The replica of the proposing Region that was added at `added_at_ms`.
@@ -740,6 +745,12 @@ pub struct PrincipalEntry {
     /// By key, ascending.
     #[prost(message, repeated, tag = "10")]
     pub tags: ::prost::alloc::vec::Vec<TextPair>,
+    /// Name and unique ID of each attached managed policy, by name, ascending. Level 7.
+    #[prost(message, repeated, tag = "11")]
+    pub attached: ::prost::alloc::vec::Vec<TextPair>,
+    /// Name and unique ID of the managed policy that is the permissions boundary. Level 7.
+    #[prost(message, optional, tag = "12")]
+    pub managed_boundary: ::core::option::Option<TextPair>,
 }
 /// Row 0x21, then the access key ID.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -788,6 +799,106 @@ pub struct RoleEntry {
     /// Whom the names in the trust policy mean; see FormerPrincipal. Level 4.
     #[prost(uint64, tag = "12")]
     pub trust_names: u64,
+    /// As in PrincipalEntry. Level 7.
+    #[prost(message, repeated, tag = "13")]
+    pub attached: ::prost::alloc::vec::Vec<TextPair>,
+    #[prost(message, optional, tag = "14")]
+    pub managed_boundary: ::core::option::Option<TextPair>,
+    /// Level 7.
+    #[prost(string, tag = "15")]
+    pub description: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ManagedPolicyId {
+    #[prost(string, tag = "1")]
+    pub account: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+/// Level 7.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ManagedPolicyEntry {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<ManagedPolicyId>,
+    #[prost(string, tag = "3")]
+    pub unique_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub created_at_ms: u64,
+    #[prost(string, tag = "6")]
+    pub description: ::prost::alloc::string::String,
+    /// By number, ascending.
+    #[prost(message, repeated, tag = "7")]
+    pub versions: ::prost::alloc::vec::Vec<managed_policy_entry::Version>,
+    #[prost(uint32, tag = "8")]
+    pub default_version: u32,
+    /// The highest number that a version has ever had.
+    #[prost(uint32, tag = "9")]
+    pub last_version: u32,
+    /// By key, ascending.
+    #[prost(message, repeated, tag = "10")]
+    pub tags: ::prost::alloc::vec::Vec<TextPair>,
+}
+/// Nested message and enum types in `ManagedPolicyEntry`.
+pub mod managed_policy_entry {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Version {
+        #[prost(uint32, tag = "1")]
+        pub number: u32,
+        #[prost(string, tag = "2")]
+        pub document: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "3")]
+        pub created_at_ms: u64,
+    }
+}
+/// Whether the cluster serves the IAM API. Level 7.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IamApiSwitch {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(bool, tag = "2")]
+    pub enabled: bool,
+}
+/// A change that is refused if the directory has changed since the proposer read it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EditDirectory {
+    /// Index of the newest entry of the journal that the proposer has read.
+    #[prost(uint64, tag = "1")]
+    pub seen: u64,
+    #[prost(oneof = "edit_directory::Edit", tags = "2, 3, 4, 5, 6, 7")]
+    pub edit: ::core::option::Option<edit_directory::Edit>,
+}
+/// Nested message and enum types in `EditDirectory`.
+pub mod edit_directory {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Rename {
+        #[prost(message, optional, tag = "1")]
+        pub user: ::core::option::Option<super::PrincipalId>,
+        #[prost(string, tag = "2")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "3")]
+        pub path: ::prost::alloc::string::String,
+        #[prost(string, tag = "4")]
+        pub unique_id: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Edit {
+        #[prost(message, tag = "2")]
+        Put(super::RestoreDirectoryRow),
+        #[prost(message, tag = "3")]
+        Rename(Rename),
+        #[prost(message, tag = "4")]
+        DeleteUser(super::PrincipalId),
+        #[prost(message, tag = "5")]
+        DeleteRole(super::PrincipalId),
+        #[prost(string, tag = "6")]
+        DeleteAccessKey(::prost::alloc::string::String),
+        #[prost(message, tag = "7")]
+        DeletePolicy(super::ManagedPolicyId),
+    }
 }
 /// Row 0x23, then the epoch (8 bytes, big endian).
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1753,6 +1864,8 @@ pub enum RefusalKind {
     KeyWasDestroyed = 105,
     MembersChanged = 120,
     LastAdministrator = 130,
+    DirectoryChanged = 131,
+    PolicyInUse = 132,
 }
 impl RefusalKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1801,6 +1914,8 @@ impl RefusalKind {
             Self::KeyWasDestroyed => "REFUSAL_KIND_KEY_WAS_DESTROYED",
             Self::MembersChanged => "REFUSAL_KIND_MEMBERS_CHANGED",
             Self::LastAdministrator => "REFUSAL_KIND_LAST_ADMINISTRATOR",
+            Self::DirectoryChanged => "REFUSAL_KIND_DIRECTORY_CHANGED",
+            Self::PolicyInUse => "REFUSAL_KIND_POLICY_IN_USE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1846,6 +1961,8 @@ impl RefusalKind {
             "REFUSAL_KIND_KEY_WAS_DESTROYED" => Some(Self::KeyWasDestroyed),
             "REFUSAL_KIND_MEMBERS_CHANGED" => Some(Self::MembersChanged),
             "REFUSAL_KIND_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
+            "REFUSAL_KIND_DIRECTORY_CHANGED" => Some(Self::DirectoryChanged),
+            "REFUSAL_KIND_POLICY_IN_USE" => Some(Self::PolicyInUse),
             _ => None,
         }
     }

@@ -7,6 +7,7 @@ use crate::output::{self, Format};
 use clap::{Args, Subcommand};
 use kms_policy::DocumentKind;
 use kms_proto::cluster::v1 as pb;
+use pb::change_entity_request::Change;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -60,8 +61,11 @@ pub(super) enum BoundaryCommand {
         #[command(flatten)]
         owner: Owner,
         /// File with the policy document.
-        #[arg(long, value_name = "FILE")]
-        document: PathBuf,
+        #[arg(long, value_name = "FILE", required_unless_present = "policy")]
+        document: Option<PathBuf>,
+        /// Name or ARN of a managed policy, in place of a document. The IAM API shows only such boundaries.
+        #[arg(long, value_name = "POLICY", conflicts_with = "document")]
+        policy: Option<String>,
     },
     /// Remove the permission boundary.
     Delete {
@@ -121,12 +125,15 @@ impl Target {
 
     pub(super) async fn boundary(self, command: BoundaryCommand) -> anyhow::Result<()> {
         match command {
-            BoundaryCommand::Put { owner, document } if owner.role => {
+            BoundaryCommand::Put { owner, document: None, policy } => {
+                self.change_owner(owner, Change::Boundary(policy.unwrap_or_default())).await
+            }
+            BoundaryCommand::Put { owner, document: Some(document), .. } if owner.role => {
                 let role = Some(self.role_name(owner.name));
                 let request = pb::PutRoleBoundaryRequest { role, document: read(&document, DocumentKind::Identity)? };
                 self.show_role(&self.changed(self.roles.clone().put_role_boundary(request)).await?)
             }
-            BoundaryCommand::Put { owner, document } => {
+            BoundaryCommand::Put { owner, document: Some(document), .. } => {
                 let user = Some(self.user_name(owner.name));
                 let request = pb::PutBoundaryRequest { user, document: read(&document, DocumentKind::Identity)? };
                 self.show_user(&self.changed(self.users.clone().put_boundary(request)).await?)
@@ -140,6 +147,12 @@ impl Target {
                 self.show_user(&self.changed(self.users.clone().delete_boundary(user)).await?)
             }
         }
+    }
+
+    /// Changes a user or role, and prints it afterwards.
+    pub(super) async fn change_owner(&self, owner: Owner, change: Change) -> anyhow::Result<()> {
+        let kind = if owner.role { pb::EntityKind::Role } else { pb::EntityKind::User };
+        self.change_and_show(kind, owner.name, change).await
     }
 
     async fn policies(&self, owner: &Owner) -> anyhow::Result<BTreeMap<String, String>> {

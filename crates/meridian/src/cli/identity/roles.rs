@@ -11,6 +11,7 @@ use kms_client::paging;
 use kms_client::text::time;
 use kms_policy::DocumentKind;
 use kms_proto::cluster::v1 as pb;
+use pb::change_entity_request::Change;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -71,6 +72,13 @@ pub(super) enum RoleCommand {
         /// 3600 to 43200.
         seconds: u32,
     },
+    /// Replace the description.
+    Description {
+        /// Name.
+        name: String,
+        /// At most 1,000 characters; empty for none.
+        text: String,
+    },
 }
 
 #[derive(Debug, Subcommand)]
@@ -127,6 +135,9 @@ impl Target {
                 let role = Some(self.role_name(name));
                 let request = pb::PutRoleTrustRequest { role, document: read(&document, DocumentKind::Trust)? };
                 self.show_role(&self.changed(self.roles.clone().put_role_trust(request)).await?)
+            }
+            RoleCommand::Description { name, text } => {
+                self.change_and_show(pb::EntityKind::Role, name, Change::Description(text)).await
             }
             RoleCommand::MaxSession { name, seconds } => {
                 let role = Some(self.role_name(name));

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use futures::TryStreamExt as _;
 use kms_client::paging;
 use kms_proto::cluster::v1 as pb;
+use pb::change_entity_request::{Change, Rename};
 use serde_json::json;
 
 #[derive(Debug, Subcommand)]
@@ -41,6 +42,18 @@ pub(super) enum UserCommand {
     Enable {
         /// Name.
         name: String,
+    },
+    /// Give a user another name or path. Key policies, grants and trust policies that name its old ARN no longer mean it.
+    #[command(group = clap::ArgGroup::new("new").required(true).multiple(true))]
+    Rename {
+        /// Name.
+        name: String,
+        /// New name.
+        #[arg(long, value_name = "NAME", group = "new")]
+        to: Option<String>,
+        /// New path in the ARN.
+        #[arg(long, group = "new")]
+        path: Option<String>,
     },
     /// Delete a user with access keys and policies.
     Delete {
@@ -104,6 +117,11 @@ impl Target {
             UserCommand::Describe { name } => {
                 let user = self.described_user(name).await?;
                 self.show_user(&user)
+            }
+            UserCommand::Rename { name, to, path } => {
+                let renamed = to.clone().unwrap_or_else(|| name.clone());
+                self.change_entity(pb::EntityKind::User, name, Change::Rename(Rename { name: to, path })).await?;
+                self.show_user(&self.described_user(renamed).await?)
             }
             UserCommand::Disable { name } => self.enable_user(name, false).await,
             UserCommand::Enable { name } => self.enable_user(name, true).await,

@@ -4,6 +4,7 @@ use super::Target;
 use crate::output::{self, Format, JsonArray};
 use kms_proto::cluster::v1 as pb;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 impl Target {
     pub(super) fn show_user(&self, user: &pb::User) -> anyhow::Result<()> {
@@ -16,7 +17,9 @@ impl Target {
         output::line(format_args!("state        {}", state(user.enabled)));
         output::line(format_args!("certificate  {}", or_none(&user.certificate)));
         output::line(format_args!("policies     {}", or_none(&policies.join(", "))));
-        output::line(format_args!("boundary     {}", if user.boundary.is_empty() { "-" } else { "set" }));
+        line_if_set("attached     ", &user.attached_policies.join(", "));
+        output::line(format_args!("boundary     {}", boundary(&user.boundary, &user.boundary_policy)));
+        line_if_set("tags         ", &tag_list(&user.tags));
         if !user.access_keys.is_empty() {
             output::line("");
             output::line(key_table(&user.access_keys));
@@ -40,7 +43,10 @@ impl Target {
         output::line(format_args!("state            {}", state(role.enabled)));
         output::line(format_args!("longest session  {} s", role.max_session_seconds));
         output::line(format_args!("policies         {}", or_none(&policies.join(", "))));
-        output::line(format_args!("boundary         {}", if role.boundary.is_empty() { "-" } else { "set" }));
+        line_if_set("attached         ", &role.attached_policies.join(", "));
+        output::line(format_args!("boundary         {}", boundary(&role.boundary, &role.boundary_policy)));
+        line_if_set("description      ", &role.description);
+        line_if_set("tags             ", &tag_list(&role.tags));
         output::line(format_args!("trust policy     {}", role.trust.trim_end()));
         Ok(())
     }
@@ -79,12 +85,39 @@ impl Listing {
 
 pub(super) fn user_row(user: &pb::User) -> Vec<String> {
     let keys = user.access_keys.len().to_string();
-    vec![user.arn.clone(), state(user.enabled).to_owned(), keys, user.policies.len().to_string()]
+    vec![
+        user.arn.clone(),
+        state(user.enabled).to_owned(),
+        keys,
+        (user.policies.len() + user.attached_policies.len()).to_string(),
+    ]
 }
 
 pub(super) fn role_row(role: &pb::Role) -> Vec<String> {
     let session = format!("{} s", role.max_session_seconds);
-    vec![role.arn.clone(), state(role.enabled).to_owned(), session, role.policies.len().to_string()]
+    vec![
+        role.arn.clone(),
+        state(role.enabled).to_owned(),
+        session,
+        (role.policies.len() + role.attached_policies.len()).to_string(),
+    ]
+}
+
+/// Describes a permissions boundary: by the ARN of its managed policy, or as a document of its own.
+fn boundary<'a>(document: &str, policy: &'a str) -> &'a str {
+    if policy.is_empty() && !document.is_empty() { "set" } else { or_none(policy) }
+}
+
+pub(super) fn tag_list(tags: &BTreeMap<String, String>) -> String {
+    let pairs: Vec<String> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    pairs.join(", ")
+}
+
+/// Prints a property unless it is empty. Callers of the IAM API write such texts, so control characters become spaces.
+pub(super) fn line_if_set(label: &str, text: &str) {
+    if !text.is_empty() {
+        output::line(format_args!("{label}{}", text.replace(char::is_control, " ")));
+    }
 }
 
 fn or_none(text: &str) -> &str {
@@ -124,6 +157,8 @@ pub(super) fn user_json(user: &pb::User) -> Value {
         "certificate": (!user.certificate.is_empty()).then_some(&user.certificate),
         "policies": user.policies,
         "boundary": (!user.boundary.is_empty()).then_some(&user.boundary),
+        "boundary_policy": (!user.boundary_policy.is_empty()).then_some(&user.boundary_policy),
+        "attached_policies": user.attached_policies,
         "tags": user.tags,
         "access_keys": user.access_keys.iter().map(key_json).collect::<Vec<_>>(),
     })
@@ -142,6 +177,9 @@ pub(super) fn role_json(role: &pb::Role) -> Value {
         "max_session_seconds": role.max_session_seconds,
         "policies": role.policies,
         "boundary": (!role.boundary.is_empty()).then_some(&role.boundary),
+        "boundary_policy": (!role.boundary_policy.is_empty()).then_some(&role.boundary_policy),
+        "attached_policies": role.attached_policies,
+        "description": role.description,
         "tags": role.tags,
         "unclaimed_names": role.unclaimed_names,
     })

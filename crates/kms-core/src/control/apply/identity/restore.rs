@@ -1,17 +1,22 @@
-//! Rows of the directory of principals that return from a backup.
+//! Rows of the directory of principals that return from a backup, and the checks of whole rows.
 
-use super::{CERTIFICATE_BYTES_MAX, Changes, check_tags, check_unique_id};
-use crate::control::identity::{AccessKeyEntry, FormerPrincipal, IdentityChange, NameId, PrincipalEntry, RoleEntry};
+use super::{CERTIFICATE_BYTES_MAX, Changes, check_document, check_tags, check_unique_id};
+use crate::control::identity::{
+    ATTACHED_MAX, AccessKeyEntry, DESCRIPTION_CHARS_MAX, FormerPrincipal, IdentityChange, ManagedPolicies, NameId,
+    POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PolicyEntry, PrincipalEntry, RoleEntry,
+};
 use crate::control::{ControlState, Refusal};
-use kms_types::limits;
+use kms_types::{AccountId, limits};
 use std::sync::Arc;
 
 impl ControlState {
     pub(super) fn restore_row(&self, index: u64, row: &IdentityChange) -> Changes {
         match row {
-            IdentityChange::PutPrincipal(user) => self.check_returning_user(user)?,
-            IdentityChange::PutRole(role) => self.check_returning_role(role)?,
-            IdentityChange::PutAccessKey(key) => self.check_returning_access_key(key)?,
+            IdentityChange::PutPrincipal(user) => self.check_user_row(user)?,
+            IdentityChange::PutRole(role) => self.check_role_row(role)?,
+            IdentityChange::PutAccessKey(key) => self.check_new_access_key_row(key)?,
+            IdentityChange::PutPolicy(policy) => self.check_policy_row(policy)?,
+            IdentityChange::PutIamApi(_) => {}
             IdentityChange::PutFormer(former) => return self.restore_former(index, former),
             IdentityChange::PutRestoredAsOf(at) => {
                 let latest = self.identities.restored_as_of().map_or(*at, |known| known.max(*at));
@@ -22,10 +27,11 @@ impl ControlState {
         Ok(vec![row.clone()])
     }
 
-    fn check_returning_user(&self, user: &PrincipalEntry) -> Result<(), Refusal> {
+    pub(super) fn check_user_row(&self, user: &PrincipalEntry) -> Result<(), Refusal> {
         let known = self.identities.principal(&user.id);
         self.check_same(&NameId::User(user.id.clone()), &user.unique_id, known.map(|known| &known.unique_id))?;
         check_tags(&user.tags)?;
+        self.check_managed(user.id.account, &user.managed, user.boundary.is_some())?;
         if let Some(uri) =
             user.certificate.as_ref().filter(|_| known.is_none_or(|it| it.certificate != user.certificate))
         {
@@ -44,10 +50,12 @@ impl ControlState {
         }
     }
 
-    fn check_returning_role(&self, role: &RoleEntry) -> Result<(), Refusal> {
+    pub(super) fn check_role_row(&self, role: &RoleEntry) -> Result<(), Refusal> {
         let known = self.identities.role(&role.id);
         self.check_same(&NameId::Role(role.id.clone()), &role.unique_id, known.map(|known| &known.unique_id))?;
         check_tags(&role.tags)?;
+        check_description(&role.description)?;
+        self.check_managed(role.id.account, &role.managed, role.boundary.is_some())?;
         let is_future = role.trust_names > self.identities.latest_epoch();
         if is_future || !limits::ROLE_SESSION_SECONDS.contains(&role.max_session_seconds) {
             return Err(Refusal::Malformed);
@@ -63,6 +71,33 @@ impl ControlState {
         }
     }
 
+    pub(super) fn check_policy_row(&self, policy: &PolicyEntry) -> Result<(), Refusal> {
+        check_unique_id(&policy.unique_id)?;
+        check_tags(&policy.tags)?;
+        check_description(&policy.description)?;
+        policy.versions.values().try_for_each(|version| check_document(&version.document, self.format_level))?;
+        let are_numbered = policy.versions.keys().all(|number| (1..=policy.last_version).contains(number));
+        if !are_numbered || !policy.versions.contains_key(&policy.default_version) {
+            return Err(Refusal::Malformed);
+        }
+        let others = self.identities.policies().filter(|it| it.id.account == policy.id.account && it.id != policy.id);
+        if others.count() >= POLICIES_PER_ACCOUNT_MAX || policy.versions.len() > POLICY_VERSIONS_MAX {
+            return Err(Refusal::IdentityLimit);
+        }
+        Ok(())
+    }
+
+    fn check_managed(&self, account: AccountId, managed: &ManagedPolicies, has_document: bool) -> Result<(), Refusal> {
+        if has_document && managed.boundary.is_some() {
+            return Err(Refusal::Malformed);
+        }
+        if managed.attached.len() > ATTACHED_MAX {
+            return Err(Refusal::IdentityLimit);
+        }
+        let all_exist = managed.all().all(|to| self.identities.referred(account, to).is_some());
+        if all_exist { Ok(()) } else { Err(Refusal::PolicyNotFound) }
+    }
+
     /// Refuses a principal that was deleted, or whose name another one has.
     fn check_same(&self, id: &NameId, unique_id: &str, known: Option<&String>) -> Result<(), Refusal> {
         check_unique_id(unique_id)?;
@@ -72,7 +107,7 @@ impl ControlState {
         if known.is_some_and(|known| known != unique_id) { Err(Refusal::PrincipalExists) } else { Ok(()) }
     }
 
-    fn check_returning_access_key(&self, key: &AccessKeyEntry) -> Result<(), Refusal> {
+    pub(super) fn check_new_access_key_row(&self, key: &AccessKeyEntry) -> Result<(), Refusal> {
         self.create_access_key(key.created_at, &key.id, &key.user, &key.boxes).map(drop)
     }
 
@@ -89,4 +124,8 @@ impl ControlState {
         };
         Ok(self.former(index, former.id.clone(), &former.path, &former.unique_id).into_iter().chain(namesake).collect())
     }
+}
+
+fn check_description(text: &str) -> Result<(), Refusal> {
+    if text.chars().count() <= DESCRIPTION_CHARS_MAX { Ok(()) } else { Err(Refusal::IdentityLimit) }
 }

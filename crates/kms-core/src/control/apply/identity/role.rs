@@ -1,7 +1,7 @@
 //! Commands about roles.
 
 use super::{Changes, Common, check_document, check_tags, check_unique_id};
-use crate::control::identity::{CreateRole, IdentityChange, NameId, RoleChange, RoleEntry};
+use crate::control::identity::{CreateRole, IdentityChange, ManagedPolicies, NameId, RoleChange, RoleEntry};
 use crate::control::{ControlState, Refusal};
 use kms_types::{RoleId, Timestamp, limits};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ impl ControlState {
         if self.identities.role(&body.id).is_some() || self.identities.roles().any(same_unique_id) {
             return Err(Refusal::PrincipalExists);
         }
+        self.check_new_name(&NameId::Role(body.id.clone()))?;
         if self.identities.roles_of(&body.id.account) >= limits::ROLES_PER_ACCOUNT_MAX {
             return Err(Refusal::IdentityLimit);
         }
@@ -30,6 +31,8 @@ impl ControlState {
             max_session_seconds: body.max_session_seconds,
             policies: Default::default(),
             boundary: None,
+            managed: ManagedPolicies::default(),
+            description: String::new(),
             tags: body.tags.clone(),
         })
     }
@@ -38,8 +41,8 @@ impl ControlState {
         let mut entry = RoleEntry::clone(self.identities.role(id).ok_or(Refusal::PrincipalNotFound)?);
         match change {
             RoleChange::Principal(change) => {
-                let RoleEntry { enabled, policies, boundary, .. } = &mut entry;
-                Common { enabled, policies, boundary }.change(change, self.format_level)?;
+                let RoleEntry { enabled, policies, boundary, managed, .. } = &mut entry;
+                Common { enabled, policies, boundary, managed }.change(change, self.format_level)?;
             }
             RoleChange::Trust(document) => {
                 check_document(document, self.format_level)?;

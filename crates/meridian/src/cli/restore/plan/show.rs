@@ -88,7 +88,11 @@ impl Plan {
             "keys keep imported material that was deleted before this backup; delete it again",
         );
         add(&self.aliases_left_out, CHECKED_MAX, "aliases name another key now and are skipped");
-        add(&items(ItemFate::Returns), NAMED_MAX, &format!("users, roles, access keys or residency rules {return_}"));
+        add(
+            &items(ItemFate::Returns),
+            NAMED_MAX,
+            &format!("users, roles, access keys, policies or residency rules {return_}"),
+        );
         add(&items(ItemFate::Replaced), CHECKED_MAX, "get the properties of this newer backup");
         add(&items(ItemFate::Deleted), CHECKED_MAX, "were deleted before this newer backup and are deleted again");
         add(&items(ItemFate::Taken), CHECKED_MAX, "are skipped, because the cluster has others of these names");

@@ -1,0 +1,197 @@
+//! Users, roles and managed policies as IAM presents them, for callers of the IAM API and for operators.
+//!
+//! A change is authorised and planned on one state of the directory. The control log refuses it if the directory has
+//! changed since, and it is then authorised and planned again (`docs/adr/0030-iam-api.md`).
+
+mod change;
+mod entity;
+mod permission;
+mod plan;
+
+pub use change::{Change, NewEntity};
+pub use entity::{AccountDirectory, Entity, EntityKind, EntityName, PolicyUsage};
+
+use crate::identity_admin::refused;
+use crate::{Action, AuditDetails, Caller, Identity, IdentityError, Service};
+use futures::lock::Mutex;
+use kms_core::control::identity::{AccessKeyEntry, DirectoryEdit, IdentityBody, IdentityChange};
+use kms_core::control::{FormatLevel, Refusal};
+use kms_crypto::SecretAccessKey;
+use kms_types::AccountId;
+use plan::Planner;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Most attempts of a change while changes of other Regions come first.
+const ATTEMPTS_MAX: usize = 10;
+/// Most changes that wait for their turn in one Region. Terraform makes 10 calls at a time by default.
+const WAITING_MAX: usize = 64;
+/// Longest wait of an attempt until this Region has applied everything that is committed.
+const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Makes the changes of one Region one after another, because concurrent ones would refuse each other. Each waiting
+/// change holds a reference, and the deadline of its request ends its wait.
+#[derive(Debug, Default)]
+pub(crate) struct Turns(Arc<Mutex<()>>);
+
+/// Authenticates the request of a call again, by the present directory.
+pub type Reauthenticate<'a> = &'a (dyn Fn() -> Option<Arc<Identity>> + Sync);
+
+/// A call of the IAM API. It concerns the caller's own account.
+#[derive(Clone, Copy, Debug)]
+pub struct IamCall<'a> {
+    /// The caller.
+    pub caller: &'a Caller,
+    /// The action that the caller needs.
+    pub action: Action,
+}
+
+/// The result of a change.
+#[derive(Debug, Default)]
+pub struct Changed {
+    /// The user, role or managed policy after the change, if the change has stored one.
+    pub entity: Option<Entity>,
+    /// The access key that the change has created. Its secret is only here and cannot be read later.
+    pub access_key: Option<(Arc<AccessKeyEntry>, SecretAccessKey)>,
+}
+
+impl Service {
+    /// Reads the directory of an account without authorisation: for operators, and for the answer to a change. `read`
+    /// holds the lock of the published state.
+    pub fn read_account<T>(&self, account: AccountId, read: impl FnOnce(AccountDirectory<'_>) -> T) -> T {
+        self.published().read(|_, control| read(AccountDirectory { service: self, account, control }))
+    }
+
+    /// Authorises a call that reads, and gives `read` the named entity. Needs no other Region.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub fn read_iam<T>(
+        &self,
+        call: IamCall<'_>,
+        name: Option<&EntityName>,
+        read: impl FnOnce(AccountDirectory<'_>, Option<Entity>) -> T,
+    ) -> Result<T, IdentityError> {
+        self.read_account(call.caller.account(), |directory| {
+            let of_file = |name| directory.user_of_file(name).filter(|_| call.action == Action::GetUser);
+            let found = name.and_then(|name| directory.find(name).or_else(|| of_file(name)));
+            directory.authorise(call, name, found.as_ref(), None)?;
+            match name {
+                Some(name) if found.is_none() => Err(directory.not_found(name)),
+                Some(_) | None => Ok(read(directory, found)),
+            }
+        })
+    }
+
+    /// Authorises and makes a change. It is effective in this Region when the call returns.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn change_iam(
+        &self,
+        call: IamCall<'_>,
+        reauthenticate: Reauthenticate<'_>,
+        name: &EntityName,
+        change: Change,
+    ) -> Result<Changed, IdentityError> {
+        let IamCall { caller, action } = call;
+        let authorise = |caller: &Caller, directory: AccountDirectory<'_>, change: &Change| {
+            directory.authorise(IamCall { caller, action }, Some(name), directory.find(name).as_ref(), Some(change))
+        };
+        // A caller without permission takes no turn, and causes no work in other Regions.
+        self.read_account(caller.account(), |directory| authorise(caller, directory, &change))?;
+        let permit = |directory: AccountDirectory<'_>, change: &Change| {
+            let identity = reauthenticate().filter(|identity| identity.access_key_id == caller.identity.access_key_id);
+            let identity = identity.ok_or_else(|| {
+                IdentityError::Denied(format!("The credentials of {} are no longer valid.", caller.arn()))
+            })?;
+            authorise(&Caller { identity, ..caller.clone() }, directory, change)
+        };
+        self.change_if(caller.account(), name, change, &caller.details, &permit).await
+    }
+
+    /// Makes a change for an operator, whether or not the IAM API is switched on.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn change_entity(
+        &self,
+        account: AccountId,
+        name: &EntityName,
+        change: Change,
+    ) -> Result<Changed, IdentityError> {
+        self.check_upgrade_is_finished()?;
+        self.change_if(account, name, change, &AuditDetails::default(), &|_, _| Ok(())).await
+    }
+
+    /// Switches the IAM API on or off in all Regions.
+    ///
+    /// # Errors
+    /// [`IdentityError`].
+    pub async fn switch_iam_api(&self, enabled: bool) -> Result<(), IdentityError> {
+        self.check_upgrade_is_finished()?;
+        // It depends on no state, and a stream of changes must not keep an operator from switching the API off.
+        let body = IdentityBody::Edit { seen: u64::MAX, edit: DirectoryEdit::Put(IdentityChange::PutIamApi(enabled)) };
+        let outcome = self.propose_identity_for(&AuditDetails::default(), body).await?;
+        outcome.map_err(|refusal| refused("IAM API", &refusal))
+    }
+
+    fn check_upgrade_is_finished(&self) -> Result<(), IdentityError> {
+        if self.published().read(|_, control| control.format_level()) >= FormatLevel::COPIES {
+            return Ok(());
+        }
+        Err(IdentityError::Limit(crate::ControlLogError::EarlierVersions.to_string()))
+    }
+
+    async fn change_if(
+        &self,
+        account: AccountId,
+        name: &EntityName,
+        change: Change,
+        details: &AuditDetails,
+        permit: &(dyn Fn(AccountDirectory<'_>, &Change) -> Result<(), IdentityError> + Sync),
+    ) -> Result<Changed, IdentityError> {
+        let change = self.checked_change(name.kind, change)?;
+        let turns = Arc::clone(&self.turns().0);
+        if Arc::strong_count(&turns) > WAITING_MAX {
+            return Err(IdentityError::Busy);
+        }
+        let _turn = turns.lock().await;
+        for _ in 0..ATTEMPTS_MAX {
+            // After the barrier, authentication too has every change up to `seen`.
+            let seen = self.published().read(|_, control| control.journal_end());
+            self.control().read_barrier(CATCH_UP_DEADLINE).await.map_err(|_unreachable| IdentityError::NoMajority)?;
+            let drawn = matches!(change, Change::CreateAccessKey).then(|| self.draw_access_key()).transpose()?;
+            let (new_key, secret) = drawn.map(|(id, boxes, secret)| ((id, boxes), secret)).unzip();
+            let random = self.draw_id("", 17)?;
+            let edit = self.read_account(account, |directory| {
+                permit(directory, &change)?;
+                Planner { directory, now: self.now(), random, new_key }.plan(name, &change)
+            })?;
+            match self.propose_identity_for(details, IdentityBody::Edit { seen, edit: edit.clone() }).await? {
+                Ok(()) => return Ok(self.finish_change(edit, secret).await),
+                Err(Refusal::DirectoryChanged | Refusal::BoxesMismatch | Refusal::AccessKeyExists) => {}
+                Err(refusal) => return Err(refused(&name.to_string(), &refusal)),
+            }
+        }
+        Err(IdentityError::Busy)
+    }
+
+    async fn finish_change(&self, edit: DirectoryEdit, secret: Option<SecretAccessKey>) -> Changed {
+        let DirectoryEdit::Put(row) = edit else { return Changed::default() };
+        let entity = match row {
+            IdentityChange::PutPrincipal(user) => Entity::User(user),
+            IdentityChange::PutPolicy(policy) => Entity::Policy(policy),
+            IdentityChange::PutRole(role) => {
+                // The first role needs a session token key. After a failure the background work creates it.
+                if let Err(error) = self.renew_session_key().await {
+                    tracing::debug!(%error, "the session token key of a role could not be created yet");
+                }
+                Entity::Role(role)
+            }
+            IdentityChange::PutAccessKey(key) => return Changed { entity: None, access_key: Some(key).zip(secret) },
+            _ => return Changed::default(),
+        };
+        Changed { entity: Some(entity), access_key: None }
+    }
+}
