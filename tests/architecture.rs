@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 23] = [
+const OURS: [(&str, &[&str]); 24] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -49,12 +49,14 @@ const OURS: [(&str, &[&str]); 23] = [
         ],
     ),
     ("kms-client", &["kms-core", "kms-files", "kms-proto", "kms-tls", "kms-types"]),
+    ("kms-console", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     (
         "meridian",
         &[
             "kms-audit",
             "kms-aws",
             "kms-client",
+            "kms-console",
             "kms-control",
             "kms-core",
             "kms-crypto",
@@ -90,7 +92,7 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
 ];
 
 /// Libraries that only these crates may import, including their tests.
-const OWNERS: [(&str, &[&str]); 20] = [
+const OWNERS: [(&str, &[&str]); 22] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
     ("rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
@@ -100,6 +102,8 @@ const OWNERS: [(&str, &[&str]); 20] = [
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
     ("hyper", &["kms-http", "kms-node", "meridian", "meridian-tests"]),
+    ("axum", &["kms-console"]),
+    ("askama", &["kms-console"]),
     ("clap", &["meridian"]),
     ("prometheus", &["kms-kubernetes", "kms-node"]),
     ("opentelemetry", &["kms-node"]),
@@ -125,6 +129,7 @@ const OWNERS: [(&str, &[&str]); 20] = [
             "kms-audit",
             "kms-aws",
             "kms-client",
+            "kms-console",
             "kms-policy",
             "kms-web-identity",
             "kms-node",

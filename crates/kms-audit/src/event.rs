@@ -60,7 +60,7 @@ pub(crate) struct RawEvent<'a> {
     #[serde(borrow, rename = "requestParameters")]
     parameters: Option<RawParameters<'a>>,
     #[serde(borrow, rename = "requestID")]
-    request_id: Option<Cow<'a, str>>,
+    pub(crate) request_id: Option<Cow<'a, str>>,
     #[serde(borrow, rename = "eventID")]
     event_id: Cow<'a, str>,
     #[serde(borrow, default)]

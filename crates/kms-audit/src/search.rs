@@ -29,6 +29,8 @@ pub struct Filter {
     pub to: Option<Timestamp>,
     /// Records with this outcome.
     pub outcome: Option<WantedOutcome>,
+    /// Records with this `requestID`.
+    pub request_id: Option<String>,
 }
 
 /// The outcome of an event.
@@ -92,6 +94,7 @@ impl Filter {
         self.key.as_ref().is_none_or(|key| event.is_about(key))
             && self.principal.as_ref().is_none_or(|principal| event.is_by(principal))
             && self.operation.as_ref().is_none_or(|operation| event.name.eq_ignore_ascii_case(operation))
+            && self.request_id.as_deref().is_none_or(|id| event.request_id.as_deref() == Some(id))
             && self.from.is_none_or(|from| event.time() >= from)
             && self.to.is_none_or(|to| event.time() < to)
             && self.outcome.as_ref().is_none_or(|outcome| outcome.admits(event.error_code.as_deref()))
@@ -119,7 +122,9 @@ impl WantedOutcome {
         }
     }
 
-    fn admits(&self, code: Option<&str>) -> bool {
+    /// Returns whether a record with this `errorCode` has the outcome.
+    #[must_use]
+    pub fn admits(&self, code: Option<&str>) -> bool {
         match self {
             Self::Success => code.is_none(),
             Self::Failure => code.is_some(),

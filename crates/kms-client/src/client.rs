@@ -5,8 +5,8 @@ mod statuses;
 
 use crate::{ClientError, Cluster, ErrorKind, Event, Result};
 use futures::future::{Either, select};
-use kms_tls::{ClientTls, Credentials, patient_channel};
-use kms_types::{ClusterId, RegionName, with_causes};
+use kms_tls::{ClientTls, Credentials, PeerIdentity, patient_channel};
+use kms_types::{ClusterId, OperatorName, RegionName, Rights, with_causes};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,6 +39,7 @@ pub struct Client {
 struct Shared {
     cluster: Cluster,
     tls: Arc<ClientTls>,
+    holder: Option<(OperatorName, Rights)>,
     /// Each connection is made on its first use, and belongs to the tokio runtime of that call.
     channels: Mutex<BTreeMap<RegionName, Channel>>,
 }
@@ -50,8 +51,13 @@ impl Client {
     /// Fails when the operator's certificate cannot be used.
     pub fn new(cluster: Cluster) -> Result<Self> {
         let wrong = |error: kms_tls::TlsError| ClientError::new(ErrorKind::Configuration, with_causes(&error));
-        let tls = Credentials::load(&cluster.tls).map_err(wrong)?.client_config().map_err(wrong)?;
-        let shared = Shared { cluster, tls: Arc::new(ClientTls::new(tls)), channels: Mutex::default() };
+        let credentials = Credentials::load(&cluster.tls).map_err(wrong)?;
+        let tls = credentials.client_config().map_err(wrong)?;
+        let holder = match PeerIdentity::from_chain(Some(&credentials.chain), &cluster.cluster_id) {
+            Ok(PeerIdentity::Operator(name, rights)) => Some((name, rights)),
+            Ok(PeerIdentity::Region(_) | PeerIdentity::Principal(_)) | Err(_) => None,
+        };
+        let shared = Shared { cluster, tls: Arc::new(ClientTls::new(tls)), holder, channels: Mutex::default() };
         Ok(Self { shared: Arc::new(shared), deadline: None, progress: Arc::new(drop) })
     }
 
@@ -86,6 +92,16 @@ impl Client {
     /// Returns the cluster's name.
     pub fn cluster_id(&self) -> &ClusterId {
         &self.shared.cluster.cluster_id
+    }
+
+    /// Returns where the cluster is.
+    pub fn cluster(&self) -> &Cluster {
+        &self.shared.cluster
+    }
+
+    /// Returns the name and the rights in the client's certificate; `None` if it is not that of an operator.
+    pub fn holder(&self) -> Option<&(OperatorName, Rights)> {
+        self.shared.holder.as_ref()
     }
 
     /// Returns the Regions in the order of the cluster file.

@@ -1,5 +1,8 @@
 //! Lists and describes keys. A Region that is cut off still answers operators, from an old state.
 
+pub mod comparison;
+pub mod matrix;
+
 mod description;
 
 pub use description::{Description, Holder, KeySummary, Material, Rotation};

@@ -4,11 +4,15 @@
 //! [`promote`], [`rotation`], [`add`], [`replace`], [`remove`], [`trust`], [`recover`] and [`upgrade`] each have a
 //! `plan`, which changes nothing, and an `apply`, which carries out that plan. OVERVIEW.md has the rules.
 
+pub mod access;
 pub mod add;
+pub mod attention;
+pub mod audit;
 pub mod cluster;
 pub mod copies;
 pub mod failover;
 pub mod fault_tolerance;
+pub mod impact;
 pub mod keys;
 pub mod members;
 pub mod operators;
@@ -22,6 +26,7 @@ pub mod status;
 pub mod text;
 pub mod trust;
 pub mod upgrade;
+pub mod watch;
 
 mod client;
 mod error;

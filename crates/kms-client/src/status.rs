@@ -4,7 +4,7 @@ mod backup_folder;
 mod clock_differences;
 mod group;
 mod outlook;
-mod primaries;
+pub(crate) mod primaries;
 mod redundancy;
 mod region;
 mod root_key;
@@ -14,6 +14,7 @@ pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus}
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
 
+use crate::copies::Copies;
 use crate::{Answer, Client, ClientError, Result, serialise};
 use kms_types::RegionName;
 use outlook::Outlook;
@@ -57,6 +58,12 @@ pub struct Status {
     /// Further sentences, about primary Regions, backup folders and settings.
     #[serde(skip)]
     pub notes: Vec<String>,
+    /// The sentences of `outlook` about cryptography.
+    #[serde(skip)]
+    pub cryptography: Vec<String>,
+    /// The sentences of `outlook` that need attention, worst first.
+    #[serde(skip)]
+    pub warnings: Vec<String>,
     /// The Region that leads the control log.
     #[serde(skip)]
     pub leader: Option<String>,
@@ -75,7 +82,17 @@ pub async fn read(client: &Client) -> Result<Status> {
     Ok(Status::of(answers, redundancy))
 }
 
+/// Counts the usable copies of keys, as [`read`] does after these answers.
+pub(crate) async fn count_copies(client: &Client, answers: &[StatusAnswer]) -> Result<Copies> {
+    Redundancy::ask(client, answers).await.0
+}
+
 impl Status {
+    /// Judges answers and a count of [`count_copies`].
+    pub(crate) fn with_copies(answers: Vec<StatusAnswer>, copies: Result<Copies>) -> Self {
+        Self::of(answers, Redundancy(copies))
+    }
+
     fn of(answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
         let outlook = Outlook::of(&answers, redundancy);
         let (group, counted) = (&outlook.group, outlook.redundancy.0.as_ref().ok());
@@ -95,6 +112,8 @@ impl Status {
             notes: [primaries::sentences, backup_folder::sentences, settings::sentences]
                 .map(|of| of(&answers))
                 .concat(),
+            cryptography: outlook.redundancy.sentences(),
+            warnings: outlook.warnings(),
             leader: group.leader.clone(),
             problem: silence(&answers).or_else(|| outlook.problem()).or_else(|| backup_folder::problem(&answers)),
             regions: answers,

@@ -328,15 +328,18 @@ fn replay_destruction(sum: &mut RegionalState, destroyed: &KeyRecord) {
 /// Counts the keys with material that only this Region's disk has. `backed_up` is the time of its last backup.
 #[must_use]
 pub fn keys_without_backup(regional: &RegionalState, control: &ControlState, backed_up: Option<Timestamp>) -> usize {
-    let is_exposed = |record: &&Arc<KeyRecord>| {
-        let set = control.key_set(&record.key_id);
-        record.materials.iter().any(|version| {
-            // The control log has generated material of a multi-Region key, and each Region its own import.
-            let is_elsewhere = set
-                .and_then(|set| set.material(&version.material_id))
-                .is_some_and(|shared| version.import.is_none() || shared.imported_by.len() > 1);
-            version.is_present() && !is_elsewhere && backed_up.is_none_or(|at| version.created_at >= at)
-        })
-    };
-    regional.keys_after(None).filter(is_exposed).count()
+    regional.keys_after(None).filter(|record| is_without_backup(record, control, backed_up)).count()
+}
+
+/// Returns whether [`keys_without_backup`] counts a key.
+#[must_use]
+pub fn is_without_backup(record: &KeyRecord, control: &ControlState, backed_up: Option<Timestamp>) -> bool {
+    let set = control.key_set(&record.key_id);
+    record.materials.iter().any(|version| {
+        // The control log has generated material of a multi-Region key, and each Region its own import.
+        let is_elsewhere = set
+            .and_then(|set| set.material(&version.material_id))
+            .is_some_and(|shared| version.import.is_none() || shared.imported_by.len() > 1);
+        version.is_present() && !is_elsewhere && backed_up.is_none_or(|at| version.created_at >= at)
+    })
 }

@@ -17,6 +17,7 @@ mod failover;
 mod forwarding;
 mod gate;
 mod identity;
+mod inspection;
 mod members;
 mod operators;
 mod pages;
@@ -66,6 +67,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(crate) struct Server {
     handles: Arc<Handles>,
+    api: Arc<Front>,
     callers: Arc<CallerLookup>,
     forwarding: forwarding::ForwardingService,
     settings: IncomingSettings,
@@ -75,11 +77,11 @@ pub(crate) struct Server {
 
 impl Server {
     pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>) -> Self {
-        let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), api);
+        let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), Arc::clone(&api));
         let settings = IncomingSettings { revocations: handles.tls.revocations().clone(), ..incoming_settings(config) };
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
         let backup_recipients = config.backup_recipients.clone();
-        Self { handles, callers, forwarding, settings, limits: config.limits, backup_recipients }
+        Self { handles, api, callers, forwarding, settings, limits: config.limits, backup_recipients }
     }
 
     /// Serves until shutdown, then lets calls in progress finish within the grace period.
@@ -147,6 +149,7 @@ impl Server {
             pb::failover_server::serve(Arc::new(failover::FailoverService::new(node()))),
             pb::operators_server::serve(Arc::new(operators::OperatorsService::new(node()))),
             pb::identity_server::serve(Arc::new(principals::IdentityService::new(node()))),
+            pb::inspection_server::serve(Arc::new(inspection::InspectionService::new(node(), Arc::clone(&self.api)))),
             pb::members_server::serve(Arc::new(members::MembersService::new(node()))),
             pb::recovery_server::serve(Arc::new(recovery::RecoveryService::new(node()))),
             pb::region_keys_server::serve(Arc::new(region_keys::RegionKeysService::new(node()))),

@@ -57,7 +57,10 @@ impl Service {
     }
 
     /// Finds a key in the published state of this Region.
-    pub(crate) fn find_published(&self, reference: &str) -> Result<FoundKey, KmsError> {
+    ///
+    /// # Errors
+    /// As for [`Self::find_for_operator`].
+    pub fn find_published(&self, reference: &str) -> Result<FoundKey, KmsError> {
         let (account, key_id) = match self.key_ref(reference) {
             Ok(KeyRef::Id(key_id)) => (None, key_id),
             Ok(KeyRef::Arn(arn)) => (Some(arn.account), arn.key_id),

@@ -40,6 +40,8 @@ struct States {
     policies: CompiledPolicies,
     /// The entries refuse material that has expired by this time.
     time: Timestamp,
+    /// Counts changes of keys, aliases and residency rules.
+    revision: u64,
 }
 
 impl PublishedState {
@@ -81,6 +83,12 @@ impl PublishedState {
     pub fn read<T>(&self, read: impl FnOnce(&RegionalState, &ControlState) -> T) -> T {
         let states = self.states.read();
         read(&states.regional, &states.control)
+    }
+
+    /// Returns a number that rises with every change of a key, an alias or the residency rules, but not with uses.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.states.read().revision
     }
 
     /// Returns whether this Region has yet to compare its store with the control log.
@@ -187,9 +195,8 @@ impl PublishedState {
             match change {
                 ControlChange::PutKeySet(set) => self.publish(&mut states, &set.key_id),
                 ControlChange::DeleteKeySet(key_id) => self.publish(&mut states, key_id),
-                ControlChange::PutRegion(_)
-                | ControlChange::PutRecent { .. }
-                | ControlChange::PutResidencyRules(_)
+                ControlChange::PutRegion(_) | ControlChange::PutResidencyRules(_) => states.revision += 1,
+                ControlChange::PutRecent { .. }
                 | ControlChange::PutOperators(_)
                 | ControlChange::PutLeftRegions(..)
                 | ControlChange::PutKeyHistory(_)
@@ -280,6 +287,7 @@ impl PublishedState {
     }
 
     fn publish(&self, states: &mut States, key_id: &KeyId) {
+        states.revision += 1;
         let Some(record) = states.regional.key(key_id).cloned() else {
             self.entries.pin().remove(key_id);
             return;

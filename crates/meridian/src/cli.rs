@@ -8,6 +8,7 @@ mod chaos;
 mod cluster;
 mod completions;
 mod confirm;
+mod console;
 mod describe;
 mod dev;
 mod drill;
@@ -62,6 +63,7 @@ Exit codes:
 enum Command {
     Dev(dev::DevArgs),
     Status(status::StatusArgs),
+    Console(console::ConsoleArgs),
     Keys(keys::KeysArgs),
     Promote(promote::PromoteArgs),
     Recover(recover::RecoverArgs),
@@ -113,6 +115,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
     match command {
         Command::Dev(args) => dev::run(args, started),
         Command::Status(args) => status::run(args),
+        Command::Console(args) => console::run(args),
         Command::Keys(args) => keys::run(args),
         Command::Promote(args) => promote::run(args),
         Command::Recover(args) => recover::run(args),

@@ -28,6 +28,8 @@ use crate::output;
 use chaos_socket::{Call, ChaosReply, ChaosRequest};
 use configurations::Configurations;
 use data_dir::DataDir;
+use futures::FutureExt as _;
+use kms_console::Console;
 use kms_node::config::OidcIssuer;
 use kms_types::RegionName;
 use links::Links;
@@ -78,9 +80,17 @@ pub(crate) struct Requests {
     pub(crate) reloads: mpsc::Receiver<()>,
 }
 
-/// Accepts the stores of the cluster with this base port when its whole directory is a copy. Returns whether it was
-/// one.
-pub(crate) type AcceptCopy = fn(u16) -> Pin<Box<dyn Future<Output = anyhow::Result<bool>> + Send>>;
+/// What a cluster uses of the operator's commands.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Commands {
+    /// Accepts the Regions' stores when the cluster's whole directory is a copy. Returns whether it was one.
+    pub(crate) accept_copy: Command<bool>,
+    /// Creates the cluster's console.
+    pub(crate) console: Command<Console>,
+}
+
+/// A command for the cluster with this base port.
+pub(crate) type Command<T> = fn(u16) -> Pin<Box<dyn Future<Output = anyhow::Result<T>> + Send>>;
 
 /// Longest start of the whole cluster.
 const READY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -96,12 +106,12 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 /// Fails with a sentence for people when the cluster cannot start. Nothing is left running in any case.
 pub(crate) async fn run(
     options: DevOptions,
-    accept_copy: AcceptCopy,
+    commands: Commands,
     requests: Requests,
     started: Instant,
 ) -> anyhow::Result<()> {
     let mut data = DataDir::open(options.data_dir.as_deref(), options.regions.as_deref())?;
-    let outcome = with_data(&options, &mut data, accept_copy, requests, started).await;
+    let outcome = with_data(&options, &mut data, commands, requests, started).await;
     let closed = data.close();
     outcome.and(closed)
 }
@@ -109,7 +119,7 @@ pub(crate) async fn run(
 async fn with_data(
     options: &DevOptions,
     data: &mut DataDir,
-    accept_copy: AcceptCopy,
+    commands: Commands,
     requests: Requests,
     started: Instant,
 ) -> anyhow::Result<()> {
@@ -131,7 +141,7 @@ async fn with_data(
     let mut cluster = Cluster {
         data,
         base_port: options.base_port,
-        accept_copy,
+        commands,
         configurations,
         links: &mut links,
         supervisor: &mut supervisor,
@@ -149,7 +159,7 @@ async fn with_data(
 struct Cluster<'a> {
     data: &'a mut DataDir,
     base_port: u16,
-    accept_copy: AcceptCopy,
+    commands: Commands,
     configurations: Configurations,
     links: &'a mut Links,
     supervisor: &'a mut Supervisor,
@@ -166,7 +176,11 @@ impl Cluster<'_> {
         if !self.all_ready().await? {
             return Ok(());
         }
-        banner::print(&self.configurations.describe(self.data)?, started.elapsed())?;
+        // Only now, so that its free port is none that a Region is about to take.
+        let console = (self.commands.console)(self.base_port).await?;
+        banner::print(&self.configurations.describe(self.data)?, &console.link(), started.elapsed())?;
+        let mut serving = JoinSet::new();
+        serving.spawn(console.serve().boxed());
         let mut restarts = JoinSet::new();
         loop {
             tokio::select! {
@@ -203,7 +217,7 @@ impl Cluster<'_> {
                 (region, ready)
             });
         }
-        let accepted = accept_copied(self.accept_copy, self.base_port);
+        let accepted = accept_copied(self.commands.accept_copy, self.base_port);
         tokio::pin!(accepted);
         let mut looking = true;
         while !waiting.is_empty() {
@@ -305,7 +319,7 @@ impl Cluster<'_> {
 }
 
 /// Accepts the Regions' stores once it is known that the whole cluster is a copy.
-async fn accept_copied(accept_copy: AcceptCopy, base_port: u16) {
+async fn accept_copied(accept_copy: Command<bool>, base_port: u16) {
     loop {
         tokio::time::sleep(COPY_SUSPECTED).await;
         match accept_copy(base_port).await {

@@ -40,6 +40,8 @@ services! {
     operators: cluster::operators_client::OperatorsClient,
     /// Returns a Region's service for users and access keys.
     identity: cluster::identity_client::IdentityClient,
+    /// Returns a Region's service for programs that watch it.
+    inspection: cluster::inspection_client::InspectionClient,
     /// Returns a Region's key service.
     keys: kms::kms_client::KmsClient,
     /// Returns a Region's service for the members of the cluster.

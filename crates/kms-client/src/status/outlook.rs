@@ -85,7 +85,18 @@ impl Outlook {
     pub(super) fn sentences(&self) -> Vec<String> {
         let mut sentences = vec![self.group.headline()];
         sentences.extend(self.redundancy.sentences());
-        sentences.extend(self.group.details());
+        sentences.extend(self.warnings());
+        if self.single_region_keys > 0 {
+            let count = self.single_region_keys;
+            sentences.push(format!("{count} single-Region keys stop with their own Region."));
+        }
+        sentences.extend(self.backups.iter().cloned());
+        sentences
+    }
+
+    /// Returns the sentences about what needs attention, worst first.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let mut sentences = self.group.details();
         for region in &self.untrusted {
             sentences.push(format!("{region} has new keys. Confirm them with `meridian region trust {region}`."));
         }
@@ -113,11 +124,6 @@ impl Outlook {
                  upgrade status`."
             ));
         }
-        if self.single_region_keys > 0 {
-            let count = self.single_region_keys;
-            sentences.push(format!("{count} single-Region keys stop with their own Region."));
-        }
-        sentences.extend(self.backups.iter().cloned());
         sentences
     }
 }

@@ -6,13 +6,13 @@ use kms_core::control::FormatLevel;
 use std::collections::BTreeMap;
 
 /// Returns their number by Region, as the best informed Region has counted; `None` if none can tell.
-pub(super) fn unreachable(answers: &[StatusAnswer]) -> Option<&BTreeMap<String, u64>> {
+pub(crate) fn unreachable(answers: &[StatusAnswer]) -> Option<&BTreeMap<String, u64>> {
     let best = group::best_informed(answers).filter(|best| best.doubt.is_none())?;
     (best.readable_format_level >= Some(FormatLevel::COPIES.0)).then_some(&best.keys_by_unreachable_primary)
 }
 
 /// Returns a sentence for each such Region, with the command that helps.
-pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
+pub(crate) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
     let sentence = |(region, keys): (&String, &u64)| {
         let keys = text::counted(*keys, "key");
         format!("{region} is unreachable, and the primary Region of {keys}. Leave it: meridian promote --from {region}")

@@ -148,6 +148,7 @@ fn filter(asked: Option<&pb::AuditFilter>) -> Result<Filter, Status> {
         from: asked.from_ms.map(Timestamp::from_millis),
         to: asked.to_ms.map(Timestamp::from_millis),
         outcome: text(&asked.outcome).as_deref().map(WantedOutcome::parse),
+        request_id: text(&asked.request_id),
     })
 }
 

@@ -4,11 +4,12 @@ mod extend_lease;
 mod held_dates;
 mod key_counts;
 
+pub(super) use key_counts::KeyCounts;
+
 use super::recording::Call;
 use super::{pages, status};
+use crate::node::audit;
 use crate::node::handles::Handles;
-use crate::node::{audit, unreachable_primaries};
-use key_counts::KeyCounts;
 use kms_audit::{Elements, Member};
 use kms_control::{ControlError, MemberPart};
 use kms_core::control::{FormatLevel, HolderStatus, KeySet, MaterialVersion};
@@ -61,14 +62,12 @@ impl ClusterService {
         let material = activated.map_err(|error| status::from_kms(&error))?;
         Ok(pb::ActivateRotationResponse { material_id: material.to_string(), without_regions: request.without_regions })
     }
-}
 
-impl Cluster for ClusterService {
-    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+    /// Returns the status of this Region with these counts of keys.
+    pub(super) fn report(&self, counts: &KeyCounts) -> pb::StatusResponse {
         let handles = &self.handles;
         let control = handles.control.status();
-        let counts = KeyCounts::take(handles, &control.peers);
-        let (missing, stranded) = (handles.missing.count(), unreachable_primaries::count(handles, &control.peers));
+        let missing = handles.missing.count();
         let now = handles.clock.now();
         let state = handles.control.state();
         let store_lost_at = state.region(handles.service.region()).and_then(|line| line.recovery.store_lost_at);
@@ -88,7 +87,7 @@ impl Cluster for ClusterService {
             clock_ahead_ms: peer.clocks.map(|clocks| clocks.ahead_ms),
         });
         let (root_key_change, root_key_fault) = crate::node::root_key_change::status(handles);
-        Ok(Response::new(pb::StatusResponse {
+        pb::StatusResponse {
             root_key_change: root_key_change.to_owned(),
             root_key_fault,
             cluster_id: handles.cluster_id.to_string(),
@@ -119,10 +118,7 @@ impl Cluster for ClusterService {
                 .region(handles.service.region())
                 .is_some_and(|it| handles.registration.is_unconfirmed(it)),
             keys_staged: count(counts.staged),
-            keys_by_unreachable_primary: stranded
-                .into_iter()
-                .map(|(region, keys)| (region.to_string(), keys))
-                .collect(),
+            keys_by_unreachable_primary: counts.by_unreachable_primary.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: handles.commit.to_owned(),
             uptime_ms: millis(handles.started.elapsed()),
@@ -145,12 +141,18 @@ impl Cluster for ClusterService {
             settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
             reload_faults: handles.reload_faults.lock().clone(),
             backup_folder: handles.backup_folder.as_ref().map(|folder| folder.status()),
-            keys_without_backup: Some(handles.keys_without_backup() as u64),
+            keys_without_backup: Some(count(counts.without_backup)),
             last_backup_at_ms: handles.backups.last().map(Timestamp::millis),
             format_level: Some(state.format_level().0),
             readable_format_level: Some(FormatLevel::LATEST.0),
             store_lost_at_ms: store_lost_at.filter(|lost| now.since(*lost) < STORE_LOSS_SHOWN).map(Timestamp::millis),
-        }))
+        }
+    }
+}
+
+impl Cluster for ClusterService {
+    async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+        Ok(Response::new(self.report(&KeyCounts::take(&self.handles, &self.handles.control.status().peers))))
     }
 
     async fn list_keys(&self, request: Request<pb::ListKeysRequest>) -> Result<Response<pb::ListKeysResponse>, Status> {
@@ -258,7 +260,7 @@ fn former_voters(handles: &Handles) -> u64 {
     count(others.filter(|member| member.part == MemberPart::Voter && !member.entry.standing.takes_part()).count())
 }
 
-fn summary(record: &KeyRecord, set: Option<&KeySet>, aliases: Vec<String>) -> pb::KeySummary {
+pub(super) fn summary(record: &KeyRecord, set: Option<&KeySet>, aliases: Vec<String>) -> pb::KeySummary {
     let local_current = record.current_material().map(|m| m.material_id);
     let current = set.map_or(local_current, |s| s.current().map(|m| m.material_id));
     pb::KeySummary {
@@ -277,7 +279,7 @@ fn summary(record: &KeyRecord, set: Option<&KeySet>, aliases: Vec<String>) -> pb
 }
 
 /// Summarises a key set that this Region does not hold, from the control state.
-fn summary_of_set(set: &KeySet) -> pb::KeySummary {
+pub(super) fn summary_of_set(set: &KeySet) -> pb::KeySummary {
     pb::KeySummary {
         key_id: set.key_id.to_string(),
         account: set.account.to_string(),
@@ -293,7 +295,7 @@ fn summary_of_set(set: &KeySet) -> pb::KeySummary {
     }
 }
 
-fn description(
+pub(super) fn description(
     found: &FoundKey,
     aliases: Vec<String>,
     reports: &MaterialReports,

@@ -58,6 +58,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
             "SwitchIamApi",
         ],
     ),
+    ("meridian.cluster.v1.Inspection", READ, &["Poll", "FindKeys", "InspectKey", "ListAliases"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
     ("meridian.cluster.v1.Members", ADMIN, &["AddMember", "ReplaceMember", "RemoveMember"]),
     ("meridian.cluster.v1.Operators", READ, &["ListOperators"]),

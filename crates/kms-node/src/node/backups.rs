@@ -109,6 +109,7 @@ impl Backups {
     pub(crate) fn record(&self, taken_at: Timestamp) -> anyhow::Result<()> {
         self.store.put_durably(Keyspace::Node, LAST_KEY, &row([taken_at]))?;
         *self.last.lock() = Some(taken_at);
+        *self.counted.lock() = None;
         Ok(())
     }
 

@@ -1,9 +1,9 @@
 //! `meridian dev`: a development cluster on this machine, and its environment for AWS tools.
 
 use super::region::accept_copied_cluster;
-use super::signals;
+use super::{console, signals};
 use crate::dev::ports::{DEFAULT_BASE, REGIONS_MAX};
-use crate::dev::{self, DevOptions, Requests, runtime_file};
+use crate::dev::{self, Commands, DevOptions, Requests, runtime_file};
 use crate::exit::Failure;
 use crate::output;
 use clap::{Args, Subcommand};
@@ -113,7 +113,11 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
     super::runtime()?.block_on(async {
         let signals = signals::listen()?;
         let requests = Requests { shutdown: signals.shutdown, reloads: signals.reloads };
-        dev::run(options, |port| Box::pin(accept_copied_cluster(port)), requests, started).await
+        let commands = Commands {
+            accept_copy: |port| Box::pin(accept_copied_cluster(port)),
+            console: |port| Box::pin(console::for_development(port)),
+        };
+        dev::run(options, commands, requests, started).await
     })
 }
 

@@ -4,6 +4,7 @@
 //! whether the cluster kept its promises. `stage.rs` prepares a drill and cleans up after it, `fault.rs` causes the
 //! disaster, `steps.rs` has what the three drills share. `report.rs`, `page.rs` and `timeline.rs` write the report.
 
+mod console;
 mod fault;
 mod figures;
 mod journal;
@@ -20,6 +21,8 @@ mod steps;
 mod timeline;
 mod verdict;
 mod verify;
+
+pub(super) use console::check as check_for_console;
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
@@ -285,6 +288,7 @@ async fn perform(stage: &Stage, plan: &Plan, settings: &Settings, format: Format
     };
     let conducted = tokio::select! {
         conducted = conducted => conducted,
+        never = console::draw(stage, settings.report.as_deref()) => match never {},
         () = signals.shutdown.cancelled() => Err(Failure::failed("the drill was interrupted").into()),
     };
     if let Some(fault) = plan.fault()

@@ -3,6 +3,7 @@
 use super::cluster::ClusterArgs;
 use crate::output::{self, Format};
 use clap::Args;
+use kms_client::access::{explain, statement_words};
 use kms_proto::cluster::v1::{AccessDecision, DecidingStatement, ExplainAccessRequest, ExplainAccessResponse};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -61,10 +62,7 @@ pub(crate) fn run(args: ExplainAccessArgs) -> anyhow::Result<()> {
         encryption_context: args.context.into_iter().collect::<BTreeMap<_, _>>(),
         facts: args.facts.into_iter().collect::<BTreeMap<_, _>>(),
     };
-    let explained = super::runtime()?.block_on(async {
-        let mut access = client.access(&region)?;
-        anyhow::Ok(client.ask(&region, access.explain_access(request)).await?)
-    })?;
+    let explained = super::runtime()?.block_on(explain(&client, &region, request))?;
     match args.output {
         Format::Json => output::json(&document(&explained)),
         Format::Table => {
@@ -124,11 +122,4 @@ fn print(explained: &ExplainAccessResponse) {
     for note in &explained.notes {
         output::line(format_args!("\nNote: {note}"));
     }
-}
-
-fn statement_words(statement: &DecidingStatement) -> String {
-    let DecidingStatement { source, policy, index, sid, effect } = statement;
-    let policy = if policy.is_empty() { String::new() } else { format!(" {policy}") };
-    let sid = if sid.is_empty() { String::new() } else { format!(" ({sid})") };
-    format!("{effect}: {source}{policy}, statement {index}{sid}")
 }

@@ -5,11 +5,11 @@ use crate::output;
 use kms_node::config::load_principals;
 use std::time::Duration;
 
-/// Prints endpoints, credentials, and what to try.
+/// Prints endpoints, credentials, the link to the console, and what to try.
 ///
 /// # Errors
 /// Fails when the principals file has become unreadable.
-pub(super) fn print(cluster: &RuntimeFile, took: Duration) -> anyhow::Result<()> {
+pub(super) fn print(cluster: &RuntimeFile, console: &str, took: Duration) -> anyhow::Result<()> {
     let rows = cluster.regions.iter().map(|region| {
         vec![
             region.region.clone(),
@@ -31,6 +31,9 @@ pub(super) fn print(cluster: &RuntimeFile, took: Duration) -> anyhow::Result<()>
     output::line(format_args!("All Regions  {}\n", cluster.front_door));
     output::line(output::table(&["REGION", "KMS API", "GRPC", "OPERATIONS"], rows));
     output::line(credentials(cluster)?);
+    output::line(format_args!(
+        "\nConsole      {console}\n             works once; `meridian console --allow-changes{port}` prints another link"
+    ));
     output::line(format_args!(
         "\nTry\n  eval \"$(meridian dev env{port})\"\n  aws kms create-key --multi-region --region {first}\n  \
          meridian chaos kill {first}{port} && meridian status{port}\n  \

@@ -60,7 +60,7 @@ pub(crate) struct RegionEndpoints {
 pub(super) const FORMAT: u32 = 1;
 
 /// Returns the control socket of the cluster at `base`.
-pub(super) fn socket_path(base: u16) -> PathBuf {
+pub(crate) fn socket_path(base: u16) -> PathBuf {
     runtime_directory().join(format!("dev-{base}.sock"))
 }
 

@@ -2,30 +2,40 @@
 
 use crate::grpc::copies::Probed;
 use crate::node::handles::Handles;
+use crate::node::unreachable_primaries;
 use kms_control::PeerProbe;
 use kms_core::control::KeySet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(super) struct KeyCounts {
+#[derive(Debug)]
+pub(crate) struct KeyCounts {
     /// Keys of this Region.
     pub(super) keys: usize,
     /// Multi-Region keys that this Region holds.
     pub(super) held: usize,
     /// Keys that exist in this Region only.
-    pub(super) single_region: usize,
+    pub(crate) single_region: usize,
     /// Key sets in the control log.
-    pub(super) key_sets: usize,
+    pub(crate) key_sets: usize,
     /// The smallest number of Regions within reach that have the newest material of a key set.
     pub(super) least_living_holders: Option<usize>,
     /// Keys with a rotation in progress.
     pub(super) staged: usize,
+    /// Keys with material that is on this disk only, and in no backup.
+    pub(super) without_backup: usize,
+    /// For each Region that this one does not reach, the keys whose primary Region that is.
+    pub(super) by_unreachable_primary: BTreeMap<String, u64>,
 }
 
 impl KeyCounts {
     /// Counts the keys of this Region's states, with what the peers reported last.
-    pub(super) fn take(handles: &Handles, peers: &[PeerProbe]) -> Self {
+    pub(crate) fn take(handles: &Handles, peers: &[PeerProbe]) -> Self {
         let region = handles.service.region();
         let probed = Probed::new(handles, peers);
+        let without_backup = handles.keys_without_backup();
+        let stranded = unreachable_primaries::count(handles, peers).into_iter();
+        let by_unreachable_primary = stranded.map(|(region, keys)| (region.to_string(), keys)).collect();
         handles.service.published().read(|regional, control| {
             let living = |set: &Arc<KeySet>| set.holders.keys().filter(|it| probed.is_usable(control, set, it)).count();
             let held = || control.key_sets().filter(|set| set.is_held_by(region));
@@ -37,6 +47,8 @@ impl KeyCounts {
                 key_sets: control.key_sets().count(),
                 least_living_holders: control.key_sets().map(living).min(),
                 staged: held().filter(|set| set.staged().is_some()).count(),
+                without_backup,
+                by_unreachable_primary,
             }
         })
     }

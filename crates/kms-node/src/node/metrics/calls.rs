@@ -3,6 +3,7 @@
 use crate::metric;
 use kms_aws::ApiOperation;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Calls of the gRPC data plane.
@@ -17,6 +18,8 @@ pub(crate) struct CallMetrics {
     latencies: HistogramVec,
     /// The series of successes by operation. Finding them in their families would take a lock.
     successes: papaya::HashMap<&'static str, (IntCounter, Histogram)>,
+    /// The failed calls of all operations.
+    errors: AtomicU64,
 }
 
 impl CallMetrics {
@@ -54,7 +57,7 @@ impl CallMetrics {
 
     /// Creates the series of the `usual` operations at once, so that a rate includes their first call.
     fn new(outcomes: IntCounterVec, latencies: HistogramVec, usual: impl IntoIterator<Item = &'static str>) -> Self {
-        let calls = Self { outcomes, latencies, successes: papaya::HashMap::new() };
+        let calls = Self { outcomes, latencies, successes: papaya::HashMap::new(), errors: AtomicU64::new(0) };
         for operation in usual {
             calls.successes.pin().insert(operation, calls.series_of(operation));
         }
@@ -63,6 +66,9 @@ impl CallMetrics {
 
     /// Counts one call. `code` is the error code of one that failed.
     pub(crate) fn record(&self, operation: Option<&'static str>, code: Option<&str>, elapsed: Duration) {
+        if code.is_some() || operation.is_none() {
+            self.errors.fetch_add(1, Ordering::Relaxed);
+        }
         let Some(operation) = operation else {
             return self.outcomes.with_label_values(&[UNKNOWN, code.unwrap_or(UNKNOWN)]).inc();
         };
@@ -73,6 +79,13 @@ impl CallMetrics {
             None => successes.inc(),
             Some(code) => self.outcomes.with_label_values(&[operation, code]).inc(),
         }
+    }
+
+    /// Returns the number of all calls since the start, and of those that failed.
+    pub(crate) fn totals(&self) -> (u64, u64) {
+        let errors = self.errors.load(Ordering::Relaxed);
+        let successes: u64 = self.successes.pin().values().map(|(successes, _)| successes.get()).sum();
+        (successes.saturating_add(errors), errors)
     }
 
     fn series_of(&self, operation: &str) -> (IntCounter, Histogram) {

@@ -2603,6 +2603,9 @@ pub struct AuditFilter {
     /// "success", "failure", "denied", or an error code.
     #[prost(string, tag = "6")]
     pub outcome: ::prost::alloc::string::String,
+    /// The record's requestID. Regions of version 0.1 ignore it.
+    #[prost(string, tag = "7")]
+    pub request_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchAuditRequest {
@@ -3711,6 +3714,265 @@ pub mod failover_server {
                 }
                 "/meridian.cluster.v1.Failover/PromoteKeys" => {
                     call.unary(it, |it, request| Box::pin(it.promote_keys(request)))
+                }
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PollRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PollResponse {
+    /// Its counts of keys are as old as `census`.
+    #[prost(message, optional, tag = "1")]
+    pub status: ::core::option::Option<StatusResponse>,
+    #[prost(message, optional, tag = "2")]
+    pub census: ::core::option::Option<Census>,
+    /// Changes with every change of a key, alias or residency rule, and with every start of the node.
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// Requests of the AWS API and recorded gRPC calls since the start, and those of them that failed.
+    #[prost(uint64, tag = "4")]
+    pub calls: u64,
+    #[prost(uint64, tag = "5")]
+    pub errors: u64,
+    /// When the certificates in force expire, by their kind: "api", "cluster" or "authority".
+    #[prost(btree_map = "string, uint64", tag = "6")]
+    pub certificate_ends_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// The last audit record that another Region has countersigned; absent if there is none.
+    #[prost(uint64, optional, tag = "7")]
+    pub countersigned_sequence: ::core::option::Option<u64>,
+    /// The last ten breaks that this Region has declared in its audit log, newest first.
+    #[prost(message, repeated, tag = "8")]
+    pub audit_breaks: ::prost::alloc::vec::Vec<DeclaredAuditBreak>,
+}
+/// Counts that need a pass over all keys. After a pass, the next one waits 0.2 ms for each key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Census {
+    /// The age of the counts if keys have changed since; otherwise absent.
+    #[prost(uint64, optional, tag = "1")]
+    pub outdated_ms: ::core::option::Option<u64>,
+    /// By Region, from the control log.
+    #[prost(btree_map = "string, message", tag = "2")]
+    pub regions: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, RegionCensus>,
+}
+/// The multi-Region keys of one Region.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionCensus {
+    #[prost(uint64, tag = "1")]
+    pub held: u64,
+    /// Those whose primary Region it is.
+    #[prost(uint64, tag = "2")]
+    pub primary: u64,
+    /// Those that no other Region holds.
+    #[prost(uint64, tag = "3")]
+    pub alone: u64,
+    /// Those with a rotation of generated material in progress.
+    #[prost(uint64, tag = "4")]
+    pub rotating: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclaredAuditBreak {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// The last signed record of the lost log, and the record after which the log continues.
+    #[prost(uint64, optional, tag = "2")]
+    pub lost_sequence: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "3")]
+    pub present_sequence: u64,
+}
+/// Each field narrows the search. `state`, `tag_key` and `without_backup` match only keys of the Region that answers.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyFilter {
+    /// The primary Region, or the Region of a single-Region key.
+    #[prost(string, tag = "1")]
+    pub primary_region: ::prost::alloc::string::String,
+    /// A KeyState, or "Behind" for a key without its current material.
+    #[prost(string, tag = "2")]
+    pub state: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub tag_key: ::prost::alloc::string::String,
+    /// Absent for any value.
+    #[prost(string, optional, tag = "4")]
+    pub tag_value: ::core::option::Option<::prost::alloc::string::String>,
+    /// Keys that only one Region holds.
+    #[prost(bool, tag = "5")]
+    pub one_holder: bool,
+    /// Keys with material that is on one disk only, and in no backup.
+    #[prost(bool, tag = "6")]
+    pub without_backup: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindKeysRequest {
+    #[prost(message, optional, tag = "1")]
+    pub filter: ::core::option::Option<KeyFilter>,
+    /// Continue after this key ID.
+    #[prost(string, tag = "2")]
+    pub after_key_id: ::prost::alloc::string::String,
+    /// Most keys to return, 1 to 200.
+    #[prost(uint32, tag = "3")]
+    pub limit: u32,
+    /// Return these keys, as far as they are known, instead of searching. At most 200.
+    #[prost(string, repeated, tag = "4")]
+    pub key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FindKeysResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<KeyView>,
+    /// The last key that was read, if more may follow.
+    #[prost(string, tag = "2")]
+    pub next_after: ::prost::alloc::string::String,
+}
+/// A key as one Region sees it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyView {
+    /// `key_state` is empty if the Region does not have the key. At most three aliases are listed.
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<KeySummary>,
+    /// The first 100 characters.
+    #[prost(string, tag = "2")]
+    pub description: ::prost::alloc::string::String,
+    /// Whether the Region has the key without its current material.
+    #[prost(bool, tag = "3")]
+    pub is_behind: bool,
+    /// The Regions in which the key is forbidden, given its tags here, with the name of the residency rule.
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub forbidden:
+        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InspectKeyResponse {
+    /// No holder was asked, so the members about installed material are not set.
+    #[prost(message, optional, tag = "1")]
+    pub described: ::core::option::Option<DescribeKeyResponse>,
+    #[prost(message, optional, tag = "2")]
+    pub view: ::core::option::Option<KeyView>,
+    #[prost(string, tag = "3")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    /// The first 100 grants, and the number of all.
+    #[prost(message, repeated, tag = "5")]
+    pub grants: ::prost::alloc::vec::Vec<GrantView>,
+    #[prost(uint64, tag = "6")]
+    pub grant_count: u64,
+    /// The material versions that this Region has.
+    #[prost(string, repeated, tag = "7")]
+    pub material_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last use that was saved, which happens every few seconds.
+    #[prost(uint64, optional, tag = "8")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "9")]
+    pub last_operation: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GrantView {
+    #[prost(string, tag = "1")]
+    pub grantee: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Each constraint as text.
+    #[prost(string, repeated, tag = "3")]
+    pub constraints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAliasesRequest {
+    /// Continue after the aliases of this key.
+    #[prost(string, tag = "1")]
+    pub after_key_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAliasesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub aliases: ::prost::alloc::vec::Vec<list_aliases_response::Alias>,
+    /// The last key that was read, if more may follow.
+    #[prost(string, tag = "2")]
+    pub next_after: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ListAliasesResponse`.
+pub mod list_aliases_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Alias {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub key_id: ::prost::alloc::string::String,
+    }
+}
+pub mod inspection_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct InspectionClient(rpc::Client);
+    impl InspectionClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn poll(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PollRequest>,
+        ) -> rpc::Reply<'_, super::PollResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/Poll", request)
+        }
+        pub fn find_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindKeysRequest>,
+        ) -> rpc::Reply<'_, super::FindKeysResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/FindKeys", request)
+        }
+        pub fn inspect_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeKeyRequest>,
+        ) -> rpc::Reply<'_, super::InspectKeyResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/InspectKey", request)
+        }
+        pub fn list_aliases(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAliasesRequest>,
+        ) -> rpc::Reply<'_, super::ListAliasesResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/ListAliases", request)
+        }
+    }
+}
+pub mod inspection_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Inspection";
+    pub trait Inspection: Send + Sync + 'static {
+        fn poll(
+            &self,
+            request: tonic::Request<super::PollRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::PollResponse>>> + Send;
+        fn find_keys(
+            &self,
+            request: tonic::Request<super::FindKeysRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::FindKeysResponse>>> + Send;
+        fn inspect_key(
+            &self,
+            request: tonic::Request<super::DescribeKeyRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::InspectKeyResponse>>> + Send;
+        fn list_aliases(
+            &self,
+            request: tonic::Request<super::ListAliasesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListAliasesResponse>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Inspection>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.cluster.v1.Inspection/Poll" => call.unary(it, |it, request| Box::pin(it.poll(request))),
+                "/meridian.cluster.v1.Inspection/FindKeys" => {
+                    call.unary(it, |it, request| Box::pin(it.find_keys(request)))
+                }
+                "/meridian.cluster.v1.Inspection/InspectKey" => {
+                    call.unary(it, |it, request| Box::pin(it.inspect_key(request)))
+                }
+                "/meridian.cluster.v1.Inspection/ListAliases" => {
+                    call.unary(it, |it, request| Box::pin(it.list_aliases(request)))
                 }
 
                 _ => rpc::unknown_method(),

@@ -36,6 +36,9 @@ pub(super) struct FilterArgs {
     /// Only this outcome: `success`, `failure`, `denied`, or an error code.
     #[arg(long)]
     outcome: Option<String>,
+    /// Only the records of the request with this ID.
+    #[arg(long, value_name = "ID")]
+    request_id: Option<String>,
 }
 
 impl FilterArgs {
@@ -47,6 +50,7 @@ impl FilterArgs {
             from: self.from.as_deref().map(instant).transpose()?,
             to: self.to.as_deref().map(instant).transpose()?,
             outcome: self.outcome.as_deref().map(WantedOutcome::parse),
+            request_id: self.request_id.clone(),
         })
     }
 
@@ -65,6 +69,7 @@ impl FilterArgs {
             from_ms: filter.from.map(Timestamp::millis),
             to_ms: filter.to.map(Timestamp::millis),
             outcome: self.outcome.clone().unwrap_or_default(),
+            request_id: filter.request_id.unwrap_or_default(),
         })
     }
 

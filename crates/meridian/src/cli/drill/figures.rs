@@ -39,7 +39,7 @@ pub(super) struct CallError {
 }
 
 /// The course of a drill, in intervals of equal length. A call belongs to the interval in which it ended.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Course {
     pub(super) interval_ms: u64,
     pub(super) regions: Vec<RegionCourse>,

@@ -4,12 +4,12 @@ use super::figures::{CallFigures, RegionFigures};
 use super::report::Report;
 use super::timeline::{Timeline, time as time_of};
 use super::verdict::seconds;
-use kms_client::text::time;
+use kms_client::text::{grouped, time};
 use kms_types::RegionName;
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
-const STYLE: &str = include_str!("page.css");
+pub(super) const STYLE: &str = include_str!("page.css");
 
 /// A text in HTML. Every text that does not come from this file is written through it.
 #[derive(Clone, Copy, Debug)]
@@ -219,19 +219,6 @@ impl fmt::Display for Cells<'_> {
     }
 }
 
-/// Writes a number with a comma between groups of three digits.
-fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() * 4 / 3);
-    for (index, digit) in digits.chars().enumerate() {
-        if index > 0 && (digits.len() - index).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::figures::{Course, RegionCourse};
@@ -299,10 +286,5 @@ mod tests {
         for expected in ["1.42 s", "12,345", "1 promise was broken", "<path class=\"failed\"", "<path class=\"slow\""] {
             assert!(page.contains(expected), "{expected}");
         }
-    }
-
-    #[test]
-    fn long_numbers_are_grouped() {
-        assert_eq!([0, 999, 1_000, 1_234_567].map(grouped), ["0", "999", "1,000", "1,234,567"]);
     }
 }

@@ -48,7 +48,7 @@ pub(super) struct Period {
 }
 
 /// The whole report. Members are only added.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Report {
     pub(super) format: u32,
     /// `region-loss`, `rotation` or `restore`.

@@ -8,7 +8,9 @@ use crate::output::{self, Format};
 use kms_audit::Verifier as _;
 use kms_client::text::time;
 use kms_node::checkpoint_copy::CheckpointCopy;
+use kms_node::signatures::RegionKeys;
 use kms_proto::control_codec::{DRILL_LABEL, DrillStatement, decode_drill_statement};
+use kms_types::ClusterId;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -21,9 +23,9 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// What is shown of a report.
 #[derive(Debug, Deserialize)]
-struct Summary {
-    drill: String,
-    passed: bool,
+pub(super) struct Summary {
+    pub(super) drill: String,
+    pub(super) passed: bool,
 }
 
 /// Checks that a Region has signed the files in `directory`. The public keys are those in `data_dir`, or in the
@@ -47,7 +49,7 @@ pub(super) fn run(
             public_keys(&running.data_dir)?
         }
     };
-    let (summary, statement) = check(directory, &keys)?;
+    let (summary, statement, _) = check(directory, &keys.cluster_id, &keys.verifier())?;
     if format == Format::Json {
         return output::json(&json!({
             "drill": summary.drill,
@@ -73,7 +75,12 @@ pub(super) fn run(
     Ok(())
 }
 
-fn check(directory: &Path, keys: &CheckpointCopy) -> Result<(Summary, DrillStatement), Failure> {
+/// Checks the files of a report. Also returns the page that was signed.
+pub(super) fn check(
+    directory: &Path,
+    cluster_id: &ClusterId,
+    keys: &RegionKeys,
+) -> Result<(Summary, DrillStatement, Vec<u8>), Failure> {
     let wrong = |name: &str, reason: &str| Failure::failed(format!("{}: {reason}", directory.join(name).display()));
     // The bytes as they are, because the signature covers them.
     let read = |name: &str| {
@@ -86,22 +93,20 @@ fn check(directory: &Path, keys: &CheckpointCopy) -> Result<(Summary, DrillState
     let (bytes, signature) = saved.signed.parts().map_err(|what| wrong(SIGNATURE, &format!("the statement {what}")))?;
     let statement =
         decode_drill_statement(&bytes).map_err(|error| wrong(SIGNATURE, &format!("cannot be read: {error}")))?;
-    if statement.cluster_id != keys.cluster_id {
+    if statement.cluster_id != *cluster_id {
         return Err(wrong(SIGNATURE, &format!("is of the cluster {}", statement.cluster_id)));
     }
-    if !keys.verifier().verify(&statement.region, &[DRILL_LABEL, &bytes].concat(), &signature) {
+    if !keys.verify(&statement.region, &[DRILL_LABEL, &bytes].concat(), &signature) {
         return Err(wrong(SIGNATURE, &format!("is not signed by Region {}", statement.region)));
     }
-    let report = read(REPORT)?;
-    for (name, bytes, expected) in
-        [(REPORT, &report, statement.report_sha256), (PAGE, &read(PAGE)?, statement.page_sha256)]
-    {
+    let (report, page) = (read(REPORT)?, read(PAGE)?);
+    for (name, bytes, expected) in [(REPORT, &report, statement.report_sha256), (PAGE, &page, statement.page_sha256)] {
         if Sha256::digest(bytes).as_slice() != expected {
             return Err(wrong(name, "was changed after it was signed"));
         }
     }
     let summary: Summary = serde_json::from_slice(&report).map_err(|error| wrong(REPORT, &error.to_string()))?;
-    Ok((summary, statement))
+    Ok((summary, statement, page))
 }
 
 /// Reads the public keys that Regions keep beside their audit logs: in the directory of a development cluster, of a

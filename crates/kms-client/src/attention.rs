@@ -1,0 +1,143 @@
+//! What needs an operator's attention: the warnings of `status`, and deadlines that approach.
+
+use crate::status::{RegionStatus, primaries};
+use crate::text::{counted, grouped, time};
+use crate::watch::{Snapshot, Watched};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// The limits of the alert rules in `deploy/prometheus`.
+const BACKUP_AGE_MAX_MS: u64 = 2 * DAY_MS;
+const CERTIFICATE_NOTICE_MS: u64 = 30 * DAY_MS;
+
+/// How urgent an item is, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Urgency {
+    /// Something has stopped.
+    Now,
+    /// Something will stop, or would not survive a failure.
+    Soon,
+}
+
+/// One thing to attend to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Item {
+    /// How urgent it is.
+    pub urgency: Urgency,
+    /// Sentences for operators. Commands in them are between backticks.
+    pub text: String,
+    /// The arguments of the `meridian` command that helps, without those that name the cluster.
+    pub command: String,
+    /// The Region whose keys can be moved away as a remedy.
+    pub region_to_leave: Option<String>,
+}
+
+impl Item {
+    fn new(urgency: Urgency, text: String, command: impl Into<String>) -> Self {
+        Self { urgency, text, command: command.into(), region_to_leave: None }
+    }
+}
+
+/// Lists what needs attention at the time `now_ms`, worst first.
+pub fn list(snapshot: &Snapshot, now_ms: u64) -> Vec<Item> {
+    let status = &snapshot.status;
+    let mut items: Vec<Item> = snapshot.regions.iter().flat_map(|region| absence(snapshot, region)).collect();
+    let listed = primaries::sentences(&status.regions);
+    let notes = status.notes.iter().filter(|note| !listed.contains(note));
+    items.extend(status.warnings.iter().chain(notes).map(|it| Item::new(Urgency::Soon, it.clone(), "status")));
+    for region in &snapshot.regions {
+        let Ok(answer) = &region.answer else { continue };
+        items.extend(lease(answer).filter(|_| !status.control_changes_work || is_cut_off(snapshot, region)));
+        items.extend(old_backup(answer, now_ms));
+        items.extend(certificates(region, now_ms));
+    }
+    items.sort_by_key(|item| item.urgency);
+    items
+}
+
+fn keys_of(count: u64) -> String {
+    counted(grouped(count), "key")
+}
+
+fn is_cut_off(snapshot: &Snapshot, region: &Watched) -> bool {
+    snapshot.status.cut_off_regions.iter().any(|name| name == region.name.as_str())
+}
+
+/// Describes a Region that is silent or cut off, and the keys that wait for it.
+fn absence(snapshot: &Snapshot, region: &Watched) -> Vec<Item> {
+    let (name, mut items) = (&region.name, Vec::new());
+    match &region.answer {
+        Err(error) if error.is_handshake() => items.push(Item::new(Urgency::Now, format!("{error}."), "status")),
+        Err(_) => items.push(Item::new(Urgency::Now, format!("{name} does not answer."), "status")),
+        Ok(_) if is_cut_off(snapshot, region) => {}
+        Ok(_) => return items,
+    }
+    let stranded = primaries::unreachable(&snapshot.status.regions).and_then(|keys| keys.get(name.as_str()));
+    if let Some(keys) = stranded {
+        let text = format!("{name} is the primary Region of {}, which cannot rotate or get replicas.", keys_of(*keys));
+        let item = Item::new(Urgency::Now, text, format!("promote --from {name}"));
+        items.push(Item { region_to_leave: Some(name.to_string()), ..item });
+    }
+    // A Region that only this client does not reach still installs new material.
+    let census = snapshot.census(name.as_str()).filter(|_| is_cut_off(snapshot, region)).unwrap_or_default();
+    if census.rotating > 0 {
+        let text = format!("The rotation of {} waits for {name}.", keys_of(census.rotating));
+        items.push(Item::new(Urgency::Soon, text, format!("rotation activate --all --without {name}")));
+    }
+    items
+}
+
+/// Counts down the lease of a Region without a majority. `status` reports one that has ended.
+fn lease(status: &RegionStatus) -> Option<Item> {
+    let confirmed = status.identity_lease_ms?.saturating_sub(status.identity_confirmed_age_ms.unwrap_or(u64::MAX));
+    let left = confirmed.max(status.identity_extension_left_ms.unwrap_or_default()) / 1_000;
+    let (region, hours, minutes, seconds) = (&status.region, left / 3_600, left / 60 % 60, left % 60);
+    let text = format!("Without a majority, {region} refuses users and roles in {hours}:{minutes:02}:{seconds:02}.");
+    status.identity_lease_holds.then(|| Item::new(Urgency::Soon, text, "region extend-lease --help"))
+}
+
+fn old_backup(status: &RegionStatus, now_ms: u64) -> Option<Item> {
+    let days = status.last_backup_at_ms.map(|made| now_ms.saturating_sub(made)).filter(|it| *it > BACKUP_AGE_MAX_MS)?;
+    let text = format!("The last backup of {} is {} days old.", status.region, days / DAY_MS);
+    Some(Item::new(Urgency::Soon, text, "backup --help"))
+}
+
+fn certificates(region: &Watched, now_ms: u64) -> impl Iterator<Item = Item> {
+    let ends = region.detail.iter().flat_map(|detail| &detail.certificate_ends_ms);
+    ends.filter(move |(_, end)| end.saturating_sub(now_ms) < CERTIFICATE_NOTICE_MS).map(move |(kind, end)| {
+        let (urgency, verb) = if *end < now_ms { (Urgency::Now, "expired") } else { (Urgency::Soon, "expires") };
+        let text = format!("The {kind} certificate of {} {verb} at {}.", region.name, time(*end));
+        Item::new(urgency, text, "certificates renew --help")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::status::Status;
+    use kms_proto::cluster::v1::PollResponse;
+    use kms_types::RegionName;
+
+    #[test]
+    fn deadlines_are_listed_worst_first() {
+        let mut region = Watched::unasked(&RegionName::parse("eu-west-1").unwrap());
+        region.answer = Ok(RegionStatus {
+            region: "eu-west-1".to_owned(),
+            identity_lease_ms: Some(3_600_000),
+            identity_confirmed_age_ms: Some(61_000),
+            identity_lease_holds: true,
+            last_backup_at_ms: Some(7 * DAY_MS),
+            ..RegionStatus::default()
+        });
+        let ends = [("api", 20), ("authority", 40), ("cluster", 9)].map(|(kind, day)| (kind.to_owned(), day * DAY_MS));
+        region.detail = Some(PollResponse { certificate_ends_ms: ends.into(), ..PollResponse::default() });
+        let status = Status::with_copies(vec![region.status_answer()], Ok(Default::default()));
+        let items = list(&Snapshot { status, regions: vec![region], are_copies_outdated: false }, 10 * DAY_MS);
+        let expected = [
+            "The cluster certificate of eu-west-1 expired at 1970-01-10T00:00:00Z.",
+            "Without a majority, eu-west-1 refuses users and roles in 0:58:59.",
+            "The last backup of eu-west-1 is 3 days old.",
+            "The api certificate of eu-west-1 expires at 1970-01-21T00:00:00Z.",
+        ];
+        assert_eq!(items.iter().map(|item| item.text.as_str()).collect::<Vec<_>>(), expected);
+    }
+}

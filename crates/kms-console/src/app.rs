@@ -1,0 +1,87 @@
+//! The state of a console. Its connection to the cluster exists only while a page is open.
+
+use crate::actions::Offers;
+use crate::activity::Activities;
+use crate::feeds::Feeds;
+use crate::memo::Memo;
+use crate::{Host, Options};
+use kms_client::Client;
+use kms_client::watch::Watch;
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The connection is closed when no page has been asked for in this time.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+const TIDY_INTERVAL: Duration = Duration::from_secs(1);
+/// Longest wait of the first page for the first answers.
+const FIRST_ANSWERS: Duration = Duration::from_millis(300);
+
+pub(crate) struct App {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) options: Options,
+    pub(crate) activities: Activities,
+    pub(crate) offers: Offers,
+    /// The connection, and when it was last used.
+    connection: Mutex<Option<(Arc<Connection>, Instant)>>,
+}
+
+/// Everything that calls the Regions. Dropping it ends the calls.
+pub(crate) struct Connection {
+    pub(crate) client: Client,
+    pub(crate) watch: Watch,
+    pub(crate) memo: Memo,
+    pub(crate) feeds: Feeds,
+    opened: Instant,
+}
+
+impl App {
+    pub(crate) fn new(host: Arc<dyn Host>, options: Options) -> Self {
+        Self {
+            host,
+            options,
+            activities: Activities::default(),
+            offers: Offers::default(),
+            connection: Mutex::default(),
+        }
+    }
+
+    /// Returns the connection, and opens one if there is none.
+    pub(crate) async fn connection(&self) -> Result<Arc<Connection>, String> {
+        let connection = self.open()?;
+        while connection.opened.elapsed() < FIRST_ANSWERS && !connection.watch.is_complete() {
+            tokio::time::sleep(FIRST_ANSWERS / 20).await;
+        }
+        Ok(connection)
+    }
+
+    fn open(&self) -> Result<Arc<Connection>, String> {
+        let mut slot = self.connection.lock();
+        let connection = match slot.take() {
+            Some((connection, _)) => connection,
+            None => {
+                let client = Client::new(self.host.cluster()?).map_err(|error| error.to_string())?;
+                let (watch, opened) = (Watch::start(&client), Instant::now());
+                Arc::new(Connection { client, watch, memo: Memo::default(), feeds: Feeds::default(), opened })
+            }
+        };
+        *slot = Some((Arc::clone(&connection), Instant::now()));
+        Ok(connection)
+    }
+
+    /// Closes a connection that is idle or whose cluster has other Regions now, and drops what no page uses.
+    pub(crate) async fn tidy(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(TIDY_INTERVAL).await;
+            self.connection.lock().take_if(|(connection, used)| {
+                connection.memo.tidy();
+                connection.feeds.tidy();
+                let has_changed =
+                    self.host.cluster().is_ok_and(|it| it.endpoints != connection.client.cluster().endpoints);
+                has_changed || used.elapsed() > IDLE_MAX
+            });
+        }
+    }
+}

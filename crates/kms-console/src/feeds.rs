@@ -1,0 +1,110 @@
+//! The newest audit records for each filter that a page shows. Each Region records the opening of a stream once, so an
+//! open page adds no further records.
+
+use futures::FutureExt as _;
+use futures::future::RemoteHandle;
+use kms_audit::Event;
+use kms_client::watch::Watched;
+use kms_client::{Client, audit};
+use kms_proto::cluster::v1::AuditFilter;
+use kms_types::RegionName;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Records of each Region that are kept, and records of all that are shown.
+pub(crate) const RECORDS_MAX: u32 = 50;
+/// A Region serves eight readers at a time.
+const FEEDS_MAX: usize = 3;
+/// A feed that no page has used for this long gives way to another one.
+const IN_USE: Duration = Duration::from_millis(1_500);
+const IDLE_MAX: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct Feeds(Mutex<Vec<Feed>>);
+
+struct Feed {
+    filter: AuditFilter,
+    used: Instant,
+    streams: BTreeMap<RegionName, Stream>,
+}
+
+struct Stream {
+    /// Since when the Region had answered. The stream is opened again only after the Region has been away.
+    since_ms: u64,
+    received: Arc<Mutex<Received>>,
+    _task: RemoteHandle<()>,
+}
+
+#[derive(Default)]
+struct Received {
+    lines: VecDeque<String>,
+    failure: Option<String>,
+}
+
+/// The records of several Regions, newest first.
+#[derive(Default)]
+pub(crate) struct Records {
+    pub(crate) records: Vec<(Event, String)>,
+    /// Why records may be missing.
+    pub(crate) failures: Vec<String>,
+}
+
+impl Feeds {
+    /// Returns what these Regions have sent so far, and opens the streams that are missing.
+    pub(crate) fn read(&self, client: &Client, regions: &[&Watched], filter: &AuditFilter) -> Records {
+        let (mut feeds, mut read) = (self.0.lock(), Records::default());
+        if !feeds.iter().any(|feed| feed.filter == *filter) {
+            if feeds.len() >= FEEDS_MAX {
+                feeds.retain(|feed| feed.used.elapsed() < IN_USE);
+            }
+            if feeds.len() < FEEDS_MAX {
+                feeds.push(Feed { filter: filter.clone(), used: Instant::now(), streams: BTreeMap::new() });
+            }
+        }
+        let Some(feed) = feeds.iter_mut().find(|feed| feed.filter == *filter) else {
+            read.failures.push(format!("Waiting: the console follows at most {FEEDS_MAX} filters at a time."));
+            return read;
+        };
+        feed.used = Instant::now();
+        for region in regions {
+            let is_open = feed.streams.get(&region.name).is_some_and(|stream| stream.since_ms == region.since_ms);
+            if region.detail.is_some() && !is_open {
+                feed.streams.insert(region.name.clone(), Stream::open(client.clone(), region, filter.clone()));
+            }
+            let Some(received) = feed.streams.get(&region.name).map(|stream| stream.received.lock()) else { continue };
+            read.records.extend(received.lines.iter().filter_map(|line| Some((Event::parse(line)?, line.clone()))));
+            read.failures.extend(received.failure.clone().filter(|_| region.answer.is_ok()));
+        }
+        read.records.sort_by_key(|(event, _)| std::cmp::Reverse((event.time, event.head.sequence)));
+        read.records.truncate(RECORDS_MAX as usize);
+        read
+    }
+
+    /// Ends the streams that no page uses.
+    pub(crate) fn tidy(&self) {
+        self.0.lock().retain(|feed| feed.used.elapsed() < IDLE_MAX);
+    }
+}
+
+impl Stream {
+    fn open(client: Client, region: &Watched, filter: AuditFilter) -> Self {
+        let (received, name) = (Arc::new(Mutex::new(Received::default())), region.name.clone());
+        let shared = Arc::clone(&received);
+        let follow = async move {
+            let take = |lines: Vec<String>| {
+                let kept = &mut shared.lock().lines;
+                kept.extend(lines);
+                let surplus = kept.len().saturating_sub(RECORDS_MAX as usize);
+                kept.drain(..surplus);
+            };
+            let end = audit::follow(&client, &name, filter, RECORDS_MAX, take).await;
+            shared.lock().failure = Some(end.to_string());
+        };
+        let (task, handle) = follow.boxed().remote_handle();
+        drop(tokio::spawn(task));
+        Self { since_ms: region.since_ms, received, _task: handle }
+    }
+}

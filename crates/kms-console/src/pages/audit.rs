@@ -1,0 +1,166 @@
+//! The audit records of all Regions in one list.
+
+use crate::feeds::{RECORDS_MAX, Records};
+use crate::json::{self, Line};
+use crate::parts::{Badge, Command, Select, date, grouped, link, unknown_since};
+use crate::visit::{Fields, Visit};
+use askama::Template;
+use axum::response::Response;
+use kms_audit::{Event, WantedOutcome};
+use kms_client::watch::Watched;
+use kms_proto::cluster::v1::AuditFilter;
+use kms_types::KeyRef;
+
+/// The fields of the form, and the flags of `audit search` that they stand in for.
+const FILTERS: [(&str, &str); 8] = [
+    ("region", "--region"),
+    ("key", "--key"),
+    ("principal", "--principal"),
+    ("operation", "--operation"),
+    ("outcome", "--outcome"),
+    ("request", "--request-id"),
+    ("from", "--from"),
+    ("to", "--to"),
+];
+
+#[derive(Template)]
+#[template(path = "audit.html")]
+struct Page<'a> {
+    query: &'a Fields,
+    region: Select,
+    logs: Vec<Log>,
+    failures: Vec<String>,
+    records: Vec<Record>,
+    older: Option<String>,
+    command: Command,
+}
+
+struct Log {
+    region: String,
+    state: Badge,
+    lines: Vec<String>,
+}
+
+struct Record {
+    id: String,
+    time: String,
+    event: Event,
+    /// The ID of its first key; empty if it has none.
+    key: String,
+    outcome: Badge,
+    /// The page that explains a denial.
+    explanation: Option<String>,
+    lines: Vec<Line>,
+}
+
+pub(crate) async fn show(visit: Visit) -> Response {
+    let (query, all) = (&visit.query, &visit.snapshot.regions);
+    let wanted = query.get("region");
+    let regions: Vec<&Watched> = all.iter().filter(|it| wanted.is_empty() || it.name.as_str() == wanted).collect();
+    let Records { mut records, failures } = match filter(query) {
+        Ok(filter) => visit.connection.feeds.read(&visit.connection.client, &regions, &filter),
+        Err(reason) => Records { records: Vec::new(), failures: vec![reason] },
+    };
+    // A Region of version 0.1 ignores this filter.
+    let request = query.get("request");
+    records.retain(|(event, _)| request.is_empty() || event.request_id.as_deref() == Some(request));
+    let mut arguments = vec!["audit", "search", "--online"];
+    arguments.extend(
+        FILTERS.iter().flat_map(|(name, flag)| Some([*flag, query.get(name)]).filter(|it| !it[1].is_empty())).flatten(),
+    );
+    let older = records.last().filter(|_| records.len() == RECORDS_MAX as usize).and_then(|(oldest, _)| {
+        // Records of the same millisecond may be beyond this page, so the next one includes it.
+        let is_one_moment = records.first().is_some_and(|(newest, _)| newest.time == oldest.time);
+        let to = i64::try_from(oldest.time.millis() + u64::from(!is_one_moment)).ok()?;
+        let to = jiff::Timestamp::from_millisecond(to).ok()?.to_string();
+        Some(link("audit", &FILTERS.map(|(name, _)| (name, if name == "to" { to.as_str() } else { query.get(name) }))))
+    });
+    let page = Page {
+        query,
+        region: Select::new("Region", "region", Some("all"), all.iter().map(|region| &region.name), wanted),
+        logs: all.iter().map(log).collect(),
+        failures,
+        records: records.into_iter().map(|(event, line)| record(event, &line)).collect(),
+        older,
+        command: visit.command(&arguments),
+    };
+    visit.page("Audit", "audit", &page)
+}
+
+fn filter(query: &Fields) -> Result<AuditFilter, String> {
+    let time = |name: &str| match query.get(name) {
+        "" => Ok(None),
+        text => match text.parse::<jiff::Timestamp>() {
+            Ok(time) => Ok(Some(u64::try_from(time.as_millisecond()).unwrap_or_default())),
+            Err(_form) => Err(format!("{text} is not a time; write it like 2026-11-28T17:00:00Z")),
+        },
+    };
+    let key_id = match query.get("key") {
+        "" => String::new(),
+        text => key_id(text).ok_or_else(|| format!("{text} is neither a key ID nor a key ARN"))?,
+    };
+    let [principal, operation, outcome, request_id] =
+        ["principal", "operation", "outcome", "request"].map(|name| query.get(name).to_owned());
+    Ok(AuditFilter { key_id, principal, operation, outcome, request_id, from_ms: time("from")?, to_ms: time("to")? })
+}
+
+fn key_id(text: &str) -> Option<String> {
+    match KeyRef::parse(text).ok()? {
+        KeyRef::Id(key_id) => Some(key_id.to_string()),
+        KeyRef::Arn(arn) => Some(arn.key_id.to_string()),
+        KeyRef::Alias(_) | KeyRef::AliasArn(_) => None,
+    }
+}
+
+fn log(region: &Watched) -> Log {
+    let name = region.name.to_string();
+    let (Ok(status), Some(detail)) = (&region.answer, &region.detail) else {
+        return Log {
+            region: name,
+            state: Badge::unknown("unknown"),
+            lines: vec![format!("Records {}", unknown_since(region))],
+        };
+    };
+    let (audit, records) = (&status.audit, grouped(status.audit.head.sequence));
+    let signed =
+        detail.countersigned_sequence.map_or_else(|| "none".to_owned(), |last| format!("up to {}", grouped(last)));
+    let breaks = detail.audit_breaks.iter().map(|declared| {
+        let lost = declared.lost_sequence.map(|lost| format!(", signed up to {lost}")).unwrap_or_default();
+        format!("Break at {}: continues after record {}{lost}", date(declared.at_ms), declared.present_sequence)
+    });
+    Log {
+        region: name,
+        state: if audit.state == "writing" { Badge::good("writing") } else { Badge::bad(&audit.state) },
+        lines: [format!("{records} records, {signed} countersigned")].into_iter().chain(breaks).collect(),
+    }
+}
+
+fn record(event: Event, line: &str) -> Record {
+    let is_denied = WantedOutcome::Denied.admits(event.error_code.as_deref()) && event.source.starts_with("kms.");
+    Record {
+        id: format!("{}-{}", event.region, event.head.sequence),
+        time: date(event.time.millis()),
+        key: event.resources.iter().find_map(|arn| key_id(arn)).unwrap_or_default(),
+        outcome: event.error_code.as_ref().map_or_else(|| Badge::good("success"), Badge::bad),
+        explanation: is_denied.then(|| explanation(&event, line)),
+        lines: json::lines(line, None),
+        event,
+    }
+}
+
+/// Returns the page that explains the decision about the request of a record.
+fn explanation(event: &Event, line: &str) -> String {
+    let record: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    let parameter = |name: &str| record.get("requestParameters").and_then(|parameters| parameters.get(name));
+    let context = parameter("encryptionContext").and_then(|context| context.as_object()).into_iter().flatten();
+    let context: Vec<String> = context.filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?))).collect();
+    let key = parameter("keyId").and_then(|key| key.as_str()).or(event.resources.first().map(String::as_str));
+    let fields = [
+        ("principal", event.principal.as_str()),
+        ("action", &format!("kms:{}", event.name)),
+        ("key", key.unwrap_or_default()),
+        ("context", &context.join("\n")),
+        ("region", &event.region),
+    ];
+    link("access", &fields)
+}

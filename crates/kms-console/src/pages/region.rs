@@ -1,0 +1,154 @@
+//! One Region, and what stops if it fails.
+
+use crate::diagram::role;
+use crate::parts::{Badge, Command, Facts, Faults, Figure, Figures, RegionLink};
+use crate::parts::{date, grouped, link, round_trip, span, unknown_since};
+use crate::visit::Visit;
+use askama::Template;
+use axum::http::StatusCode;
+use axum::response::Response;
+use kms_client::impact::{self, Impact};
+use kms_client::status::{PeerStatus, RegionStatus};
+use kms_client::watch::{Watched, now_ms};
+use kms_proto::cluster::v1::DescribeKeksRequest;
+
+#[derive(Template)]
+#[template(path = "region.html")]
+struct Page {
+    region: RegionLink,
+    role: &'static str,
+    /// Why the Region gives no answer.
+    error: Option<String>,
+    majority: Badge,
+    figures: Figures,
+    /// Names of aliases, with the IDs of their keys.
+    lone_aliases: Vec<(String, String)>,
+    node: Facts,
+    protection: Facts,
+    links: Vec<(String, Badge, [String; 3])>,
+    faults: Option<Faults>,
+    commands: [Command; 3],
+}
+
+pub(crate) async fn show(visit: Visit) -> Response {
+    let snapshot = &visit.snapshot;
+    let Some(region) = snapshot.region(visit.query.get("name")) else {
+        return visit.problem(StatusCode::NOT_FOUND, "The cluster has no such Region.");
+    };
+    let (name, status) = (region.name.as_str(), region.answer.as_ref().ok());
+    let impact = impact::of(snapshot, name);
+    let (lone, lone_aliases) = lone_aliases(&visit, region).await;
+    let mut node = vec![("Address", visit.connection.client.address_of(&region.name).unwrap_or_default().to_owned())];
+    node.extend(status.map_or_else(|| vec![("Everything else", unknown_since(region))], node_facts));
+    let page = Page {
+        region: RegionLink::of(snapshot, region),
+        role: role(snapshot, name),
+        error: region.answer.as_ref().err().map(ToString::to_string),
+        majority: match impact.majority_remains {
+            Some(true) => Badge::good("A majority remains, so shared changes continue."),
+            Some(false) => Badge::bad("No majority remains, so shared changes stop."),
+            None => Badge::unknown("Whether a majority remains is unknown."),
+        },
+        figures: figures(region, impact, lone),
+        lone_aliases,
+        node: Facts { lines: node },
+        protection: Facts { lines: protection(&visit, region).await },
+        links: status.iter().flat_map(|status| &status.peers).map(peer).collect(),
+        faults: visit.may_cause_faults().then(|| Faults { region: name.to_owned() }),
+        commands: [
+            visit.command(&["promote", "--from", name, "--plan"]),
+            visit.command(&["status"]),
+            visit.command(&["region", "keks", name]),
+        ],
+    };
+    visit.page(name, "", &page)
+}
+
+/// Returns the number of aliases that only this Region has, or why it is unknown, and the first of them.
+async fn lone_aliases(visit: &Visit, region: &Watched) -> (Result<u64, String>, Vec<(String, String)>) {
+    if region.detail.is_none() {
+        return (Err(unknown_since(region)), Vec::new());
+    }
+    let (client, name, others) = (visit.client(), region.name.clone(), visit.snapshot.inspectable());
+    let read = async move { impact::lone_aliases(&client, &name, &others).await };
+    let reading = visit.read(format!("aliases {}", region.name), visit.when_keys_change(), read).await;
+    reading.value.map_or((Err(reading.note), Vec::new()), |lone| (Ok(lone.count as u64), lone.first.clone()))
+}
+
+fn figures(region: &Watched, impact: Impact, lone: Result<u64, String>) -> Figures {
+    let name = region.name.as_str();
+    let figure = |count: Result<u64, String>, badge: fn(String) -> Badge, meaning: &str, link: String| match count {
+        Ok(0) => Figure { badge: Badge::good("0"), meaning: meaning.to_owned(), link: String::new() },
+        Ok(count) => Figure { badge: badge(grouped(count)), meaning: meaning.to_owned(), link },
+        Err(why) => Figure { badge: Badge::unknown("?"), meaning: format!("{meaning}: {why}"), link },
+    };
+    let known = |count: Option<u64>| count.ok_or_else(|| unknown_since(region));
+    let keys = |filter| link("keys", &[("primary", name), (filter, "1")]);
+    let figures = vec![
+        figure(
+            known(impact.need_primary),
+            Badge::warn,
+            "keys need a new primary Region",
+            link("move", &[("from", name)]),
+        ),
+        figure(known(impact.without_replica), Badge::bad, "multi-Region keys have no replica", keys("alone")),
+        figure(known(impact.single_region), Badge::warn, "single-Region keys stop", keys("alone")),
+        figure(known(impact.without_backup), Badge::bad, "keys are only here and in no backup", keys("unsaved")),
+        figure(lone, Badge::warn, "aliases are in no other Region that answers", String::new()),
+    ];
+    Figures { figures }
+}
+
+fn node_facts(status: &RegionStatus) -> Vec<(&'static str, String)> {
+    let commit = status.commit.as_ref().map(|commit| format!(" ({commit})")).unwrap_or_default();
+    let level = status.format_level.map(|level| format!(", format level {level}")).unwrap_or_default();
+    let (applied, last) = (grouped(status.applied_index), grouped(status.last_log_index));
+    let lease = match (status.identity_lease_ms, status.identity_confirmed_age_ms) {
+        (None, _) => "none on a witness".to_owned(),
+        (Some(_), _) if !status.identity_lease_holds => "over: users and roles are refused".to_owned(),
+        (Some(length), Some(age)) => format!("{}, confirmed {} ago", span(length), span(age)),
+        (Some(_), None) => "extended by an operator".to_owned(),
+    };
+    let refusal = status.audit.refusal.as_ref().map(|refusal| format!(": {refusal}")).unwrap_or_default();
+    vec![
+        ("Version", format!("{}{commit}{level}", status.version)),
+        ("Running for", span(status.uptime_ms)),
+        ("Control log", format!("{} in term {}, applied {applied} of {last}", status.raft_role, status.term)),
+        ("Lease", lease),
+        ("Audit log", format!("{}, {} records{refusal}", status.audit.state, grouped(status.audit.head.sequence))),
+    ]
+}
+
+async fn protection(visit: &Visit, region: &Watched) -> Vec<(&'static str, String)> {
+    let (Ok(status), Some(detail)) = (&region.answer, &region.detail) else {
+        return ["Last backup", "KEK epochs", "Certificates"].map(|label| (label, unknown_since(region))).into();
+    };
+    let (client, name) = (visit.quick_client(), region.name.clone());
+    let read = async move { client.ask(&name, client.region_keys(&name)?.describe_keks(DescribeKeksRequest {})).await };
+    let keks = visit.read(format!("keks {}", region.name), visit.always(), read).await;
+    let epochs = keks.value.map_or(keks.note, |keks| {
+        let epochs: Vec<String> = keks.epochs.iter().map(|it| it.epoch.to_string()).collect();
+        let next = keks.next_rotation_ms.map(|at| format!("; next at {}", date(at))).unwrap_or_default();
+        format!("{}{}{next}", epochs.join(", "), if keks.unfinished { "; re-wrapping" } else { "" })
+    });
+    let folder = status.backup_folder.as_ref().map_or_else(|| "none".to_owned(), |folder| folder.state.to_string());
+    let mut lines = vec![
+        ("Last backup", status.last_backup_at_ms.map_or_else(|| "none".to_owned(), date)),
+        ("Backup folder", folder),
+        ("KEK epochs", epochs),
+    ];
+    for (kind, label) in [("cluster", "Node certificate"), ("api", "API certificate"), ("authority", "Authority")] {
+        let end = detail.certificate_ends_ms.get(kind);
+        lines.extend(end.map(|end| (label, format!("until {} ({})", date(*end), span(end.saturating_sub(now_ms()))))));
+    }
+    lines
+}
+
+fn peer(peer: &PeerStatus) -> (String, Badge, [String; 3]) {
+    if !peer.reachable {
+        let since = peer.last_seen_ms.map(|age| format!(" for {}", span(age))).unwrap_or_default();
+        return (peer.region.clone(), Badge::bad(format!("broken{since}")), ["unknown"; 3].map(str::to_owned));
+    }
+    let clock = peer.clock_ahead_ms.map_or_else(|| "unknown".to_owned(), |ahead| format!("{ahead:+} ms"));
+    (peer.region.clone(), Badge::good("up"), [round_trip(peer.round_trip_us), clock, grouped(peer.applied_index)])
+}

@@ -1,0 +1,234 @@
+//! Small parts of pages. Each renders through a template, which escapes its texts.
+
+use askama::Template;
+use askama::filters::HtmlSafe;
+use kms_client::keys::matrix::Cell;
+use kms_client::text::time;
+use kms_client::watch::{Snapshot, Watched};
+
+/// A state as a word, with the colour and the shape of its kind.
+#[derive(Clone, Debug, Template)]
+#[template(source = r#"<span class="badge {{ kind }}">{{ word }}</span>"#, ext = "html")]
+pub(crate) struct Badge {
+    pub(crate) kind: &'static str,
+    pub(crate) word: String,
+}
+
+/// Sentences in which commands stand between backticks.
+#[derive(Debug, Template)]
+#[template(
+    source = "{% for piece in pieces %}{% if loop.index0 % 2 == 1 %}<code>{{ piece }}</code>{% else %}{{ piece }}{% endif %}{% endfor %}",
+    ext = "html"
+)]
+pub(crate) struct Prose {
+    pieces: Vec<String>,
+}
+
+/// A command line that can be pasted into a shell.
+#[derive(Debug, Template)]
+#[template(source = r#"<code class="command">{{ line }}</code>"#, ext = "html")]
+pub(crate) struct Command {
+    line: String,
+}
+
+/// Labelled values.
+#[derive(Debug, Template)]
+#[template(
+    source = r#"<dl class="facts">{% for (label, value) in lines %}<dt>{{ label }}</dt><dd>{{ value }}</dd>{% endfor %}</dl>"#,
+    ext = "html"
+)]
+pub(crate) struct Facts {
+    pub(crate) lines: Vec<(&'static str, String)>,
+}
+
+/// A choice in a form.
+#[derive(Debug, Template)]
+#[template(path = "select.html")]
+pub(crate) struct Select {
+    label: &'static str,
+    name: &'static str,
+    /// Value, text, and whether it is selected.
+    options: Vec<(String, String, bool)>,
+}
+
+/// The buttons for the faults of one Region.
+#[derive(Debug, Template)]
+#[template(path = "faults.html")]
+pub(crate) struct Faults {
+    pub(crate) region: String,
+}
+
+/// A large number with its meaning.
+pub(crate) struct Figure {
+    pub(crate) badge: Badge,
+    pub(crate) meaning: String,
+    /// The page with the details; empty if there is none.
+    pub(crate) link: String,
+}
+
+/// A row of figures.
+#[derive(Template)]
+#[template(path = "figures.html")]
+pub(crate) struct Figures {
+    pub(crate) figures: Vec<Figure>,
+}
+
+/// A Region's name and state.
+pub(crate) struct RegionLink {
+    pub(crate) name: String,
+    pub(crate) state: Badge,
+}
+
+impl HtmlSafe for Badge {}
+impl HtmlSafe for Prose {}
+impl HtmlSafe for Command {}
+impl HtmlSafe for Facts {}
+impl HtmlSafe for Select {}
+impl HtmlSafe for Faults {}
+impl HtmlSafe for Figures {}
+
+impl Badge {
+    pub(crate) fn good(word: impl Into<String>) -> Self {
+        Self { kind: "good", word: word.into() }
+    }
+
+    pub(crate) fn warn(word: impl Into<String>) -> Self {
+        Self { kind: "warn", word: word.into() }
+    }
+
+    pub(crate) fn bad(word: impl Into<String>) -> Self {
+        Self { kind: "bad", word: word.into() }
+    }
+
+    pub(crate) fn unknown(word: impl Into<String>) -> Self {
+        Self { kind: "unknown", word: word.into() }
+    }
+
+    pub(crate) fn plain(word: impl Into<String>) -> Self {
+        Self { kind: "plain", word: word.into() }
+    }
+
+    pub(crate) fn of_cell(cell: Cell) -> Self {
+        match cell {
+            Cell::Primary => Self { kind: "primary", word: "primary".to_owned() },
+            Cell::Replica => Self::good("replica"),
+            Cell::SingleRegion => Self { kind: "single", word: "only here".to_owned() },
+            Cell::Behind => Self::warn("behind"),
+            Cell::State(state) => Self::warn(words(&state)),
+            Cell::Forbidden(rule) => Self { kind: "forbidden", word: format!("forbidden by {rule}") },
+            Cell::Unknown => Self::unknown("unknown"),
+            Cell::Absent => Self::plain("–"),
+        }
+    }
+}
+
+impl Prose {
+    pub(crate) fn of(text: &str) -> Self {
+        Self { pieces: text.split('`').map(str::to_owned).collect() }
+    }
+}
+
+impl Command {
+    pub(crate) fn of<'a>(arguments: impl Iterator<Item = &'a str>) -> Self {
+        let quoted = |word: &str| {
+            let is_plain =
+                !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@,+".contains(c));
+            if is_plain { format!(" {word}") } else { format!(" '{}'", word.replace('\'', r"'\''")) }
+        };
+        Self { line: format!("meridian{}", arguments.map(quoted).collect::<String>()) }
+    }
+}
+
+impl Select {
+    /// Creates a choice between `values`. With a text `none`, the first option is the empty value.
+    pub(crate) fn new(
+        label: &'static str,
+        name: &'static str,
+        none: Option<&str>,
+        values: impl IntoIterator<Item = impl ToString>,
+        selected: &str,
+    ) -> Self {
+        let none = none.map(|text| (String::new(), text.to_owned(), selected.is_empty()));
+        let values = values.into_iter().map(|value| value.to_string());
+        let options = none.into_iter().chain(values.map(|value| (value.clone(), words(&value), value == selected)));
+        Self { label, name, options: options.collect() }
+    }
+}
+
+impl RegionLink {
+    pub(crate) fn of(snapshot: &Snapshot, region: &Watched) -> Self {
+        let name = region.name.to_string();
+        let state = match &region.answer {
+            Err(_) if region.polled_at_ms.is_none() => Badge::unknown("connecting"),
+            Err(error) if error.is_handshake() => Badge::bad("certificate refused"),
+            Err(_) => Badge::bad("no answer"),
+            Ok(_) if snapshot.status.cut_off_regions.contains(&name) => Badge::warn("cut off"),
+            Ok(status) if !status.peers.is_empty() && !status.peers.iter().any(|it| it.reachable) => {
+                Badge::warn("alone")
+            }
+            Ok(status) if status.awaits_trust => Badge::warn("awaits trust"),
+            Ok(status) if status.joining => Badge::warn("joining"),
+            Ok(status) if status.audit.refusal.is_some() => Badge::bad("refusing"),
+            Ok(_) => Badge::good("up"),
+        };
+        Self { name, state }
+    }
+}
+
+/// Turns a name such as `PendingDeletion` into `pending deletion`.
+pub(crate) fn words(name: &str) -> String {
+    let spaced =
+        name.chars().flat_map(|c| c.is_ascii_uppercase().then_some(' ').into_iter().chain([c.to_ascii_lowercase()]));
+    spaced.collect::<String>().trim_start().to_owned()
+}
+
+/// Returns the relative URL of a page. Leaves out empty parameters.
+pub(crate) fn link(page: &str, parameters: &[(&str, &str)]) -> String {
+    let parameters = parameters.iter().filter(|(_, value)| !value.is_empty());
+    format!("{page}?{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish())
+}
+
+/// Formats milliseconds since 1970 as a time of day.
+pub(crate) fn clock(millis: u64) -> String {
+    format!("{} UTC", time(millis).get(11..19).unwrap_or_default())
+}
+
+/// Formats milliseconds since 1970 as a date and a time.
+pub(crate) fn date(millis: u64) -> String {
+    time(millis).replace('T', " ").replace('Z', " UTC")
+}
+
+/// Says since when a Region's facts are unknown.
+pub(crate) fn unknown_since(region: &Watched) -> String {
+    if region.answer.is_ok() { "not reported".to_owned() } else { format!("unknown since {}", clock(region.since_ms)) }
+}
+
+/// Formats a length of time in its largest unit that gives a number of at least two.
+pub(crate) fn span(millis: u64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "min")];
+    let (length, unit) = units.into_iter().find(|(length, _)| millis >= 2 * length).unwrap_or((1_000, "s"));
+    format!("{} {unit}", millis / length)
+}
+
+/// Formats a round trip.
+pub(crate) fn round_trip(micros: u64) -> String {
+    if micros < 10_000 {
+        format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100)
+    } else {
+        format!("{} ms", micros / 1_000)
+    }
+}
+
+pub(crate) use kms_client::text::grouped;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn texts_stay_text_in_markup_commands_and_links() {
+        assert_eq!(Prose::of("<b> `<i>`").to_string(), "&#60;b&#62; <code>&#60;i&#62;</code>");
+        assert_eq!(Command::of(["keys", "a'; $(b)", ""].into_iter()).line, r"meridian keys 'a'\''; $(b)' ''");
+        assert_eq!(link("keys", &[("tag", "a&b=\"c"), ("state", "")]), "keys?tag=a%26b%3D%22c");
+    }
+}

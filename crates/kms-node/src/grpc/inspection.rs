@@ -1,0 +1,81 @@
+//! `meridian.cluster.v1.Inspection`: readings for programs that watch a cluster.
+
+mod census;
+mod keys;
+
+use super::cluster::ClusterService;
+use super::status;
+use crate::node::api::Front;
+use crate::node::handles::Handles;
+use census::CensusCache;
+use kms_proto::cluster::v1 as pb;
+use kms_proto::cluster::v1::inspection_server::Inspection;
+use std::sync::Arc;
+use tonic::{Request, Response, Status};
+
+/// Most audit breaks in one answer.
+const BREAKS_MAX: usize = 10;
+
+#[derive(Debug)]
+pub(super) struct InspectionService {
+    handles: Arc<Handles>,
+    api: Arc<Front>,
+    census: CensusCache,
+    /// Added to the state's revision, which begins at zero with every start.
+    first_revision: u64,
+}
+
+impl InspectionService {
+    pub(super) fn new(handles: Arc<Handles>, api: Arc<Front>) -> Self {
+        let first_revision = handles.clock.now().millis() << 20;
+        Self { handles, api, census: CensusCache::default(), first_revision }
+    }
+}
+
+impl Inspection for InspectionService {
+    async fn poll(&self, _: Request<pb::PollRequest>) -> Result<Response<pb::PollResponse>, Status> {
+        let (handles, region) = (&self.handles, self.handles.service.region());
+        let revision = self.first_revision.wrapping_add(handles.service.published().revision());
+        let (counts, census) = self.census.read(handles);
+        let (api, grpc) = (self.api.metrics.totals(), handles.calls.totals());
+        let ends = handles.tls.certificate_ends().into_iter().map(|end| {
+            (end.certificate.to_owned(), u64::try_from(end.ends_at).unwrap_or_default().saturating_mul(1_000))
+        });
+        let state = handles.control.state();
+        let countersigned = state.checkpoints(region).iter().rfind(|it| !it.countersignatures.is_empty());
+        let breaks = state.audit_breaks(region).rev().take(BREAKS_MAX).map(|declared| pb::DeclaredAuditBreak {
+            at_ms: declared.at.millis(),
+            lost_sequence: declared.lost().map(|head| head.sequence),
+            present_sequence: declared.present.sequence,
+        });
+        Ok(Response::new(pb::PollResponse {
+            status: Some(ClusterService::new(Arc::clone(handles)).report(&counts)),
+            census: Some(census),
+            revision,
+            calls: api.0.saturating_add(grpc.0),
+            errors: api.1.saturating_add(grpc.1),
+            certificate_ends_ms: ends.collect(),
+            countersigned_sequence: countersigned.map(|checkpoint| checkpoint.sequence),
+            audit_breaks: breaks.collect(),
+        }))
+    }
+
+    async fn find_keys(&self, request: Request<pb::FindKeysRequest>) -> Result<Response<pb::FindKeysResponse>, Status> {
+        keys::find(&self.handles, request.get_ref()).map(Response::new)
+    }
+
+    async fn inspect_key(
+        &self,
+        request: Request<pb::DescribeKeyRequest>,
+    ) -> Result<Response<pb::InspectKeyResponse>, Status> {
+        let found = self.handles.service.find_published(&request.get_ref().key_id);
+        Ok(Response::new(keys::inspect(&self.handles, &found.map_err(|error| status::from_kms(&error))?)))
+    }
+
+    async fn list_aliases(
+        &self,
+        request: Request<pb::ListAliasesRequest>,
+    ) -> Result<Response<pb::ListAliasesResponse>, Status> {
+        keys::aliases(&self.handles, request.get_ref()).map(Response::new)
+    }
+}

@@ -1,0 +1,129 @@
+//! `meridian console`: the web console, on this machine.
+
+use super::cluster::ClusterArgs;
+use super::{drill, signals};
+use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest};
+use crate::dev::ports::DEFAULT_BASE;
+use crate::dev::runtime_file;
+use crate::exit::Failure;
+use crate::output;
+use anyhow::Context as _;
+use clap::Args;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use kms_client::{Client, Cluster};
+use kms_console::{CheckedDrill, Console, Fault, Host, Options};
+use kms_types::{RegionName, Rights};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// A free port on loopback.
+const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// Serve the web console on this machine, and print a link that signs one browser in.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  meridian console --cluster cluster.toml                  read-only, until Ctrl-C
+  meridian console --cluster cluster.toml --allow-changes  can also move keys and activate rotations
+  meridian console --allow-changes                         for a development cluster, with buttons for faults
+
+The console calls the Regions with the operator's certificate, which needs the right `read`.")]
+pub(crate) struct ConsoleArgs {
+    /// Loopback address to listen at [default: a free port of 127.0.0.1].
+    #[arg(long, value_name = "ADDRESS", value_parser = loopback)]
+    listen: Option<SocketAddr>,
+    /// Allow moving keys and activating rotations, as far as the certificate's rights do.
+    #[arg(long)]
+    allow_changes: bool,
+    /// Directory whose subdirectories have the reports of drills.
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    reports: PathBuf,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+/// Finds a cluster by its file, or else by the base port of a development cluster.
+struct Finder {
+    file: Option<PathBuf>,
+    port: u16,
+}
+
+pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
+    if let Some((name, rights)) = args.cluster.connect()?.holder().filter(|(_, rights)| !rights.include(Rights::Read)) {
+        return Err(Failure::failed(format!("the console needs the right `read`, and {name} has `{rights}`")).into());
+    }
+    if !args.reports.is_dir() {
+        return Err(Failure::usage(format!("--reports: {} is not a directory", args.reports.display())).into());
+    }
+    let finder = Finder { file: args.cluster.file().map(PathBuf::from), port: args.cluster.port() };
+    super::runtime()?.block_on(async {
+        let signals = signals::listen()?;
+        let console = finder.bind(args.listen.unwrap_or(ANY_PORT), args.allow_changes, args.reports).await?;
+        let mode = if args.allow_changes { "It can make changes" } else { "It is read-only" };
+        output::line(console.link());
+        output::note(format_args!("The link works once. {mode}. Ctrl-C ends the console."));
+        Ok(signals.shutdown.run_until_cancelled(console.serve()).await.transpose().map(drop)?)
+    })
+}
+
+/// Creates the console of the development cluster at this base port.
+pub(super) async fn for_development(port: u16) -> anyhow::Result<Console> {
+    Finder { file: None, port }.bind(ANY_PORT, true, PathBuf::from(".")).await
+}
+
+fn loopback(text: &str) -> Result<SocketAddr, String> {
+    let address = text.parse::<SocketAddr>().ok().filter(|address| address.ip().is_loopback());
+    address.ok_or_else(|| "must be a loopback address with a port, such as 127.0.0.1:8750".to_owned())
+}
+
+impl Finder {
+    async fn bind(self, address: SocketAddr, allow_changes: bool, reports: PathBuf) -> anyhow::Result<Console> {
+        let cluster_arguments = match (&self.file, self.port) {
+            (Some(file), _) => vec!["--cluster".to_owned(), file.display().to_string()],
+            (None, DEFAULT_BASE) => Vec::new(),
+            (None, port) => vec!["--port".to_owned(), port.to_string()],
+        };
+        let reports = std::path::absolute(&reports).unwrap_or(reports);
+        let options = Options { allow_changes, is_development: self.file.is_none(), cluster_arguments, reports };
+        let console = Console::bind(address, Arc::new(self), options).await;
+        console.with_context(|| format!("the console cannot listen at {address}"))
+    }
+}
+
+impl Host for Finder {
+    fn cluster(&self) -> Result<Cluster, String> {
+        match &self.file {
+            Some(file) => Cluster::from_file(file).map_err(|error| error.to_string()),
+            None => super::cluster::in_development(self.port).map_err(|error| format!("{error:#}")),
+        }
+    }
+
+    fn cause(&self, fault: Fault, region: RegionName) -> BoxFuture<'static, Result<String, String>> {
+        let (socket, region) = (runtime_file::socket_path(self.port), region.to_string());
+        let request = match fault {
+            Fault::Kill => ChaosRequest::Kill { region },
+            Fault::Isolate => ChaosRequest::Isolate { region },
+            Fault::Heal => ChaosRequest::Heal,
+            Fault::Restart => ChaosRequest::Restart { region },
+        };
+        let call = async move {
+            match chaos_socket::call(&socket, &request).await.map_err(|error| format!("{error:#}"))? {
+                ChaosReply::Done { message } => Ok(message),
+                ChaosReply::Refused { message } => Err(message),
+                ChaosReply::Status { .. } | ChaosReply::Added { .. } => Err("unexpected answer".to_owned()),
+            }
+        };
+        call.boxed()
+    }
+
+    fn check_drill(
+        &self,
+        client: Client,
+        region: RegionName,
+        directory: PathBuf,
+    ) -> BoxFuture<'static, Result<CheckedDrill, String>> {
+        drill::check_for_console(client, region, directory).map(|it| it.map_err(|error| format!("{error:#}"))).boxed()
+    }
+}

@@ -1,0 +1,368 @@
+"""Tests the console in headless Chromium: `python -m console MERIDIAN`.
+
+The claims run in order: first on a development cluster, then on a cluster from `meridian init`.
+"""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+from types import SimpleNamespace
+from urllib.parse import urlencode
+
+from harness.alone import alone
+from harness.checks import about, claim, equal, eventually, holds, refused, run
+from harness.cluster import COMMAND_SECONDS, Cluster
+from harness.installed import API_PORT, Installed
+from harness.regions import AP, EU, REGIONS, US, clients, create, material, primary
+
+from . import scene
+from .browser import ENTER, TAB, Browser
+
+KEYS = int(os.environ.get("MERIDIAN_CONSOLE_KEYS", "1000"))
+MARKED_SECONDS = 5
+MARKUP = '"><img src=x id=injected onerror=alert(1)></script>'
+HOSTS = {US: "127.0.0.11", EU: "127.0.0.12", AP: "127.0.0.13"}
+
+# What the claims share.
+it = SimpleNamespace(secrets=[], orders="alias/orders")
+
+
+def visit(page: str, selector: str = "main", text: str = "") -> None:
+    browser.open(it.console.base + page)
+    browser.shows(selector, text)
+
+
+def every_page() -> None:
+    """Opens each page in a narrow window. None may overflow, run users' markup, hold a secret or log anything."""
+    question = urlencode({"principal": scene.ALICE, "action": "kms:Decrypt", "key": MARKUP, "context": f"a={MARKUP}"})
+    pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", f"access?{question}"]
+    browser.resize(400, 800)
+    for page in [*pages, "audit", "drills"]:
+        with about(f"the page {page!r}"):
+            visit(page)
+            eventually("every reading has arrived", lambda: "Asking the Regions" not in browser.texts("main")[0])
+            equal(browser.script("return document.documentElement.scrollWidth"), 400, "width")
+            equal(browser.texts("#injected"), [], "elements from users' texts")
+            source = it.console.request(page).text
+            equal([secret for secret in it.secrets if secret in source], [], "secrets")
+            equal(browser.log(), [], "the browser's log")
+    browser.resize(1280, 860)
+
+
+def fault(name: str, region: str) -> None:
+    browser.click(f"#faults-{region} [value={name}]")
+
+
+def confirm_move() -> None:
+    browser.type("#confirm [name=confirm]", US + ENTER)
+
+
+def primaries() -> list[str]:
+    listed = json.loads(it.cluster.run("keys", "list", "--multi-region", "--region", EU, "--output", "json"))
+    return [key["primary_region"] for key in listed["keys"]]
+
+
+@claim
+def the_link_of_a_development_cluster_works_once() -> None:
+    it.cluster = stack.enter_context(Cluster(BINARY, base=scene.BASE_PORT))
+    it.kms, it.console = clients(it.cluster.endpoint), scene.Console.of(it.cluster)
+    sign_in = it.console.link.removeprefix(it.console.base)
+    equal(it.console.request("sign-in?token=" + "0" * 32).status, 401)
+    it.console.sign_in(browser)
+    equal(it.console.request(sign_in, Cookie=None).status, 401)
+    (cookie,) = browser.cookies()
+    equal((cookie["httpOnly"], cookie["sameSite"]), (True, "Strict"))
+    equal(it.console.origin + cookie["path"], it.console.base, "other servers on this host do not get the cookie")
+
+
+@claim
+def requests_without_the_cookie_or_from_elsewhere_are_refused() -> None:
+    request, kill = it.console.request, {"region": US, "fault": "kill"}
+    for page, form in [("", None), ("console.js", None), ("nothing", None), ("fault", kill)]:
+        with about(page):
+            equal(request(page, form, Cookie=None).status, 401)
+            equal(request(page, form, Cookie=it.console.cookie[:-1]).status, 401)
+            equal(request(page, form, Host="console.example").status, 421)
+            equal(request(page, form, Origin="http://127.0.0.1:1").status, 403)
+            equal(request(page, form, Sec_Fetch_Site="same-site").status, 403)
+    equal(request("fault", kill, Origin=None).status, 403)
+    equal(request("fault", kill | {"region": "x" * 5000}).status, 413)
+    equal(request("keys?tag=" + "x" * 17000).status, 414)
+    equal(request("drill-report?name=..").status, 404)
+    policy = request("").headers["Content-Security-Policy"]
+    holds("default-src 'none'" in policy and "unsafe" not in policy, policy)
+    equal(it.cluster.run("chaos", "status").count("running"), 3)
+
+
+@claim
+def an_empty_cluster_has_every_page() -> None:
+    visit("", "#changes", "Can lose 1 Region")
+    browser.shows("#cryptography", "No multi-Region key yet")
+    browser.shows("#attention", "Nothing needs attention")
+    visit("keys", ".empty", "no key yet")
+    every_page()
+
+
+@claim
+def a_key_shows_its_differences_and_markup_stays_text() -> None:
+    it.orders = scene.orders(it.kms)
+    it.kms[EU].update_key_description(KeyId=it.orders, Description=MARKUP)
+    it.kms[EU].tag_resource(KeyId=it.orders, Tags=[{"TagKey": "note", "TagValue": MARKUP}])
+    browser.type("#search input", "orders" + ENTER)
+    browser.shows("#Tags.differs", f"note = {MARKUP}")
+    browser.shows("#Description.differs", MARKUP)
+    equal(browser.texts("#Aliases.differs td"), ["alias/orders", "alias/orders", "–"])
+    equal(browser.texts("#State.differs, #Grants.differs, #policy .badge, #injected"), [])
+    it.kms[AP].disable_key(KeyId=it.orders)
+    browser.shows("#State.differs", "Disabled")
+    visit("keys?state=Disabled", "tbody tr")
+    equal(browser.texts("tbody td"), ["primary", "replica", "disabled"])
+    it.kms[AP].enable_key(KeyId=it.orders)
+    browser.shows(".empty", "No key matches")
+
+
+@claim
+def a_denied_request_leads_to_the_statement_that_decided() -> None:
+    kms, secret = scene.alice(it.cluster)
+    key = Path(it.cluster.work.name, "data", "operator-key.pem").read_text().splitlines()[1]
+    it.secrets += [secret, key, it.console.cookie.split("=")[1]]
+    visit("audit?outcome=denied", ".empty")
+    context = {"department": "payroll", "note": MARKUP}
+    call = {"KeyId": it.orders, "Plaintext": b"x", "EncryptionContext": context}
+    request_id = refused("AccessDeniedException", None, kms.encrypt, **call)["ResponseMetadata"]["RequestId"]
+    browser.shows("#records summary", "AccessDenied")
+    browser.type("#search input", request_id + ENTER)
+    browser.shows(f"#filters [value='{request_id}']")
+    browser.click("#records summary")
+    equal(len(browser.texts("#records details")), 1)
+    browser.click("#records .main")
+    browser.shows("#answer", "Denied")
+    marked = json.loads("".join(browser.texts("#answer mark")))
+    equal(marked, scene.POLICY["Statement"][1])
+    browser.shows("#users", "use-keys")
+
+
+@claim
+def open_pages_add_no_audit_records() -> None:
+    def of_operators() -> int:
+        return it.cluster.run("audit", "search", "--principal", "operator", "--output", "json").count("eventName")
+
+    pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", "access", "audit", "drills"]
+    visit("")
+    eventually(
+        "every Region has sent records",
+        lambda: all(f'id="{region}-' in it.console.request("audit").text for region in REGIONS),
+    )
+    before, end = of_operators(), time.monotonic() + 3
+    holds(before > 0, "the search finds the records of operators")
+    while time.monotonic() < end:
+        equal([it.console.request(page).status for page in pages], [200] * len(pages))
+        time.sleep(0.2)
+    equal(of_operators(), before)
+
+
+@claim
+def a_drill_is_drawn_while_it_runs_and_its_report_is_checked() -> None:
+    visit("drills", ".empty")
+    with scene.drill(it.cluster, "rotation", "--measure", "4s", "--callers", "1", "--report", "first") as drill:
+        browser.shows("#drill-first", "running")
+        holds('class="answered"' in it.console.request("drill-chart?name=first").text, "the chart has calls")
+        drill.wait(COMMAND_SECONDS)
+    browser.shows("#drill-first", "signature valid")
+    eventually("the chart is drawn", lambda: browser.script("return document.querySelector('.drill img').height > 200"))
+    report = it.console.request("drill-report?name=first")
+    equal(report.text, Path("first/drill.html").read_text())
+    holds(report.headers["Content-Security-Policy"].startswith("sandbox;"), "a report runs no script")
+    Path("first/drill.html").write_text(report.text + MARKUP)
+    browser.shows("#drill-first", "was changed after it was signed")
+    equal(it.console.request("drill-report?name=first").status, 409)
+
+
+@claim
+def many_keys_come_in_pages() -> None:
+    ids = sorted([*scene.shared_keys(it.kms, KEYS - 1), it.orders, single := create(it.kms[AP])])
+    visit("keys", "h1 + span", f"{KEYS + 1:,} keys")
+    eventually("the first page", lambda: browser.texts("tbody code") == ids[:50])
+    browser.click("[rel=next]")
+    eventually("the second page", lambda: browser.texts("tbody code") == ids[50:100])
+    for query, expected in [("tag=team%3Dcheckout", it.orders), ("alone=1", single), (f"primary={AP}", single)]:
+        visit(f"keys?{query}", "tbody tr")
+        equal(browser.texts("tbody code"), [expected], query)
+    visit(f"region?name={US}", "#impact", f"{KEYS:,} keys need a new primary Region")
+    browser.shows("#impact", "A majority remains")
+    it.kms[AP].create_alias(AliasName="alias/local", TargetKeyId=single)
+    visit(f"region?name={AP}", "#impact", "1 aliases are in no other Region")
+    browser.shows("#impact", "1 single-Region keys stop")
+    eventually(
+        "every replica is ready",
+        lambda: "creating" not in it.console.request("keys?state=Creating").text.split("</form>")[-1],
+    )
+    visit("", "#cryptography", "Can lose 2 Regions")
+    every_page()
+
+
+@claim
+def a_region_that_is_killed_by_keyboard_is_marked_within_five_seconds() -> None:
+    visit("", f"#region-{US}.good")
+    label = "return document.activeElement.getAttribute('aria-label')"
+    eventually("Tab reaches the button", lambda: browser.press(TAB) or browser.script(label) == f"Kill {US}")
+    browser.press(ENTER)
+    eventually(
+        "the Region is marked", lambda: browser.texts(f"#region-{US}.bad .badge") == ["no answer"], MARKED_SECONDS
+    )
+    browser.shows(f"#region-{US}", "unknown since")
+    browser.shows("#cryptography", "Can lose 1 Region")
+    browser.shows("#changes", "No Region to spare")
+    equal(browser.script(label), f"Kill {US}", "the focus after reloads")
+    visit("keys?tag=team", "tbody tr")
+    equal(browser.texts("tbody td"), ["unknown", "replica", "replica"])
+    every_page()
+
+
+@claim
+def its_keys_move_away() -> None:
+    visit("")
+    browser.click("#attention .main")
+    browser.shows("#confirm", f"Move the primary Region of {KEYS} keys away from {US}?")
+    plan = browser.script("return document.querySelector('[name=plan]').value")
+    equal(it.console.request("apply", {"plan": plan, "confirm": EU}).status, 400)
+    equal(it.console.request("apply", {"plan": "0", "confirm": US}).status, 409)
+    equal(primaries(), [US] * KEYS)
+    confirm_move()
+    browser.shows("#last", f"{KEYS:,} keys have another primary Region now")
+    browser.shows("#plan", "No key is ready")
+    equal(primaries(), [EU] * KEYS)
+
+
+@claim
+def a_rotation_is_activated_without_it() -> None:
+    before = material(it.kms[EU], it.orders)
+    it.kms[EU].rotate_key_on_demand(KeyId=it.orders)
+    visit("", "#attention", f"rotation activate --all --without {US}")
+    visit(f"key?id={it.orders}", "#material", f"waits for {US}.")
+    browser.click("#material .button")
+    browser.click("#confirm .main")
+    eventually("the key has new material", lambda: material(it.kms[EU], it.orders) != before)
+
+
+@claim
+def it_is_restarted_and_its_keys_move_back() -> None:
+    visit("")
+    fault("restart", US)
+    browser.shows("#cryptography", "Can lose 2 Regions")
+    browser.shows("#changes", "Can lose 1 Region")
+    visit("move")
+    browser.click("#back button")
+    browser.shows("#confirm", f"Move the primary Region of {KEYS} keys back to {US}?")
+    confirm_move()
+    browser.shows("#last", f"Move keys back to {US} done {KEYS:,} keys")
+    eventually("every key is back", lambda: primaries() == [US] * KEYS)
+
+
+@claim
+def one_key_is_promoted() -> None:
+    visit(f"key?id={it.orders}")
+    browser.click(f"[aria-label='Promote {AP}']")
+    browser.shows("#confirm", f"from {US} to {AP}?")
+    browser.click("#confirm .main")
+    eventually("the key has moved", lambda: primary(it.kms[AP], it.orders) == AP)
+
+
+@claim
+def an_isolated_region_is_cut_off_until_it_is_healed() -> None:
+    visit("")
+    fault("isolate", AP)
+    browser.shows(f"#region-{AP}", "cut off")
+    eventually("four directions are broken", lambda: len(browser.texts(".link.bad")) == 4)
+    browser.shows("#attention", f"{AP} refuses users and roles in")
+    fault("heal", AP)
+    eventually("six directions work", lambda: len(browser.texts(".link.good")) == 6)
+    equal(browser.log(), [], "the browser's log")
+
+
+@claim
+def a_page_says_when_its_console_has_ended() -> None:
+    stack.close()
+    browser.shows(".is-stale #stale", "The console does not answer")
+    browser.open("about:blank")
+    browser.log()
+
+
+@claim
+def a_read_only_console_changes_nothing() -> None:
+    it.installed = stack.enter_context(Installed(BINARY, HOSTS))
+    it.installed.start(*REGIONS)
+    it.file = str(it.installed.directory / "cluster.toml")
+    it.kms = {
+        region: it.installed.client("kms", region, f"https://{host}:{API_PORT}") for region, host in HOSTS.items()
+    }
+    it.orders = scene.orders(it.kms)
+    it.secrets = [it.installed.credentials()[1]]
+    with scene.started(BINARY, "--cluster", it.file, "--listen", f"127.0.0.1:{scene.BASE_PORT}") as it.console:
+        it.console.sign_in(browser)
+        equal(browser.texts("#operator, .faults"), ["operator (admin) · read-only"])
+        for page in [f"move?from={US}", f"review?key={it.orders}&to={EU}"]:
+            visit(page, ".note", "This console is read-only")
+            equal(browser.texts("#confirm"), [])
+            equal(it.console.request("apply", {"plan": "1", "confirm": US}).status, 403)
+        every_page()
+        browser.open("about:blank")
+    equal(primary(it.kms[US], it.orders), US)
+
+
+def operator(right: str) -> str:
+    """Creates an operator, and returns its cluster file."""
+    command = [BINARY, "operator", "create", right, "--rights", right, "--out", right, "--cluster", it.file]
+    subprocess.run(command, check=True, capture_output=True, timeout=COMMAND_SECONDS)
+    return f"{right}/cluster.toml"
+
+
+@claim
+def an_operator_with_the_right_read_changes_nothing() -> None:
+    it.console = stack.enter_context(scene.started(BINARY, "--cluster", operator("read"), "--allow-changes"))
+    it.console.sign_in(browser)
+    visit(f"move?from={US}")
+    confirm_move()
+    browser.shows("#last", "PromoteKeys needs the right `failover`")
+    visit(f"review?key={it.orders}&to={EU}", ".failed", "needs the right `failover`")
+    equal(it.console.request("fault", {"region": US, "fault": "kill"}).status, 403)
+    equal(primary(it.kms[US], it.orders), US)
+
+
+@claim
+def a_silent_region_delays_no_page() -> None:
+    it.installed.nodes[US].send_signal(signal.SIGSTOP)
+    visit("", f"#region-{US}", "no answer")
+    # Readings have a deadline of five seconds, so a page that waited for the Region would have no key.
+    expected = ["unknown", "replica", "replica"]
+    visit("keys")
+    eventually("the matrix", lambda: browser.texts("tbody td") == expected)
+    every_page()
+
+
+@claim
+def a_console_that_cannot_work_does_not_start() -> None:
+    it.installed.nodes[US].send_signal(signal.SIGCONT)
+    for arguments, code, text in [
+        (["--cluster", it.file, "--listen", "192.0.2.1:8750"], 2, "must be a loopback address"),
+        (["--cluster", it.file, "--listen", it.console.origin.removeprefix("http://")], 1, "cannot listen at"),
+        (["--cluster", operator("backup")], 1, "needs the right `read`"),
+    ]:
+        done = subprocess.run([BINARY, "console", *arguments], capture_output=True, text=True, timeout=COMMAND_SECONDS)
+        holds(done.returncode == code and re.search(text, done.stderr), f"{done.returncode}: {done.stderr}")
+
+
+if __name__ == "__main__":
+    alone("console")
+    BINARY = str(Path(sys.argv[1]).resolve())
+    with tempfile.TemporaryDirectory() as reports, Browser() as browser, ExitStack() as stack:
+        os.chdir(reports)
+        code = run("The console in Chromium")
+    sys.exit(code)

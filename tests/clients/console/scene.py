@@ -1,0 +1,137 @@
+"""Consoles, and the keys and principals that they show."""
+
+import http.client
+import json
+import re
+import subprocess
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode, urlsplit
+
+from harness.checks import eventually, fail
+from harness.cluster import COMMAND_SECONDS, Cluster, die_with_parent
+from harness.regions import ACCOUNT, AP, EU, US, client, create, replicate
+
+from .browser import Browser
+
+BASE_PORT = 21000
+ALICE = f"arn:aws:iam::{ACCOUNT}:user/alice"
+POLICY = {
+    "Version": "2012-10-17",
+    "Statement": [
+        {"Sid": "UseKeys", "Effect": "Allow", "Action": ["kms:Encrypt", "kms:Decrypt"], "Resource": "*"},
+        {
+            "Sid": "NoPayroll",
+            "Effect": "Deny",
+            "Action": "kms:*",
+            "Resource": "*",
+            "Condition": {"StringEquals": {"kms:EncryptionContext:department": "payroll"}},
+        },
+    ],
+}
+
+
+@dataclass
+class Answer:
+    status: int
+    headers: http.client.HTTPMessage
+    text: str
+
+
+class Console:
+    """A running console, by its link."""
+
+    def __init__(self, link: str) -> None:
+        self.link, self.base = link, link.split("sign-in")[0]
+        self.origin = f"http://{urlsplit(link).netloc}"
+        self.cookie = ""
+
+    @classmethod
+    def of(cls, cluster: Cluster) -> "Console":
+        return cls(re.search(r"^Console +(\S+)$", cluster.log.read_text(), re.MULTILINE)[1])
+
+    def sign_in(self, browser: Browser) -> None:
+        browser.open(self.link)
+        browser.shows("#verdicts")
+        (cookie,) = browser.cookies()
+        self.cookie = f"{cookie['name']}={cookie['value']}"
+
+    def request(self, page: str, form: dict[str, str] | None = None, **headers: str | None) -> Answer:
+        """Sends what the signed-in browser would send, with other or without some headers."""
+        usual = {"Cookie": self.cookie}
+        if form is not None:
+            usual |= {"Origin": self.origin, "Content-Type": "application/x-www-form-urlencoded"}
+        sent = usual | {name.replace("_", "-"): value for name, value in headers.items()}
+        connection = http.client.HTTPConnection(urlsplit(self.base).netloc, timeout=COMMAND_SECONDS)
+        method, body = ("GET", None) if form is None else ("POST", urlencode(form))
+        connection.request(method, urlsplit(self.base).path + page, body, {n: v for n, v in sent.items() if v})
+        response = connection.getresponse()
+        answer = Answer(response.status, response.headers, response.read().decode())
+        connection.close()
+        return answer
+
+
+@contextmanager
+def started(binary: str, *arguments: str) -> Iterator[Console]:
+    """Runs `meridian console`, which must end with exit code 0 when it is asked to."""
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL, "text": True, "preexec_fn": die_with_parent}
+    with subprocess.Popen([binary, "console", *arguments], **options) as process:
+        try:
+            yield Console(process.stdout.readline().strip())
+        finally:
+            process.terminate()
+        if process.wait(COMMAND_SECONDS) != 0:
+            fail(f"the console ended with exit code {process.returncode}")
+
+
+def shared_keys(kms: dict[str, Any], count: int, primary: str = US) -> list[str]:
+    """Creates keys with replicas in the other Regions."""
+
+    def one(_: int) -> str:
+        key_id = create(kms[primary], MultiRegion=True)
+        for region in kms.keys() - {primary}:
+            kms[primary].replicate_key(KeyId=key_id, ReplicaRegion=region)
+        return key_id
+
+    with ThreadPoolExecutor(24) as pool:
+        return list(pool.map(one, range(count)))
+
+
+def named_key(kms: dict[str, Any], name: str, regions: tuple[str, ...], **properties: Any) -> str:
+    """Creates a key with the same alias and properties in each of these Regions. The first is its primary Region."""
+    key_id = create(kms[regions[0]], MultiRegion=True, **properties)
+    for region in regions:
+        if region != regions[0]:
+            replicate(kms[regions[0]], kms[region], key_id, **properties)
+        kms[region].create_alias(AliasName=f"alias/{name}", TargetKeyId=key_id)
+    return key_id
+
+
+def orders(kms: dict[str, Any]) -> str:
+    """Creates a key that lacks its alias in one Region."""
+    tags = [{"TagKey": "team", "TagValue": "checkout"}]
+    key_id = named_key(kms, "orders", (US, EU, AP), Description="Orders of the shop", Tags=tags)
+    kms[AP].delete_alias(AliasName="alias/orders")
+    return key_id
+
+
+def alice(cluster: Cluster) -> tuple[Any, str]:
+    """Creates a user with POLICY, and returns her client and her secret."""
+    policy = Path(cluster.work.name) / "policy.json"
+    policy.write_text(json.dumps(POLICY))
+    cluster.run("identity", "user", "create", "alice")
+    cluster.run("identity", "policy", "put", "alice", "use-keys", "--document", str(policy))
+    key = json.loads(cluster.run("identity", "access-key", "create", "alice", "--output", "json"))
+    kms = client(cluster.endpoint, US, key["access_key_id"], key["secret_access_key"])
+    eventually("alice can encrypt", lambda: kms.encrypt(KeyId="alias/orders", Plaintext=b"x"))
+    return kms, key["secret_access_key"]
+
+
+def drill(cluster: Cluster, *arguments: str) -> subprocess.Popen[bytes]:
+    """Starts a drill with the key `orders`."""
+    command = [cluster.binary, "drill", *arguments, "--key", "alias/orders", "--yes", "--port", str(cluster.base)]
+    return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, preexec_fn=die_with_parent)
