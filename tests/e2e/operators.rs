@@ -1,10 +1,15 @@
 //! Named operators on an installed cluster: their rights, their records, and the revocation of certificates.
 
-use kms_proto::cluster::v1::{StatusRequest, cluster_client::ClusterClient};
+use kms_proto::cluster::v1::{
+    CreateOperatorRequest, StatusRequest, cluster_client::ClusterClient, operators_client::OperatorsClient,
+};
+use kms_proto::kms::v1::{GenerateRandomRequest, kms_client::KmsClient};
 use meridian_tests::installed::Installed;
 use meridian_tests::mutual_tls::{Identity, connect};
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
 use std::process::{Command, Output, Stdio};
+use tonic::Status;
+use tonic::transport::Channel;
 
 fn program(cluster: &Installed, line: &str) -> Command {
     let mut command = Command::new(meridian_tests::binary::meridian());
@@ -17,25 +22,52 @@ fn command(cluster: &Installed, operator: &str, line: &str) -> Command {
 }
 
 /// Runs a command with the directory of an operator; `.` is that of `meridian init`.
-fn run(cluster: &Installed, operator: &str, line: &str) -> (bool, String) {
+pub(crate) fn run(cluster: &Installed, operator: &str, line: &str) -> (bool, String) {
     let Output { status, stdout, stderr } = command(cluster, operator, line).output().unwrap();
     (status.success(), String::from_utf8([stdout, stderr].concat()).unwrap())
 }
 
-fn does(cluster: &Installed, operator: &str, line: &str) -> String {
+pub(crate) fn does(cluster: &Installed, operator: &str, line: &str) -> String {
     let (is_done, text) = run(cluster, operator, line);
     assert!(is_done, "{operator}: {line}: {text}");
     text
 }
 
-fn is_refused(cluster: &Installed, operator: &str, line: &str, reason: &str) {
+pub(crate) fn is_refused(cluster: &Installed, operator: &str, line: &str, reason: &str) {
     let (is_done, text) = run(cluster, operator, line);
     assert!(!is_done && text.contains(reason), "{operator}: {line}: {text}");
+}
+
+/// Gives the first administrator the certificate `app`. To be called before the start.
+pub(crate) fn with_principal(cluster: &Installed) {
+    assert!(program(cluster, "certificates principal . app").output().unwrap().status.success());
+    for region in REGIONS {
+        let file = cluster.directory().join(region).join("principals.toml");
+        let text = std::fs::read_to_string(&file).unwrap();
+        std::fs::write(file, text + "certificate = \"spiffe://installed/principal/app\"\n").unwrap();
+    }
+}
+
+async fn channel(cluster: &Installed, region: &str, files: &str) -> Option<Channel> {
+    let identity = Identity::named(&cluster.directory(), files);
+    connect(&cluster.grpc(region), region, &cluster.authority(), Some(&identity)).await.ok()
+}
+
+/// Connects with the present certificate `app`, which must be accepted.
+pub(crate) async fn principal_channel(cluster: &Installed, region: &str) -> Channel {
+    let channel = channel(cluster, region, "principal-app").await.unwrap();
+    call_as_principal(&channel).await.unwrap();
+    channel
+}
+
+pub(crate) async fn call_as_principal(channel: &Channel) -> Result<(), Status> {
+    KmsClient::new(channel.clone()).generate_random(GenerateRandomRequest { number_of_bytes: 8 }).await.map(drop)
 }
 
 async fn start(operators: &[(&str, &str)]) -> Installed {
     let mut cluster = Installed::make(&REGIONS, &[]);
     cluster.serve_http();
+    with_principal(&cluster);
     cluster.configure(US, "\n[backup]\nrecipients = [\"any\"]\n");
     cluster.start_all().await;
     let is_latest = || async { run(&cluster, ".", "upgrade finish --yes").0.then_some(()) };
@@ -144,4 +176,54 @@ async fn a_region_with_a_revoked_certificate_is_cut_off_until_it_has_a_new_one()
     cluster.reload(AP);
     reaches(US, AP, true).await;
     reaches(AP, EU, true).await;
+}
+
+/// Calls a Region that may be starting until it names the revocations of `app` and `former`. No call may succeed before.
+async fn never_admits(cluster: &Installed, region: &str) {
+    let is_revoked = |refusal: Status| refusal.message().contains("is revoked").then_some(());
+    let administrator = eventually("the administrator is refused", || async {
+        let mut service = OperatorsClient::new(channel(cluster, region, "former/operator").await?);
+        let request = CreateOperatorRequest { name: "unwanted".to_owned(), rights: "admin".to_owned() };
+        is_revoked(service.create_operator(request).await.unwrap_err())
+    });
+    let principal = eventually("the principal is refused", || async {
+        is_revoked(call_as_principal(&channel(cluster, region, "principal-app").await?).await.unwrap_err())
+    });
+    tokio::join!(administrator, principal);
+    // A change can take effect although the revocation ends the connection before the answer.
+    assert!(!does(cluster, ".", "operator list").contains("unwanted"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocations_hold_after_an_absence_with_an_older_copy_without_a_majority_and_after_recover() {
+    let mut cluster = start(&[("former", "admin"), ("viewer", "read")]).await;
+    let open = principal_channel(&cluster, EU).await;
+    let (data, copy) = (cluster.data_dir(AP), cluster.data_dir(AP).with_extension("copy"));
+    assert!(cluster.stop(AP).0.success());
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    does(&cluster, ".", "certificates revoke principal-app.pem --yes");
+    does(&cluster, ".", "operator revoke former --yes");
+    eventually("the open connection ends", || async { call_as_principal(&open).await.err() }).await;
+
+    // A Region waits three elections for a majority, which must be enough on a busy machine too.
+    cluster.set_environment(AP, &[("MERIDIAN__RAFT__ELECTION_TIMEOUT_MAX_MS", "10000")]);
+    cluster.start_without_waiting(AP);
+    never_admits(&cluster, AP).await;
+    cluster.kill(AP);
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&copy, &data).unwrap();
+    cluster.start_without_waiting(AP);
+    never_admits(&cluster, AP).await;
+
+    does(&cluster, ".", "operator revoke viewer --yes");
+    refuse_revoked(&cluster, "viewer", &REGIONS).await;
+    REGIONS.iter().for_each(|region| cluster.kill(region));
+    cluster.start_again(EU).await;
+    is_refused(&cluster, "viewer", "status", &format!("Region {EU}: the certificate"));
+    never_admits(&cluster, EU).await;
+
+    let plan = cluster.cli(&["recover", "plan", "--output", "json"]).await.done().json();
+    does(&cluster, ".", &format!("recover apply --yes --plan {}", plan["plan"].as_str().unwrap()));
+    never_admits(&cluster, EU).await;
+    is_refused(&cluster, "viewer", "status", &format!("Region {EU}: the certificate"));
 }

@@ -14,7 +14,7 @@ use crate::types::{Entry, LogId, OutcomeBytes, SnapshotMeta, StoredMembership, T
 use crate::wire;
 use futures::{Stream, StreamExt};
 use kms_core::LogPosition;
-use kms_core::control::{Applied, ControlState};
+use kms_core::control::{Applied, ControlChange, ControlState};
 use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
 use kms_store::{Keyspace, Store, WriteBatch};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -229,6 +229,11 @@ impl StateMachine {
                 put_position(&mut batch, current);
                 self.store.write(Keyspace::Control, batch)?;
             }
+        }
+        // A Region that restarts without a majority cannot learn a revocation again.
+        let mut changes = done.iter().flat_map(|done| &done.applied).flat_map(|applied| &applied.changes);
+        if changes.any(|change| matches!(change, ControlChange::PutOperators(_))) {
+            self.store.barrier()?;
         }
         self.report_applied(done);
         failure.map_or(Ok(()), Err)

@@ -10,12 +10,14 @@ use harness::{
     registered,
 };
 use kms_control::ControlRole;
-use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, FormatLevel, RecoveryBody, Refusal};
+use kms_core::control::{
+    ControlBody, ControlCommand, ControlOutcome, FormatLevel, OperatorBody, RecoveryBody, Refusal,
+};
 use kms_proto::control_codec::{FORMAT_LEVEL_PREFIX, decode_outcome, encode_command};
 use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError, PeerError, Peers};
 use kms_store::{Keyspace, MemoryStore, Store as _, WriteBatch};
-use kms_types::{KeyId, KeyState, RegionName, Timestamp};
+use kms_types::{KeyId, KeyState, RegionName, SerialNumber, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -499,6 +501,20 @@ async fn everything_acknowledged_survives_a_power_cut_everywhere() {
         let keys = [0, 1, 2].map(|of| registered(&state, of));
         assert_eq!(keys, [18, 19, 20]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_applied_revocation_survives_a_power_cut_without_a_majority() {
+    let mut cluster = Cluster::start().await;
+    level_becomes(&cluster, FormatLevel::LATEST).await;
+    let serial = SerialNumber::parse("0123").unwrap();
+    let revocation = ControlBody::Operators(OperatorBody::RevokeSerial(serial.clone()));
+    assert_eq!(cluster.node(1).propose(revocation).await.unwrap().outcome, ControlOutcome::Done);
+    for index in [1, 0, 2] {
+        cluster.kill(index).await;
+    }
+    cluster.start_node(1).await;
+    assert!(cluster.node(1).state().operators().revoked_serials.contains_key(&serial));
 }
 
 #[tokio::test(flavor = "multi_thread")]

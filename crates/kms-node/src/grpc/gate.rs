@@ -27,8 +27,8 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
     let is_reading = matches!(method, Some((_, Need::Anyone | Need::Right(Rights::Read))));
     // It is the way to a majority when every Region is a copy, so there is nothing to catch up with.
     let precedes_a_leader = matches!(method, Some(("AcceptRestored", _)));
-    if !is_reading && !precedes_a_leader && !handles.caught_up.is_done() && handles.control.status().doubt.is_some() {
-        // A new or older store may not know a revocation yet.
+    if !is_reading && !precedes_a_leader {
+        // A Region that was away, or has a new or older store, may not know a revocation yet.
         handles.caught_up.done().await;
     }
     let certificate = &peer.certificate;
