@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 mod audit;
+mod authority;
 mod backup_folder;
 mod clock_leaps;
 mod disks;

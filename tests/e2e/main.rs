@@ -5,6 +5,7 @@ mod attestation;
 mod audit;
 mod audit_log_lost;
 mod audit_online;
+mod authority;
 mod backup;
 mod backup_folder;
 mod bad_input;

@@ -230,7 +230,14 @@ def the_timer_backs_up_every_region() -> None:
 @claim
 def a_new_authority_ends_the_former_operator_certificate() -> None:
     admin("mkdir stolen; cp -r prod/{cluster.toml,operator.pem,operator-key.pem,ca} stolen")
-    follow("Replace the authority")
+    # The drill is over, so its principal never calls with a new certificate.
+    admin("rm prod/principal-drills.pem prod/principal-drills-key.pem")
+    heading = "Replace the authority"
+    holds("Step 2 of 4" in follow(heading), "every Region trusts both authorities")
+    follow("Back up every day")
+    holds("Step 3 of 4" in follow(heading, 3), "the backup timer has a new certificate")
+    holds("Step 4 of 4" in follow(heading, 1, 2, 3), "every Region has a new certificate")
+    holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
     admin("mv prod/ca/ca-key.pem /media/offline/prod/ca")
     healthy()
     decrypts(AP, secrets[AP])

@@ -9,6 +9,7 @@
     reason = "a failed step of a test is its result"
 )]
 
+pub mod authority;
 pub mod aws;
 pub mod backup_folder;
 pub mod binary;

@@ -20,7 +20,7 @@ use tonic::{Code, Response, Status};
 pub(crate) const MESSAGE_BYTES_MAX: usize = 18 * 1024 * 1024;
 
 /// Links to the nodes that are or were members. Each is created when it is first used, and again when the node's
-/// address has changed. Clones share them.
+/// address or this node's certificates have changed. Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Links {
     members: Arc<Members>,
@@ -35,7 +35,9 @@ pub(crate) struct Link {
     pub(crate) member: Member,
     client: PeerClient,
     snapshots: PeerClient,
-    /// Cancelled when a relayed link is no longer used, so that open streams return to the direct link.
+    /// [`PeerDialer::generation`] when the link was created.
+    generation: u64,
+    /// Cancelled when the link is no longer used, so that open streams move to the one that replaces it.
     pub(crate) replaced: CancellationToken,
 }
 
@@ -134,11 +136,16 @@ impl Links {
     /// Returns the direct link to a node, which need not be a known member.
     pub(crate) fn direct_to(&self, member: &Member) -> Link {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(link) = links.get(&member.node_id).filter(|link| link.member.address == member.address) {
+        let is_current =
+            |link: &&Link| link.member.address == member.address && link.generation == self.dialer.generation();
+        if let Some(link) = links.get(&member.node_id).filter(is_current) {
             return link.clone();
         }
         let link = Link::dial(member, &*self.dialer);
-        links.insert(member.node_id, link.clone());
+        // After a change of the address alone, the former connection may be the only one that works.
+        if let Some(former) = links.insert(member.node_id, link.clone()).filter(|it| it.generation != link.generation) {
+            former.replaced.cancel();
+        }
         link
     }
 }
@@ -151,6 +158,7 @@ impl Link {
     fn dial(member: &Member, dialer: &dyn PeerDialer) -> Self {
         Self {
             member: member.clone(),
+            generation: dialer.generation(),
             client: client(dialer.channel(&member.region, &member.address)),
             snapshots: client(dialer.snapshot_channel(&member.region, &member.address)),
             replaced: CancellationToken::new(),
@@ -165,6 +173,7 @@ impl Link {
         let channel = tonic::transport::Endpoint::from_shared(address.to_owned()).unwrap().connect_lazy();
         Self {
             member: Member { node_id: 2, region, address: address.to_owned(), role },
+            generation: 0,
             client: PeerClient::new(channel.clone()),
             snapshots: PeerClient::new(channel),
             replaced: CancellationToken::new(),

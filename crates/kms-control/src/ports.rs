@@ -39,6 +39,12 @@ pub trait PeerDialer: Send + Sync + std::fmt::Debug + 'static {
     /// channel does.
     fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel;
 
+    /// Returns a number that changes with this node's certificates. Channels from before are replaced, because their
+    /// connections keep the former ones.
+    fn generation(&self) -> u64 {
+        0
+    }
+
     /// Connects to a Region without TLS, for another Region's tunnel.
     fn connect(&self, region: &RegionName, address: &str) -> Connecting;
 }

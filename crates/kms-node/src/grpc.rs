@@ -78,7 +78,8 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>) -> Self {
         let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), Arc::clone(&api));
-        let settings = IncomingSettings { revocations: handles.tls.revocations().clone(), ..incoming_settings(config) };
+        let (revocations, clients) = (handles.tls.revocations().clone(), Arc::clone(handles.tls.clients()));
+        let settings = IncomingSettings { revocations, clients, ..incoming_settings(config) };
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
         let backup_recipients = config.backup_recipients.clone();
         Self { handles, api, callers, forwarding, settings, limits: config.limits, backup_recipients }
@@ -181,6 +182,7 @@ pub fn incoming_settings(config: &NodeConfig) -> IncomingSettings {
     IncomingSettings {
         cluster_id: config.cluster_id.clone(),
         revocations: Default::default(),
+        clients: Arc::default(),
         handshakes_max: config.limits.grpc_handshakes_max,
         connections_max: config.limits.grpc_connections_max,
         handshake_timeout: HANDSHAKE_TIMEOUT,

@@ -1,5 +1,6 @@
 //! The node's side of TLS: the certificates in force, and the handshakes of its listeners.
 
+mod clients;
 mod handshake;
 mod in_force;
 mod incoming;

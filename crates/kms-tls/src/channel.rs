@@ -45,6 +45,10 @@ const BULK_SEND_BUFFER_BYTES: usize = 128 * 1024;
 /// Longest time for connecting, and for the answer to a ping, when an operator's command waits.
 const PATIENT_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Time in which calls in progress can end after the server's authority is dropped. A caller cannot notice that the server
+/// has a new certificate, so it may use an older connection until then.
+const DROPPED_AUTHORITY_GRACE: Duration = Duration::from_secs(5);
+
 /// The certificates with which calls are made. Replacing them concerns later connections.
 pub type ClientTls = ArcSwap<ClientConfig>;
 
@@ -254,12 +258,14 @@ impl Connector {
 
     async fn handshake(&self, socket: Box<dyn Stream>) -> io::Result<Connection> {
         let stream = TlsConnector::from(self.tls.load_full()).connect(self.server_name.clone(), socket).await?;
-        let certificate = Presented::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id)
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let certificate = Presented::from_chain(Some(&chain), &self.cluster_id)
             .map_err(|error| io::Error::new(io::ErrorKind::PermissionDenied, error))?;
         if certificate.identity != self.expected {
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, "the server is another Region"));
         }
-        let mut stream = Revocable::new(stream, Arc::new(certificate), self.revocations.clone());
+        let mut stream = Revocable::new(stream, Arc::new(certificate), chain, self.revocations.clone())
+            .with_grace(DROPPED_AUTHORITY_GRACE);
         stream.checked()?;
         Ok(TokioIo::new(stream))
     }

@@ -16,6 +16,16 @@ pub enum PeerIdentity {
     Principal(Arc<str>),
 }
 
+impl std::fmt::Display for PeerIdentity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Region(region) => write!(f, "Region {region}"),
+            Self::Operator(name, _) => write!(f, "operator {name}"),
+            Self::Principal(name) => write!(f, "principal {name}"),
+        }
+    }
+}
+
 /// Why a verified certificate has no holder in this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {

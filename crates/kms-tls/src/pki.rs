@@ -281,6 +281,8 @@ const LEAF_YEARS: i32 = 5;
 fn authority_params(cluster_id: &ClusterId) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(&format!("Meridian cluster {cluster_id}"));
+    // Some clients find an issuer by its name alone, and have two of a cluster while its authority is replaced.
+    params.distinguished_name.push(DnType::OrganizationalUnitName, format!("since {:.3}", jiff::Timestamp::now()));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     set_validity(&mut params, CA_YEARS);

@@ -1,47 +1,109 @@
-//! Revoked certificates, and connections that end when theirs is revoked.
+//! Revoked certificates and dropped authorities, and connections that end with them.
 
+use crate::pki::chain;
 use crate::{PeerIdentity, Presented};
 use arc_swap::ArcSwap;
 use kms_types::{OperatorName, SerialNumber};
+use rustls::pki_types::CertificateDer;
 use std::collections::BTreeSet;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The revocations in force. Clones share them.
+/// The revocations and the authorities in force. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub struct Revocations(Arc<ArcSwap<(BTreeSet<OperatorName>, BTreeSet<SerialNumber>)>>);
+pub struct Revocations(Arc<ArcSwap<InForce>>);
+
+#[derive(Clone, Debug, Default)]
+struct InForce {
+    operators: BTreeSet<OperatorName>,
+    serials: BTreeSet<SerialNumber>,
+    authorities: Vec<CertificateDer<'static>>,
+    /// When the authorities last changed.
+    changed_at: Option<Instant>,
+}
+
+impl InForce {
+    fn covers(&self, certificate: &Presented) -> bool {
+        self.serials.contains(&certificate.serial)
+            || matches!(&certificate.identity, PeerIdentity::Operator(name, _) if self.operators.contains(name))
+    }
+}
 
 impl Revocations {
+    /// Starts with these authorities and no revocation.
+    #[must_use]
+    pub fn trusting(authorities: Vec<CertificateDer<'static>>) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(InForce { authorities, ..InForce::default() })))
+    }
+
     /// Replaces the revoked operators and certificates.
-    pub fn replace(&self, operators: BTreeSet<OperatorName>, serials: BTreeSet<SerialNumber>) {
-        self.0.store(Arc::new((operators, serials)));
+    pub fn replace(&self, operators: &BTreeSet<OperatorName>, serials: &BTreeSet<SerialNumber>) {
+        let changed = |former: &Arc<InForce>| InForce {
+            operators: operators.clone(),
+            serials: serials.clone(),
+            ..InForce::clone(former)
+        };
+        drop(self.0.rcu(changed));
+    }
+
+    /// Replaces the authorities, so that open connections are verified again. Returns whether they differ.
+    pub fn trust(&self, authorities: &[CertificateDer<'static>]) -> bool {
+        let differ = self.0.load().authorities != authorities;
+        if differ {
+            let changed = |former: &Arc<InForce>| InForce {
+                authorities: authorities.to_vec(),
+                changed_at: Some(Instant::now()),
+                ..InForce::clone(former)
+            };
+            drop(self.0.rcu(changed));
+        }
+        differ
+    }
+
+    /// Returns the authorities.
+    #[must_use]
+    pub fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.0.load().authorities.clone()
     }
 
     /// Returns whether a certificate is revoked.
     #[must_use]
     pub fn cover(&self, certificate: &Presented) -> bool {
-        let revoked = self.0.load();
-        revoked.1.contains(&certificate.serial)
-            || matches!(&certificate.identity, PeerIdentity::Operator(name, _) if revoked.0.contains(name))
+        self.0.load().covers(certificate)
     }
 }
 
-/// A connection that carries no further byte once the certificate of its other end is revoked. The next ping ends an idle
-/// one.
+/// A connection that carries no further byte once the certificate of its other end is revoked, or its authority is
+/// dropped. The next ping ends an idle one.
 #[derive(Debug)]
 pub struct Revocable<S> {
     stream: S,
     certificate: Arc<Presented>,
+    chain: Vec<CertificateDer<'static>>,
     revocations: Revocations,
+    /// The change of the authorities after which the chain was last verified.
+    verified: Option<Instant>,
+    grace: Duration,
 }
 
 impl<S: Unpin> Revocable<S> {
-    /// Wraps a connection to the holder of `certificate`.
-    pub const fn new(stream: S, certificate: Arc<Presented>, revocations: Revocations) -> Self {
-        Self { stream, certificate, revocations }
+    /// Wraps a connection to the holder of `certificate`, who has shown `chain`.
+    pub const fn new(
+        stream: S,
+        certificate: Arc<Presented>,
+        chain: Vec<CertificateDer<'static>>,
+        revocations: Revocations,
+    ) -> Self {
+        Self { stream, certificate, chain, revocations, verified: None, grace: Duration::ZERO }
+    }
+
+    /// Keeps the connection for this long after its authority is dropped. A revocation still ends it at once.
+    pub(crate) fn with_grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
     }
 
     /// Returns the connection.
@@ -49,11 +111,21 @@ impl<S: Unpin> Revocable<S> {
         &self.stream
     }
 
-    /// Returns the connection unless the certificate is revoked.
+    /// Returns the connection unless the certificate is revoked or no longer trusted.
     pub(crate) fn checked(&mut self) -> io::Result<Pin<&mut S>> {
-        if self.revocations.cover(&self.certificate) {
-            let text = format!("the certificate {} of the other end is revoked", self.certificate.serial);
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, text));
+        let in_force = self.revocations.0.load();
+        let refusal = |reason| {
+            let text = format!("the certificate {} of the other end {reason}", self.certificate.serial);
+            io::Error::new(io::ErrorKind::PermissionDenied, text)
+        };
+        if in_force.covers(&self.certificate) {
+            return Err(refusal("is revoked"));
+        }
+        if self.verified != in_force.changed_at && in_force.changed_at.is_some_and(|at| at.elapsed() >= self.grace) {
+            if chain::issuer(&self.chain, &in_force.authorities).is_none() {
+                return Err(refusal("is from an authority that is no longer trusted"));
+            }
+            self.verified = in_force.changed_at;
         }
         Ok(Pin::new(&mut self.stream))
     }

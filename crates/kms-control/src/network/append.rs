@@ -136,7 +136,7 @@ impl Call {
         let message = tokio::select! {
             message = answers.message() => message,
             () = unanswered.overdue() => return Some(Err(CallError::Deadline(deadline))),
-            () = replaced.cancelled() => return Some(Err(CallError::Unreachable("the link is no longer relayed".into()))),
+            () = replaced.cancelled() => return Some(Err(CallError::Unreachable("the link was replaced".into()))),
         };
         match message {
             Ok(Some(answer)) => {

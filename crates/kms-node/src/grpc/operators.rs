@@ -83,6 +83,13 @@ impl Operators for OperatorsService {
         }))
     }
 
+    async fn describe_certificates(
+        &self,
+        _: Request<pb::DescribeCertificatesRequest>,
+    ) -> Result<Response<pb::DescribeCertificatesResponse>, Status> {
+        Ok(Response::new(self.handles.tls.describe()))
+    }
+
     async fn revoke_operator(
         &self,
         request: Request<pb::RevokeOperatorRequest>,

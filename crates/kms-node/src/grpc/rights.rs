@@ -61,7 +61,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Inspection", READ, &["Poll", "FindKeys", "InspectKey", "ListAliases"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
     ("meridian.cluster.v1.Members", ADMIN, &["AddMember", "ReplaceMember", "RemoveMember"]),
-    ("meridian.cluster.v1.Operators", READ, &["ListOperators"]),
+    ("meridian.cluster.v1.Operators", READ, &["ListOperators", "DescribeCertificates"]),
     ("meridian.cluster.v1.Operators", ADMIN, &["CreateOperator", "RevokeOperator", "RevokeCertificate"]),
     ("meridian.cluster.v1.Recovery", READ, &["Survey"]),
     ("meridian.cluster.v1.Recovery", ADMIN, &["GiveUp"]),

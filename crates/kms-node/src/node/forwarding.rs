@@ -50,6 +50,8 @@ pub(crate) struct Forwarder {
 #[derive(Debug)]
 pub(crate) struct Link {
     member: Member,
+    /// The dialer's generation. Requests in progress finish on the link of an earlier one.
+    generation: u64,
     client: ForwardingClient,
     places: Semaphore,
     strangers: Mutex<Budget>,
@@ -78,14 +80,15 @@ impl Forwarder {
     /// Returns the link to a Region; `None` unless another member serves its API.
     pub(crate) fn link(&self, region: &RegionName) -> Option<Arc<Link>> {
         let member = self.control.peer_in(region).filter(|member| member.role == RegionRole::Full)?;
-        let mut links = self.links.lock();
-        if let Some(link) = links.get(region).filter(|link| link.member == member) {
+        let (generation, mut links) = (self.dialer.generation(), self.links.lock());
+        if let Some(link) = links.get(region).filter(|link| link.member == member && link.generation == generation) {
             return Some(Arc::clone(link));
         }
         links.retain(|region, _| self.control.peer_in(region).is_some());
         let client = ForwardingClient::new(self.dialer.channel(region, &member.address));
         let link = Arc::new(Link {
             member,
+            generation,
             client: client.message_bytes_max(wire::MESSAGE_BYTES_MAX),
             places: Semaphore::new(REQUESTS_MAX),
             strangers: Mutex::new(Budget::full(Instant::now())),

@@ -9,12 +9,14 @@ use kms_control::{Connecting, OpenTunnel};
 use kms_tls::{AddressLookup, ChannelError, PeerCalls};
 use kms_types::RegionName;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::transport::{Channel, Endpoint};
 
 /// Prepares channels to the other Regions. They connect when they are used, to the address that counts then.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsDialer {
     calls: PeerCalls,
+    generation: Arc<AtomicU64>,
     addresses: Arc<PeerAddresses>,
 }
 
@@ -27,7 +29,7 @@ impl TlsDialer {
             revocations: tls.revocations().clone(),
             user_agent: user_agent(config.partition),
         };
-        Self { calls, addresses }
+        Self { calls, generation: Arc::clone(tls.generation()), addresses }
     }
 
     /// Returns the lookup of a Region's address. `recorded` is its address in the control log.
@@ -49,6 +51,10 @@ impl kms_control::PeerDialer for TlsDialer {
     fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel {
         let tunnel: kms_tls::Tunnel = Arc::new(move || tunnel().map_ok(|stream| Box::new(stream) as _).boxed());
         or_failing(region, kms_tls::relayed_channel(tunnel, region, &self.calls))
+    }
+
+    fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     fn connect(&self, region: &RegionName, address: &str) -> Connecting {

@@ -1,16 +1,21 @@
-//! The certificates that a running node uses. Each kind can be read again and replaced; open connections keep theirs.
+//! The certificates that a running node uses. Each kind can be read again and replaced. Open connections keep theirs, and
+//! end when its authority is dropped.
 
 use super::ServerTls;
+use super::clients::Clients;
 use super::review::Review;
 use crate::config::ApiTls;
 use arc_swap::ArcSwap;
 use kms_core::control::Operators;
+use kms_proto::cluster::v1::DescribeCertificatesResponse;
 use kms_tls::TlsFiles;
 use kms_tls::pki::server_name;
 use kms_tls::{ClientTls, Credentials, Revocations, TlsError, api_server_config, certificates};
 use kms_types::{ClusterId, RegionName};
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The node that its certificate has to name.
 #[derive(Clone, Debug)]
@@ -33,6 +38,9 @@ pub(crate) struct CertificateEnd {
 pub(crate) struct NodeTls {
     name: NodeName,
     revocations: Revocations,
+    clients: Arc<Clients>,
+    /// How often the cluster's certificates have changed since the start.
+    generation: Arc<AtomicU64>,
     server: Arc<ServerTls>,
     client: Arc<ClientTls>,
     review: ArcSwap<Review>,
@@ -58,7 +66,9 @@ impl NodeTls {
                 client: Arc::new(ClientTls::new(client)),
                 review: ArcSwap::from_pointee(Review::of_node(&credentials, &name.region)),
                 name,
-                revocations: Revocations::default(),
+                revocations: Revocations::trusting(credentials.authority_chain),
+                clients: Arc::default(),
+                generation: Arc::default(),
                 api: api.map(|(server, review)| ApiCertificate {
                     server: Arc::new(ServerTls::new(server)),
                     review: ArcSwap::from_pointee(review),
@@ -76,9 +86,16 @@ impl NodeTls {
         let (credentials, server, client) = load_cluster(files, &self.name)?;
         // A start accepts a certificate without the name or usage of a server, but it must not replace one that works.
         credentials.verify(Some(&server_name(&self.name.region)))?;
+        // First, so that a connection under an added authority is not checked against the former ones.
+        let trusts_others = self.revocations.trust(&credentials.authority_chain);
         self.server.store(server);
         self.client.store(client);
-        self.review.store(logged(Review::of_node(&credentials, &self.name.region)));
+        let former = self.review.swap(logged(Review::of_node(&credentials, &self.name.region)));
+        if trusts_others || former.chain != credentials.chain {
+            self.generation.fetch_add(1, Ordering::Release);
+            let authorities = credentials.authority_chain.len();
+            tracing::info!(authorities, "the cluster's certificates have changed; other Regions get new connections");
+        }
         Ok(())
     }
 
@@ -104,7 +121,29 @@ impl NodeTls {
     pub(crate) fn revoke(&self, operators: &Operators) {
         let revoked = operators.named.iter().filter(|(_, entry)| entry.revoked_at.is_some());
         let serials = operators.revoked_serials.keys().cloned().collect();
-        self.revocations.replace(revoked.map(|(name, _)| name.clone()).collect(), serials);
+        self.revocations.replace(&revoked.map(|(name, _)| name.clone()).collect(), &serials);
+    }
+
+    /// Returns the table in which the gRPC listener records its clients.
+    pub(crate) const fn clients(&self) -> &Arc<Clients> {
+        &self.clients
+    }
+
+    /// Returns the counter of changes of the cluster's certificates.
+    pub(crate) const fn generation(&self) -> &Arc<AtomicU64> {
+        &self.generation
+    }
+
+    /// Returns the certificates in force, and the clients that they admit.
+    pub(crate) fn describe(&self) -> DescribeCertificatesResponse {
+        let bytes =
+            |certificates: &[CertificateDer<'_>]| certificates.iter().map(|der| der.to_vec()).collect::<Vec<_>>();
+        DescribeCertificatesResponse {
+            authorities: bytes(&self.revocations.authorities()),
+            chain: bytes(&self.review.load().chain),
+            api_chain: self.api.as_ref().map(|api| bytes(&api.review.load().chain)).unwrap_or_default(),
+            clients: self.clients.admitted(&self.revocations),
+        }
     }
 
     /// Returns the configuration of the gRPC listener.

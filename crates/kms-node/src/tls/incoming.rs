@@ -1,5 +1,6 @@
 //! Accepting TLS connections for tonic: bounded handshakes with a deadline, then a stream that knows its peer.
 
+use super::clients::{Clients, Seen};
 use super::handshake::{ServerTls, TlsDoor};
 use crate::listen::{self, Door, Guarded, Patience, Usage};
 use futures::FutureExt as _;
@@ -26,6 +27,8 @@ pub struct IncomingSettings {
     pub cluster_id: ClusterId,
     /// Connections end when their certificate is revoked.
     pub(crate) revocations: Revocations,
+    /// Records the operators and principals that connect.
+    pub(crate) clients: Arc<Clients>,
     /// Handshakes at one time that take longer than a second.
     pub(crate) handshakes_max: usize,
     pub(crate) connections_max: usize,
@@ -61,6 +64,7 @@ pub struct TlsConnection {
     certificate: Arc<Presented>,
     usage: Arc<Usage>,
     _place: Option<OwnedSemaphorePermit>,
+    _seen: Option<Arc<Seen>>,
     // Dropped with the connection, which frees its place.
     _open: oneshot::Sender<()>,
 }
@@ -99,6 +103,7 @@ async fn accept(
         door: TlsDoor::new("grpc", config),
         cluster_id: settings.cluster_id,
         revocations: settings.revocations,
+        clients: settings.clients,
         principals,
     });
     let connections = listen::accept(
@@ -132,6 +137,7 @@ struct Reception {
     door: TlsDoor,
     cluster_id: ClusterId,
     revocations: Revocations,
+    clients: Arc<Clients>,
     principals: Arc<Semaphore>,
 }
 
@@ -149,7 +155,8 @@ impl Reception {
             return None;
         }
         let stream = self.door.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
-        let certificate = match Presented::from_chain(stream.get_ref().1.peer_certificates(), &self.cluster_id) {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
+        let certificate = match Presented::from_chain(Some(&chain), &self.cluster_id) {
             Ok(certificate) => Arc::new(certificate),
             Err(error) => {
                 self.door.refuse(peer, "foreign_certificate", &error);
@@ -159,7 +166,8 @@ impl Reception {
         // With a certificate that is revoked already, each call is refused with the reason. Its connection is a stranger's.
         let is_revoked = self.revocations.cover(&certificate);
         let revocations = if is_revoked { Revocations::default() } else { self.revocations.clone() };
-        let stream = Revocable::new(stream, Arc::clone(&certificate), revocations);
+        let seen = self.clients.record(&certificate, &chain, &revocations);
+        let stream = Revocable::new(stream, Arc::clone(&certificate), chain, revocations);
         let place = match certificate.identity {
             _ if is_revoked => None,
             PeerIdentity::Region(_) | PeerIdentity::Operator(..) => {
@@ -178,7 +186,11 @@ impl Reception {
             }
         };
         let (open, closed) = oneshot::channel();
-        Some((TlsConnection { stream, certificate, usage, _place: place, _open: open }, closed, is_revoked))
+        Some((
+            TlsConnection { stream, certificate, usage, _place: place, _seen: seen, _open: open },
+            closed,
+            is_revoked,
+        ))
     }
 }
 

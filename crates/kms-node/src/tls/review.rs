@@ -14,6 +14,8 @@ use std::path::Path;
 /// The findings about one certificate and its key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Review {
+    /// The certificate, then the intermediate ones.
+    pub(super) chain: Vec<CertificateDer<'static>>,
     /// When the certificate ends, or an intermediate one that it needs, in seconds since the Unix epoch.
     pub(super) ends_at: Option<i64>,
     /// The same for the cluster's authority that has issued it.
@@ -29,17 +31,19 @@ impl Review {
         let as_server = credentials.verify(Some(&server_name(region))).err();
         let review =
             Self::new(&files.cert, &files.key, credentials.validity(), as_server, "other Regions and operators");
-        Self { authority_ends_at: chain::authority_end(chain, authority_chain), ..review }
+        Self { chain: chain.clone(), authority_ends_at: chain::authority_end(chain, authority_chain), ..review }
     }
 
     /// Reviews the certificate of the AWS KMS API. The names that clients use and their authorities are not known.
-    pub(super) fn of_api(files: &ApiTls, chain: &[CertificateDer<'_>]) -> Self {
+    pub(super) fn of_api(files: &ApiTls, chain: &[CertificateDer<'static>]) -> Self {
         let own = chain::parsed(chain).next();
         let usages = own.as_ref().and_then(|own| own.extended_key_usage().ok().flatten());
         let is_for_others = usages.is_some_and(|usages| !usages.value.server_auth && !usages.value.any);
         let fault = TlsError::Refused { path: files.cert.clone(), fault: ChainFault::Usage("serverAuth") };
         let validity = Validity::of(chain, &[]);
-        Self::new(&files.cert, &files.key, validity, is_for_others.then_some(fault), "clients of the AWS KMS API")
+        let review =
+            Self::new(&files.cert, &files.key, validity, is_for_others.then_some(fault), "clients of the AWS KMS API");
+        Self { chain: chain.to_vec(), ..review }
     }
 
     fn new(certificate: &Path, key: &Path, validity: Option<Validity>, fault: Option<TlsError>, peers: &str) -> Self {
@@ -55,6 +59,6 @@ impl Review {
         // A group such as `ssl-cert` may read keys of TLS.
         let mode = std::fs::metadata(key).map(|metadata| metadata.mode()).ok().filter(|mode| mode & 0o026 != 0);
         faults.extend(mode.map(|mode| format!("the private key in {} {}", key.display(), too_open(mode))));
-        Self { ends_at: validity.map(|validity| validity.until), authority_ends_at: None, faults }
+        Self { ends_at: validity.map(|validity| validity.until), faults, ..Self::default() }
     }
 }

@@ -59,6 +59,7 @@ impl Cluster {
         let address = listener.local_addr().unwrap();
         let settings = IncomingSettings {
             revocations: Default::default(),
+            clients: Arc::default(),
             cluster_id: cluster_id("one"),
             handshakes_max: 4,
             connections_max: 8,

@@ -118,12 +118,21 @@ impl Validity {
     }
 }
 
+/// Returns an authority that has issued a chain, whatever the chain's dates are.
+pub fn issuer<'a, 'b>(
+    chain: &[CertificateDer<'_>],
+    authorities: &'a [CertificateDer<'b>],
+) -> Option<&'a CertificateDer<'b>> {
+    authorities.iter().find(|authority| has_issued(std::slice::from_ref(*authority), chain))
+}
+
+fn has_issued(authority: &[CertificateDer<'_>], chain: &[CertificateDer<'_>]) -> bool {
+    Validity::of(chain, authority).is_some_and(|validity| verify(chain, authority, None, validity.nearest()).is_ok())
+}
+
 /// Returns until when an authority that has issued a chain is valid, in seconds since the Unix epoch. Other authorities in
 /// the list do not count.
 pub fn authority_end(chain: &[CertificateDer<'_>], authorities: &[CertificateDer<'_>]) -> Option<i64> {
-    let end = |authority: &[CertificateDer<'_>]| {
-        verify(chain, authority, None, Validity::of(chain, authority)?.nearest()).ok()?;
-        Some(parsed(authority).next()?.validity().not_after.timestamp())
-    };
-    authorities.chunks(1).filter_map(end).max()
+    let issuers = authorities.chunks(1).filter(|authority| has_issued(authority, chain));
+    issuers.filter_map(|authority| Some(parsed(authority).next()?.validity().not_after.timestamp())).max()
 }

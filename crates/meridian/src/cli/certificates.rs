@@ -1,5 +1,7 @@
 //! `meridian certificates`: further certificates of a cluster that `meridian init` made.
 
+mod replacement;
+
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use crate::exit::Failure;
@@ -8,10 +10,11 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use kms_client::Cluster;
 use kms_client::operators;
-use kms_tls::Presented;
 use kms_tls::pem_file;
-use kms_tls::pki::{self, Authority, Issued, principal_uri};
-use kms_types::SerialNumber;
+use kms_tls::pki::{self, Authority, Issued, PkiError, principal_uri};
+use kms_tls::{PeerIdentity, Presented};
+use kms_types::{OperatorName, SerialNumber};
+use rustls::pki_types::CertificateDer;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use x509_parser::extensions::GeneralName;
@@ -24,6 +27,7 @@ Examples:
   meridian certificates renew prod eu-west-1         for the node of one Region
   meridian certificates principal prod app           a client certificate for the gRPC services
   meridian certificates revoke old.pem --cluster prod/cluster.toml
+  meridian certificates replace-authority prod --begin
 
 DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a company's.
 If a new certificate would not verify, no file is changed. Copy the new node.pem and node-key.pem
@@ -66,6 +70,7 @@ enum CertificatesCommand {
         #[command(flatten)]
         cluster: ClusterArgs,
     },
+    ReplaceAuthority(replacement::ReplacementArgs),
 }
 
 pub(crate) fn run(args: CertificatesArgs) -> anyhow::Result<()> {
@@ -73,6 +78,7 @@ pub(crate) fn run(args: CertificatesArgs) -> anyhow::Result<()> {
         CertificatesCommand::Renew { directory, regions } => renew(&directory, &regions),
         CertificatesCommand::Principal { directory, name } => principal(&directory, &name),
         CertificatesCommand::Revoke { certificate, yes, cluster } => revoke(&certificate, yes, &cluster),
+        CertificatesCommand::ReplaceAuthority(args) => replacement::run(&args),
     }
 }
 
@@ -111,6 +117,7 @@ fn renew(directory: &Path, regions: &[String]) -> anyhow::Result<()> {
         certificate.replace(&place, name)?;
         output::line(format_args!("{0}/{name}.pem and {0}/{name}-key.pem are new.", place.display()));
     }
+    replacement::warn_of_early_certificates(directory);
     Ok(())
 }
 
@@ -128,13 +135,11 @@ fn issue(
         }
         let of_node = directory.join(region.as_str());
         anyhow::ensure!(of_node.is_dir(), "the directory {} is missing", of_node.display());
-        let host = address.rsplit_once(':').context("an endpoint has no port")?.0;
-        let mut hosts = hosts_in(&of_node.join("node.pem"));
-        hosts.push(host.trim_start_matches('[').trim_end_matches(']').to_owned());
+        let hosts = hosts_of(&of_node, address)?;
         issued.push((authority.issue_region(region, &hosts)?, of_node, "node"));
     }
     if regions.is_empty() {
-        issued.push((authority.issue_operator()?, directory.to_owned(), "operator"));
+        issued.push((renew_operator(authority, cluster, directory)?, directory.to_owned(), "operator"));
     }
     // Operators and every node must accept every certificate.
     let of_nodes =
@@ -145,10 +150,33 @@ fn issue(
     Ok(issued)
 }
 
-/// Returns the DNS names and addresses of a certificate, by which clients may reach its node; none if it is unreadable.
+/// Issues a certificate for the operator of `operator.pem`; for the one of `meridian init` if that file names none.
+fn renew_operator(authority: &Authority, cluster: &Cluster, directory: &Path) -> Result<Issued, PkiError> {
+    let chain = kms_tls::certificates(&directory.join("operator.pem")).ok();
+    match PeerIdentity::from_chain(chain.as_deref(), &cluster.cluster_id) {
+        Ok(PeerIdentity::Operator(name, rights)) if name != OperatorName::founder() => {
+            authority.issue_named_operator(&name, rights)
+        }
+        _ => authority.issue_operator(),
+    }
+}
+
+/// Returns the names for a new certificate of a node: those of the one in its directory, and the host of its address.
+fn hosts_of(directory: &Path, address: &str) -> anyhow::Result<Vec<String>> {
+    let host = address.rsplit_once(':').context("an endpoint has no port")?.0;
+    let mut hosts = hosts_in(&directory.join("node.pem"));
+    hosts.push(host.trim_start_matches('[').trim_end_matches(']').to_owned());
+    Ok(hosts)
+}
+
+/// Returns [`names_in`] of the certificate in a file; none if it is unreadable.
 fn hosts_in(file: &Path) -> Vec<String> {
-    let chain = pem_file::certificates(file).map(|found| found.der).unwrap_or_default();
-    let Some(own) = pki::chain::parsed(&chain).next() else { return Vec::new() };
+    names_in(&pem_file::certificates(file).map(|found| found.der).unwrap_or_default())
+}
+
+/// Returns the DNS names and addresses of a certificate, by which clients may reach its node.
+fn names_in(chain: &[CertificateDer<'_>]) -> Vec<String> {
+    let Some(own) = pki::chain::parsed(chain).next() else { return Vec::new() };
     let Ok(Some(names)) = own.subject_alternative_name() else { return Vec::new() };
     let host = |name: &GeneralName<'_>| match *name {
         GeneralName::DNSName(name) => Some(name.to_owned()),

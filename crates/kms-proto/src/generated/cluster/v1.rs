@@ -3538,6 +3538,40 @@ pub struct RevokeCertificateRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevokeCertificateResponse {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeCertificatesRequest {}
+/// All certificates are DER.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeCertificatesResponse {
+    /// The trusted authorities.
+    #[prost(bytes = "vec", repeated, tag = "1")]
+    pub authorities: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The Region's certificate, then the intermediate ones.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub chain: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The same for the AWS KMS API; empty if it has no TLS.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub api_chain: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The clients since the node's start, 1,024 at most.
+    #[prost(message, repeated, tag = "4")]
+    pub clients: ::prost::alloc::vec::Vec<describe_certificates_response::Client>,
+}
+/// Nested message and enum types in `DescribeCertificatesResponse`.
+pub mod describe_certificates_response {
+    /// A certificate of an operator or a principal that is not revoked.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Client {
+        /// "operator NAME" or "principal NAME".
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        /// The one of `authorities` that has issued it.
+        #[prost(bytes = "vec", tag = "2")]
+        pub authority: ::prost::alloc::vec::Vec<u8>,
+        /// Whether a connection with it is open now.
+        #[prost(bool, tag = "3")]
+        pub connected: bool,
+    }
+}
 pub mod operators_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -3573,6 +3607,12 @@ pub mod operators_client {
         ) -> rpc::Reply<'_, super::RevokeCertificateResponse> {
             self.0.unary("/meridian.cluster.v1.Operators/RevokeCertificate", request)
         }
+        pub fn describe_certificates(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeCertificatesRequest>,
+        ) -> rpc::Reply<'_, super::DescribeCertificatesResponse> {
+            self.0.unary("/meridian.cluster.v1.Operators/DescribeCertificates", request)
+        }
     }
 }
 pub mod operators_server {
@@ -3595,6 +3635,10 @@ pub mod operators_server {
             &self,
             request: tonic::Request<super::RevokeCertificateRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::RevokeCertificateResponse>>> + Send;
+        fn describe_certificates(
+            &self,
+            request: tonic::Request<super::DescribeCertificatesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::DescribeCertificatesResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Operators>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -3611,6 +3655,9 @@ pub mod operators_server {
                 }
                 "/meridian.cluster.v1.Operators/RevokeCertificate" => {
                     call.unary(it, |it, request| Box::pin(it.revoke_certificate(request)))
+                }
+                "/meridian.cluster.v1.Operators/DescribeCertificates" => {
+                    call.unary(it, |it, request| Box::pin(it.describe_certificates(request)))
                 }
 
                 _ => rpc::unknown_method(),

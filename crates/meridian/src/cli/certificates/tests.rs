@@ -111,6 +111,17 @@ fn renewed_certificates_are_new_and_fit() {
 }
 
 #[test]
+fn a_named_administrator_in_place_of_the_first_one_keeps_its_name() {
+    let written = Written::new();
+    let ((cluster, authority), name) = (open(written.0.path()).unwrap(), OperatorName::parse("second").unwrap());
+    let rights = kms_types::Rights::Admin;
+    authority.issue_named_operator(&name, rights).unwrap().replace(written.0.path(), "operator").unwrap();
+    written.renew(&[]).unwrap();
+    let chain = kms_tls::certificates(&written.path("operator.pem")).unwrap();
+    assert_eq!(PeerIdentity::from_chain(Some(&chain), &cluster.cluster_id), Ok(PeerIdentity::Operator(name, rights)));
+}
+
+#[test]
 fn a_companys_root_or_intermediate_authority_renews_and_keeps_the_names() {
     let root = make("root", None, |_| {});
     for authority in [&root, &make("issuing", Some(&root), |_| {})] {

@@ -1,0 +1,80 @@
+//! The replacement of the authority on an installed cluster, while applications use every Region.
+
+use crate::operators::{call_as_principal, does, is_refused, principal_channel, run, with_principal};
+use meridian_tests::authority::{Applications, advance, deliver, replace, use_copies};
+use meridian_tests::installed::Installed;
+use meridian_tests::{AP, EU, REGIONS, US, eventually};
+
+/// Runs the command until exactly these obstacles remain.
+async fn is_held_back(cluster: &Installed, options: &str, obstacles: &[&str]) {
+    eventually(&format!("the step waits for {obstacles:?}"), || async {
+        let answer = replace(cluster, options).await;
+        assert_eq!(answer.code, 1, "{answer:?}");
+        let named = answer.stderr.lines().filter_map(|line| line.strip_prefix("  "));
+        named.eq(obstacles.iter().copied()).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked_out_unasked() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    use_copies(&cluster);
+    with_principal(&cluster);
+    cluster.start_all().await;
+    eventually("the latest format level is in force", || async {
+        run(&cluster, ".", "upgrade finish --yes").0.then_some(())
+    })
+    .await;
+    for name in ["viewer", "retired"] {
+        does(&cluster, ".", &format!("operator create {name} --rights read --out {name}"));
+    }
+    does(&cluster, ".", "operator revoke retired --yes");
+    let former = principal_channel(&cluster, EU).await;
+    let applications = Applications::start(&cluster).await;
+
+    advance(&cluster, "", "No replacement").await;
+    advance(&cluster, "--begin", "Step 1 of 4").await;
+    deliver(&cluster, &[US, EU]);
+    is_held_back(&cluster, "--begin", &["Region ap-southeast-1 does not trust the new authority (ca.pem)"]).await;
+    deliver(&cluster, &[AP]);
+    advance(&cluster, "", "Step 2 of 4").await;
+
+    let connected = "the principal app is connected with a former certificate";
+    is_held_back(&cluster, "--yes", &["the operator viewer has not called with a new certificate", connected]).await;
+    does(&cluster, ".", "operator create viewer --rights read --out renewed");
+    does(&cluster, "renewed", "operator list");
+    let renewed = principal_channel(&cluster, EU).await;
+    is_held_back(&cluster, "--yes", &[connected]).await;
+    assert_eq!(replace(&cluster, "--lock-out").await.code, 2, "only a person knows what applications trust");
+    applications.update_bundle(&cluster).await;
+    advance(&cluster, "--lock-out --yes", "Step 3 of 4").await;
+
+    for region in [US, EU] {
+        deliver(&cluster, &[region]);
+        applications.keep_working().await;
+    }
+    is_held_back(&cluster, "", &["Region ap-southeast-1 has its former certificate (node.pem)", connected]).await;
+    deliver(&cluster, &[AP]);
+    advance(&cluster, "--lock-out", "Step 4 of 4").await;
+
+    call_as_principal(&former).await.unwrap();
+    for region in [US, EU] {
+        deliver(&cluster, &[region]);
+        applications.keep_working().await;
+    }
+    is_held_back(&cluster, "", &["Region ap-southeast-1 still trusts the former authority (ca.pem)"]).await;
+    call_as_principal(&former).await.unwrap_err();
+    call_as_principal(&renewed).await.unwrap();
+    deliver(&cluster, &[AP]);
+    advance(&cluster, "", "The authority is replaced").await;
+    advance(&cluster, "", "No replacement").await;
+    applications.update_bundle(&cluster).await;
+    applications.end().await;
+
+    // With the new bundle, only the Regions can refuse the former certificate.
+    std::fs::copy(cluster.authority(), cluster.directory().join("viewer/ca.pem")).unwrap();
+    is_refused(&cluster, "viewer", "operator list --timeout 3s", "Region ");
+    does(&cluster, "renewed", "operator list");
+    is_refused(&cluster, ".", "operator create retired --rights read --out again", "is revoked");
+}
