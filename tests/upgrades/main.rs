@@ -1,9 +1,10 @@
 //! Upgrades from released versions under load: every Region is replaced by the version under test, then by the released
-//! one, then again by the version under test, and the upgrade is finished.
+//! one, then again by the version under test, and the upgrade is finished. Then the cluster uses what is new.
 //!
 //! This suite has no libtest harness, which would count a suite that cannot run as passed.
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
+mod later_use;
 mod load;
 #[path = "../chaos/register.rs"]
 #[expect(unused_imports, reason = "its unit tests run with the suite `chaos`")]
@@ -89,6 +90,15 @@ async fn upgrade_from(released: &Path) {
         an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
         say("upgrades: the new format is in force, and the released version stops at it");
     }
+    later_use::an_operator_is_created_and_revoked(&cluster).await;
+    later_use::keys_leave_a_region_and_return(&cluster, &key_id).await;
+    later_use::a_root_key_changes(&cluster).await;
+    later_use::the_authority_is_replaced(&cluster).await;
+    load.replaces(EU, true);
+    cluster.kill(EU);
+    cluster.start_again(EU).await;
+    load.replaces(EU, false);
+    say("upgrades: an operator, a failover, a new root key and a new authority work with the released files");
     load.check(&clients).await;
     load.end(&clients).await;
     for left in &traces {
