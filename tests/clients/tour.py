@@ -15,7 +15,7 @@ from harness.regions import AP, EU, US
 from harness.tour import follow_tour
 
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
-# Takes the place of the commands that only a development cluster has. `audit reconcile` reads files.
+# Takes the place of the commands that only a development cluster has.
 PRELUDE = """
 set -o pipefail
 meridian() {
@@ -25,7 +25,6 @@ meridian() {
     "chaos restart")
       "$BINARY" node --config "$CLUSTER/$3/node.toml" 2>>node.log >&2 &
       until meridian status >/dev/null 2>&1; do sleep 0.2; done ;;
-    "audit reconcile") "$BINARY" "$@" --data-dir "$CLUSTER" ;;
     *) "$BINARY" "$@" --cluster "$CLUSTER/cluster.toml" ;;
   esac
 }

@@ -51,8 +51,7 @@ async fn regions_return_the_records_of_their_files_and_record_the_call() {
     };
     assert_eq!((exported(&[]), exported(&["--online"]), exported(&["--region", EU])), (3, 3, 1));
 
-    let refused = cluster.cli(&["audit", "verify", "--online"]);
-    assert_eq!(refused.code, 2, "{refused:?}");
+    assert_eq!(records(&cluster, &["verify", "--online"]).len(), 3);
     cluster.chaos(&["kill", AP]).await;
     let answer =
         cluster.cli_async(&["audit", "search", "--online", "--operation", "Encrypt", "--output", "json"]).await;

@@ -31,7 +31,7 @@ impl Signer for NoKey {
 }
 
 /// Writes a log of three former days, before the first start of the Region.
-fn write_former_days(directory: &Path) {
+pub(crate) fn write_former_days(directory: &Path) {
     let clock = Arc::new(AtomicU64::new(FIRST_DAY));
     let (now, ids) = (Arc::clone(&clock), AtomicU64::new(1));
     let draw = move || derived_id(&[&ids.fetch_add(1, Ordering::Relaxed).to_be_bytes()]);
@@ -138,6 +138,11 @@ async fn closed_days_are_compressed_read_and_archived() {
     let (code, without) = verify(&[]);
     assert_eq!((code, &without[0]["first"]), (0, &json!(last + 1)), "{without}");
     assert_eq!(without[0]["archived"][0]["last_sequence"], last);
+    let remote = async |more: &[&str]| {
+        cluster.cli(&[&["audit", "verify", "--output", "json"], more].concat()).await.done().json()[0].take()
+    };
+    assert_eq!(remote(&[]).await["archived"], without[0]["archived"]);
+    assert_eq!(remote(&["--archive", elsewhere.to_str().unwrap()]).await["first"], 1);
     let reconciled = audit(&["reconcile", "--data-dir", data_dir]);
     assert_eq!(reconciled.0, 0, "{}", reconciled.1);
 

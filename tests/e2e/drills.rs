@@ -85,6 +85,9 @@ async fn verified_offline(cluster: &Cluster, directory: &str) {
         std::fs::write(&path, original).unwrap();
     }
     drop(verify().done());
+    let file = cluster_file(cluster);
+    let remote = meridian_tests::cli::run(&["drill", "verify", directory, "--cluster", &file, "--output", "json"]);
+    assert_eq!(remote.done().json(), verified);
     // Another cluster refuses the report as soon as it has written its own public keys.
     let other = Cluster::start();
     let refused = eventually("the other cluster has public keys", || async {
@@ -135,4 +138,17 @@ async fn a_rotation_and_a_lost_disk_are_practised() {
     let note = report["notes"][0].as_str().unwrap();
     assert!(is_kept(&report) && note.starts_with("2 single-Region keys") && note.contains("2 of them"), "{report}");
     assert_eq!(keys::decrypt(&cluster.direct(AP), &ciphertext).await, b"single");
+}
+
+/// Writes a cluster file for a development cluster, and returns its path.
+fn cluster_file(cluster: &Cluster) -> String {
+    let status = cluster.cli(&["status", "--output", "json"]).json();
+    let mut text = format!("cluster_id = {}\n", status["regions"][0]["cluster_id"]);
+    text += "ca = \"ca/ca.pem\"\ncert = \"operator.pem\"\nkey = \"operator-key.pem\"\n";
+    for region in meridian_tests::REGIONS {
+        text += &format!("[[endpoint]]\nregion = \"{region}\"\ngrpc = \"{}\"\n", cluster.grpc(region));
+    }
+    let file = cluster.data_dir().join("cluster.toml");
+    std::fs::write(&file, text).unwrap();
+    file.to_str().unwrap().to_owned()
 }

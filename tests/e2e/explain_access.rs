@@ -52,6 +52,15 @@ async fn access_of_a_user_is_explained_by_policies_and_boundary() {
     let decision = asked.becomes(ALICE, "kms:Decrypt", false).await;
     assert!(decision["missing"].as_str().unwrap().contains("identity policy"), "{decision}");
 
+    assert_eq!(asked.explain("alice", "kms:Decrypt").await["principal"], ALICE);
+    change(&cluster, &["user", "create", "alice", "--account", "444455556666"]);
+    eventually("a name that two accounts have is refused", || async {
+        let answer = asked.explain("alice", "kms:Decrypt").await;
+        answer["refused"].as_str()?.contains("several users are called alice").then_some(())
+    })
+    .await;
+    change(&cluster, &["user", "delete", "alice", "--account", "444455556666"]);
+
     let (_kept, policy) = document(POLICY);
     change(&cluster, &["policy", "put", "alice", "reader", "--document", &policy]);
     let decision = asked.becomes(ALICE, "kms:Decrypt", true).await;

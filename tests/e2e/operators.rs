@@ -126,7 +126,7 @@ async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
     let tail = cluster.directory().join("tail");
     let file = std::fs::File::create(&tail).unwrap();
     let mut follower =
-        command(&cluster, "viewer", "audit tail --follow").stdout(file).stderr(Stdio::null()).spawn().unwrap();
+        command(&cluster, "viewer", "audit tail --follow --wide").stdout(file).stderr(Stdio::null()).spawn().unwrap();
     let has = |text: &str| std::fs::read_to_string(&tail).unwrap().contains(text);
     let before = keys::create(&cluster.kms(EU)).await;
     eventually("the stream shows records", || async { has(&before).then_some(()) }).await;

@@ -324,8 +324,19 @@ impl Installed {
 
     /// Adds a Region with `meridian region add`, starts its node, and waits until it has joined.
     pub async fn add(&mut self, region: &str) {
-        let host = format!("127.0.0.{}", self.nodes.len() + 2);
-        let mut command = ["region", "add", "--latency", "5"].map(str::to_owned).to_vec();
+        self.join(region, &["region", "add", "--latency", "5"]).await;
+    }
+
+    /// Replaces the ended node of a Region by one with an empty disk at another address, and waits until it has joined.
+    pub async fn move_to_new_address(&mut self, region: &str) {
+        std::fs::remove_dir_all(self.data_dir(region)).expect("the data can be removed");
+        self.join(region, &["region", "replace", "--yes"]).await;
+    }
+
+    async fn join(&mut self, region: &str, command: &[&str]) {
+        let last = self.nodes.iter().filter_map(|node| node.host.rsplit('.').next()?.parse::<u8>().ok()).max();
+        let host = format!("127.0.0.{}", last.expect("a node") + 1);
+        let mut command: Vec<String> = command.iter().copied().map(str::to_owned).collect();
         command.push(format!("{region}={host}"));
         for (name, offset) in [("--api-port", 11), ("--grpc-port", 21), ("--ops-port", 31)] {
             command.extend([name.to_owned(), (self.base + offset).to_string()]);
@@ -333,6 +344,7 @@ impl Installed {
         let command: Vec<&str> = command.iter().map(String::as_str).collect();
         drop(self.cli(&[command.as_slice(), &["--no-wait"]].concat()).await.done());
         let program = self.nodes[0].program.clone();
+        self.nodes.extract_if(.., |node| node.region == region).for_each(|mut former| end(&mut former));
         self.nodes.push(Node { region: region.to_owned(), host, program, environment: Vec::new(), process: None });
         let index = self.nodes.len() - 1;
         self.bind_to_its_address(index);

@@ -55,6 +55,17 @@ fn day_of(region: &RegionName, name: &str) -> Option<Day> {
     Day::parse(rest.strip_suffix(SUFFIX)?)
 }
 
+/// Returns the name of the file with the notes of archived days.
+pub(crate) fn notes_file(region: &RegionName) -> String {
+    format!("{PREFIX}{region}.archived")
+}
+
+/// Returns whether verification reads a file with this name: a day of the Region's log, or its notes of archived days.
+#[must_use]
+pub fn is_verified_file(region: &RegionName, name: &str) -> bool {
+    day_of(region, name.strip_suffix(COMPRESSED_SUFFIX).unwrap_or(name)).is_some() || name == notes_file(region)
+}
+
 /// Files of one log, oldest first.
 #[derive(Clone, Debug)]
 pub struct LogFiles {
@@ -109,6 +120,12 @@ impl LogFiles {
     #[must_use]
     pub fn ending(mut self, last: Day) -> Self {
         self.days.retain(|day| *day <= last);
+        self
+    }
+
+    /// Keeps the files before a day.
+    pub(crate) fn before(mut self, next: Day) -> Self {
+        self.days.retain(|day| *day < next);
         self
     }
 

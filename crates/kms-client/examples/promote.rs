@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 async fn run(file: &str, key: &str, to: &str) -> kms_client::Result<()> {
     let client = Client::new(Cluster::from_file(file.as_ref())?)?.with_progress(|event| eprintln!("{event}"));
+    let client = client.with_present_members().await;
     let plan = promote::plan(&client, key, &client.known(to)?).await?;
     println!("Plan: {key} from {} to {}.", plan.from_region, plan.to_region);
     let done = promote::apply(&client, &plan).await?;

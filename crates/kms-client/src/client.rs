@@ -1,5 +1,6 @@
 //! The connections to the Regions of a cluster, and calls with a deadline.
 
+mod discovery;
 mod services;
 mod statuses;
 
@@ -28,10 +29,15 @@ const NOTICE_AFTER: Duration = Duration::from_millis(1_500);
 /// One Region's answer, or the reason why it gave none.
 pub type Answer<T> = (RegionName, Result<T>);
 
+/// A Region and the `host:port` of its gRPC services.
+type Endpoint = (RegionName, String);
+
 /// Connections to the Regions of one cluster. Clones are cheap and share the connections.
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
+    /// The Regions that are asked: those of the cluster file, until the present members are known.
+    endpoints: Arc<[Endpoint]>,
     deadline: Option<Instant>,
     progress: Arc<dyn Fn(Event) + Send + Sync>,
 }
@@ -41,7 +47,7 @@ struct Shared {
     tls: Arc<ClientTls>,
     holder: Option<(OperatorName, Rights)>,
     /// Each connection is made on its first use, and belongs to the tokio runtime of that call.
-    channels: Mutex<BTreeMap<RegionName, Channel>>,
+    channels: Mutex<BTreeMap<Endpoint, Channel>>,
 }
 
 impl Client {
@@ -57,8 +63,9 @@ impl Client {
             Ok(PeerIdentity::Operator(name, rights)) => Some((name, rights)),
             Ok(PeerIdentity::Region(_) | PeerIdentity::Principal(_)) | Err(_) => None,
         };
+        let endpoints = cluster.endpoints.as_slice().into();
         let shared = Shared { cluster, tls: Arc::new(ClientTls::new(tls)), holder, channels: Mutex::default() };
-        Ok(Self { shared: Arc::new(shared), deadline: None, progress: Arc::new(drop) })
+        Ok(Self { shared: Arc::new(shared), endpoints, deadline: None, progress: Arc::new(drop) })
     }
 
     /// Returns a clone whose calls share one deadline, `timeout` from now. Without a deadline, each question may take
@@ -94,7 +101,7 @@ impl Client {
         &self.shared.cluster.cluster_id
     }
 
-    /// Returns where the cluster is.
+    /// Returns the cluster as its file describes it.
     pub fn cluster(&self) -> &Cluster {
         &self.shared.cluster
     }
@@ -104,9 +111,20 @@ impl Client {
         self.shared.holder.as_ref()
     }
 
-    /// Returns the Regions in the order of the cluster file.
+    /// Returns the cluster with the Regions that this client asks.
+    pub fn present_cluster(&self) -> Cluster {
+        Cluster { endpoints: self.endpoints.to_vec(), ..self.shared.cluster.clone() }
+    }
+
+    /// Returns the Regions in the order of the cluster file, and then those that the file lacks.
     pub fn regions(&self) -> impl Iterator<Item = &RegionName> {
-        self.shared.cluster.endpoints.iter().map(|(region, _)| region)
+        self.endpoints.iter().map(|(region, _)| region)
+    }
+
+    /// Returns the Regions of the cluster file that are reported as removed. They can still be called.
+    pub fn former_regions(&self) -> impl Iterator<Item = &RegionName> {
+        let in_file = self.shared.cluster.endpoints.iter().map(|(region, _)| region);
+        in_file.filter(|region| self.regions().all(|present| present != *region))
     }
 
     /// Returns the Region with this name.
@@ -122,7 +140,8 @@ impl Client {
 
     /// Returns the `host:port` of a Region's gRPC services.
     pub fn address_of(&self, region: &RegionName) -> Option<&str> {
-        self.shared.cluster.endpoints.iter().find(|(known, _)| known == region).map(|(_, address)| address.as_str())
+        let mut endpoints = self.endpoints.iter().chain(&self.shared.cluster.endpoints);
+        endpoints.find(|(known, _)| known == region).map(|(_, address)| address.as_str())
     }
 
     /// Waits for the answer to a question, at most [`Self::answer_timeout`].
@@ -187,15 +206,15 @@ impl Client {
 
     /// Returns the connection to a Region. A lost one is made again by the next call.
     fn channel(&self, region: &RegionName) -> Result<Channel> {
-        let mut channels = self.shared.channels.lock();
-        if let Some(channel) = channels.get(region) {
-            return Ok(channel.clone());
-        }
         let address =
             self.address_of(region).ok_or_else(|| ClientError::failed(format!("there is no Region {region}")))?;
+        let (endpoint, mut channels) = ((region.clone(), address.to_owned()), self.shared.channels.lock());
+        if let Some(channel) = channels.get(&endpoint) {
+            return Ok(channel.clone());
+        }
         let channel =
             patient_channel(address, region, self.cluster_id(), &self.shared.tls).map_err(ClientError::caused_by)?;
-        channels.insert(region.clone(), channel.clone());
+        channels.insert(endpoint, channel.clone());
         Ok(channel)
     }
 }

@@ -46,11 +46,12 @@ pub struct ClusterEndpoint {
 }
 
 impl Cluster {
-    /// Reads a cluster file.
+    /// Reads a cluster file, or the one in a directory.
     ///
     /// # Errors
     /// Fails when it is missing or wrong.
     pub fn from_file(path: &Path) -> Result<Self> {
+        let path = &file_at(path.to_owned());
         let wrong = |reason: String| wrong_file(path, &reason);
         let file = read_file(path)?;
         let base = path.parent().unwrap_or(Path::new("."));
@@ -66,6 +67,11 @@ impl Cluster {
         let tls = TlsFiles { ca: base.join(file.ca), cert: base.join(file.cert), key: base.join(file.key) };
         Ok(Self { cluster_id, endpoints, tls })
     }
+}
+
+/// Returns the cluster file that a path names: `cluster.toml` in a directory, or else the path itself.
+pub fn file_at(path: PathBuf) -> PathBuf {
+    if path.is_dir() { path.join("cluster.toml") } else { path }
 }
 
 /// Changes the address of a Region in a cluster file, or removes the Region.

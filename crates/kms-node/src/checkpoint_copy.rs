@@ -5,6 +5,7 @@
 //! changes.
 
 mod breaks;
+mod majority;
 
 use crate::signatures::RegionKeys;
 use anyhow::Context as _;
@@ -23,7 +24,7 @@ const VERSION: u64 = 3;
 const VERSION_WITHOUT_BREAKS: u64 = 2;
 const VERSION_WITHOUT_CHANGES: u64 = 1;
 /// Longest file that is read, in bytes: 64 Regions with all their keys and checkpoints fit many times over.
-const BYTES_MAX: u64 = 16 << 20;
+pub const BYTES_MAX: u64 = 16 << 20;
 
 /// The contents of the file.
 #[derive(Clone, Debug)]
@@ -112,6 +113,11 @@ impl CheckpointCopy {
     /// # Errors
     /// Fails when the disk does.
     pub fn write(&self, directory: &Path) -> anyhow::Result<()> {
+        Ok(files::replace(&directory.join(FILE), self.to_text()?.as_bytes(), 0o600)?)
+    }
+
+    /// Returns the content of the file.
+    pub(crate) fn to_text(&self) -> serde_json::Result<String> {
         let version = if self.breaks.is_empty() { VERSION_WITHOUT_BREAKS } else { VERSION };
         let mut text = serde_json::to_string(&Head { version, cluster: self.cluster_id.to_string() })?;
         text.push('\n');
@@ -135,7 +141,7 @@ impl CheckpointCopy {
             text.push_str(&serde_json::to_string(&Change { change: *index, made_by: region.to_string() })?);
             text.push('\n');
         }
-        Ok(files::replace(&directory.join(FILE), text.as_bytes(), 0o600)?)
+        Ok(text)
     }
 
     /// Reads the file of a directory; `None` when there is none.
@@ -179,7 +185,11 @@ impl CheckpointCopy {
         keys
     }
 
-    fn parse(text: &str) -> anyhow::Result<Self> {
+    /// Parses the content of the file.
+    ///
+    /// # Errors
+    /// Fails when it is not such a file.
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
         let mut lines = text.lines();
         let head: Head = serde_json::from_str(lines.next().unwrap_or_default())?;
         let is_known = matches!(head.version, VERSION_WITHOUT_CHANGES | VERSION_WITHOUT_BREAKS | VERSION);
@@ -275,6 +285,21 @@ mod tests {
         let mut joined = of(0, 5, &[1, 3, 5]);
         joined.merge(of(3, 8, &[3, 7]));
         assert_eq!(joined, of(3, 8, &[3, 5, 7]));
+    }
+
+    #[test]
+    fn one_region_cannot_add_a_key_or_a_break_and_cannot_hide_checkpoints_or_changes() {
+        let (honest, mut lying) = (sample(), sample());
+        let Checkpoint { log, head, time, .. } = lying.checkpoints.remove(0).checkpoint;
+        lying.keys.push((RegionName::parse("us-east-1").unwrap(), honest.keys[0].1.clone()));
+        let reason = kms_audit::BreakReason::AcceptedLoss;
+        lying.breaks.push(DeclaredBreak { log, index: u64::MAX, time, reason, lost: head, present: head });
+        lying.journal = Journal { from: u64::MAX, to: u64::MAX, changes: BTreeSet::new() };
+        let empty = CheckpointCopy::new(honest.cluster_id.clone());
+        let copies = [lying.clone(), honest.clone(), empty.clone(), honest.clone(), empty];
+        let agreed = CheckpointCopy::of_majority(honest.cluster_id.clone(), &copies);
+        assert_eq!(agreed.to_text().unwrap(), honest.to_text().unwrap());
+        assert_eq!(agreed.disputed_breaks, lying.breaks);
     }
 
     #[test]

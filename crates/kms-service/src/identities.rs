@@ -107,6 +107,12 @@ impl Identities {
         Some(Arc::new(role.session(session, now)))
     }
 
+    /// Returns the enabled users with this name, of all accounts.
+    #[must_use]
+    pub fn users_named(&self, name: &str) -> Vec<Arc<Identity>> {
+        self.users.by_name(name)
+    }
+
     /// Loads the directory of the control log. Leaves out an access key whose secret cannot be opened, so that it is
     /// refused.
     pub fn rebuild(&self, state: &IdentityState, keyring: &Keyring) {

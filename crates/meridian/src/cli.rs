@@ -12,6 +12,7 @@ mod console;
 mod describe;
 mod dev;
 mod drill;
+mod evidence;
 mod explain_access;
 mod health;
 mod identity;
@@ -41,13 +42,17 @@ use clap::{Parser, Subcommand};
 use futures::FutureExt as _;
 use kms_types::with_causes;
 use std::process::ExitCode;
+use std::sync::{Arc, OnceLock};
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
 #[derive(Debug, Parser)]
-#[command(name = "meridian", version = env!("BUILT_VERSION"), max_term_width = 110, after_help = HELP)]
+#[command(name = "meridian", version = env!("BUILT_VERSION"), max_term_width = output::COLUMNS, after_help = HELP)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// Show all columns of tables, and long values and lists in full.
+    #[arg(long, global = true, display_order = 900)]
+    wide: bool,
 }
 
 const HELP: &str = "\
@@ -99,6 +104,7 @@ pub(crate) fn main() -> ExitCode {
             return if error.use_stderr() { Exit::Usage.into() } else { ExitCode::SUCCESS };
         }
     };
+    output::set_wide(arguments.wide);
     match run(arguments.command, started) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -141,16 +147,29 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
     }
 }
 
-/// Creates a runtime for commands that wait for the network.
+/// Returns the runtime of commands that wait for the network. There is one, because a connection belongs to the runtime
+/// that has made it. It is never shut down, because that would wait for name lookups that hang.
 fn runtime() -> anyhow::Result<Runtime> {
-    Ok(Runtime(tokio::runtime::Builder::new_multi_thread().enable_all().build()?))
+    static SHARED: OnceLock<Runtime> = OnceLock::new();
+    if let Some(shared) = SHARED.get() {
+        return Ok(shared.clone());
+    }
+    let created = server_runtime()?;
+    Ok(SHARED.get_or_init(|| created).clone())
+}
+
+/// Creates a runtime for a server, whose tasks must be dropped before the process ends.
+fn server_runtime() -> anyhow::Result<Runtime> {
+    Ok(Runtime(Arc::new(tokio::runtime::Builder::new_multi_thread().enable_all().build()?)))
 }
 
 /// Passes futures to tokio as trait objects. Otherwise its schedulers are compiled again for each command.
-struct Runtime(tokio::runtime::Runtime);
+#[derive(Clone, Debug)]
+struct Runtime(Arc<tokio::runtime::Runtime>);
 
 impl Runtime {
+    /// Runs a future to its end. The future may call this function again.
     fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
-        self.0.block_on(future.boxed_local())
+        tokio::task::block_in_place(|| self.0.block_on(future.boxed_local()))
     }
 }

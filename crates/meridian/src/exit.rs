@@ -121,6 +121,10 @@ pub(crate) struct Reported(pub(crate) Exit);
 /// Returns the exit code for an error.
 pub(crate) fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
+        // The chain skips the error inside an `io::Error`.
+        let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+        let cause =
+            inner.filter(|inner| inner.is::<Failure>() || inner.is::<ClientError>()).map_or(cause, |inner| inner);
         if let Some(failure) = cause.downcast_ref::<Failure>() {
             return failure.exit;
         }

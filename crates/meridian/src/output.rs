@@ -1,11 +1,37 @@
 //! Prints for the command line: answers to standard output, messages for people to standard error.
 
+mod colour;
+mod tables;
+
+pub(crate) use colour::alarm;
+pub(crate) use tables::{Fit, Layout, table};
+
 use clap::ValueEnum;
-use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Write as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// Width of tables and help.
+pub(crate) const COLUMNS: usize = 100;
+/// Items that a long list names.
+const ITEMS_MAX: usize = 4;
+/// Most lines of one kind.
+const LINES_MAX: usize = 20;
+
+static IS_WIDE: AtomicBool = AtomicBool::new(false);
+
+/// Applies `--wide` to all later output.
+pub(crate) fn set_wide(is_wide: bool) {
+    IS_WIDE.store(is_wide, Ordering::Relaxed);
+}
+
+/// Returns whether the command line has `--wide`.
+pub(crate) fn is_wide() -> bool {
+    IS_WIDE.load(Ordering::Relaxed)
+}
 
 /// Form of a command's answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -24,7 +50,7 @@ pub(crate) fn line(text: impl Display) {
 
 /// Prints a message or an error for people; never part of the answer.
 pub(crate) fn note(text: impl Display) {
-    drop(writeln!(std::io::stderr().lock(), "{text}"));
+    drop(writeln!(std::io::stderr().lock(), "{}", colour::message(text.to_string())));
 }
 
 /// Replaces the last line at the terminal, for progress. The next message has to replace it too.
@@ -41,6 +67,19 @@ pub(crate) fn live(text: impl Display) {
 /// Fails when the value has no JSON form, which is a defect.
 pub(crate) fn json(value: &impl Serialize) -> anyhow::Result<()> {
     line(serde_json::to_string_pretty(value)?);
+    Ok(())
+}
+
+/// Prints a JSON document while it is produced, so that it need not fit into memory.
+///
+/// # Errors
+/// Fails when the value cannot be produced. The document is incomplete then.
+pub(crate) fn streamed_json(value: &impl Serialize) -> anyhow::Result<()> {
+    let mut out = std::io::BufWriter::new(std::io::stdout().lock());
+    match serde_json::to_writer_pretty(&mut out, value) {
+        Err(error) if !error.is_io() => return Err(error.into()),
+        Ok(()) | Err(_) => drop(writeln!(out)),
+    }
     Ok(())
 }
 
@@ -85,18 +124,24 @@ impl JsonArray {
     }
 }
 
-/// Lays rows out under a header, with no lines between them so that they can be copied and cut.
-pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled).set_header(header);
-    for row in rows {
-        table.add_row(row);
+/// Joins the items of a list. Without `--wide`, a long list has its first items and the number of the others.
+pub(crate) fn list(items: &[impl Borrow<str>], separator: &str) -> String {
+    match items.split_at_checked(ITEMS_MAX) {
+        Some((first, more)) if more.len() > 1 && !is_wide() => {
+            format!("{} +{} more", first.join(separator), more.len())
+        }
+        Some(_) | None => items.join(separator),
     }
-    for column in table.column_iter_mut() {
-        column.set_padding((0, 2));
+}
+
+/// Prints lines of one kind. Without `--wide`, it prints the first ones and the number of the others.
+pub(crate) fn lines(all: impl IntoIterator<Item = impl Display>) {
+    let mut all = all.into_iter();
+    all.by_ref().take(if is_wide() { usize::MAX } else { LINES_MAX }).for_each(line);
+    match all.count() {
+        0 => {}
+        more => line(format_args!("… and {more} more; --wide shows them")),
     }
-    let lines: Vec<String> = table.lines().map(|line| line.trim_end().to_owned()).collect();
-    lines.join("\n")
 }
 
 /// Lays labelled lines out, with each value after `width` columns and a space.

@@ -2,6 +2,7 @@
 
 use super::SignedArchiveNote;
 use crate::compression::PART_SUFFIX;
+use crate::log_files::notes_file;
 use crate::{LogName, Volume};
 use std::io;
 
@@ -9,7 +10,7 @@ use std::io;
 const BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 fn name(log: &LogName) -> String {
-    format!("audit-{}.archived", log.region())
+    notes_file(log.region())
 }
 
 /// Reads the notes beside a log, oldest first. Signatures are not checked.

@@ -12,12 +12,12 @@ use std::sync::atomic::Ordering;
 
 const PLACE: &str = "/mnt/archive";
 
-fn day(number: u64) -> Day {
+pub(crate) fn day(number: u64) -> Day {
     Day::of(Timestamp::from_millis(DAY_ONE + number * DAY))
 }
 
 /// Creates a log of four days with two requests and a change each. The last day is open.
-fn four_days() -> (Node, AuditLog) {
+pub(crate) fn four_days() -> (Node, AuditLog) {
     let node = Node::new();
     let log = node.open();
     for number in 0..4 {
@@ -36,11 +36,15 @@ fn four_days() -> (Node, AuditLog) {
     (node, log)
 }
 
-fn archive(log: &AuditLog, to: &MemoryVolume, before: Day) -> Result<Option<SignedArchiveNote>, ArchiveError> {
+pub(crate) fn archive(
+    log: &AuditLog,
+    to: &MemoryVolume,
+    before: Day,
+) -> Result<Option<SignedArchiveNote>, ArchiveError> {
     log.archive(Archive { to, place: PLACE, before, continues: &|| true, copied: &|_| () })
 }
 
-fn notes(node: &Node) -> Vec<SignedArchiveNote> {
+pub(crate) fn notes(node: &Node) -> Vec<SignedArchiveNote> {
     archive_notes(&node.volume, &node.log).unwrap()
 }
 

@@ -12,6 +12,7 @@ mod closed_days;
 mod crash;
 mod damage;
 mod disk;
+mod excerpts;
 mod frozen;
 mod history;
 mod key_requests;

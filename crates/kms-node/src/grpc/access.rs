@@ -25,6 +25,21 @@ impl AccessService {
     pub(crate) fn new(handles: Arc<Handles>, callers: Arc<CallerLookup>) -> Self {
         Self { handles, callers }
     }
+
+    /// Finds the principal with this ARN or access key ID, or else the only user with this name.
+    fn principal(&self, name: &str) -> Result<Arc<Identity>, Status> {
+        if let Some(identity) = self.callers.named(name, self.handles.clock.now()) {
+            return Ok(identity);
+        }
+        match self.callers.users_named(name).as_slice() {
+            [] => Err(Status::not_found(format!("no enabled principal has the ARN, access key or user name {name}"))),
+            [user] => Ok(Arc::clone(user)),
+            [first, second, ..] => Err(Status::invalid_argument(format!(
+                "several users are called {name}; use an ARN, such as {} or {}",
+                first.arn, second.arn
+            ))),
+        }
+    }
 }
 
 impl Access for AccessService {
@@ -33,10 +48,7 @@ impl Access for AccessService {
         request: Request<pb::ExplainAccessRequest>,
     ) -> Result<Response<pb::ExplainAccessResponse>, Status> {
         let pb::ExplainAccessRequest { principal, action, key_id, encryption_context, facts } = request.into_inner();
-        let identity = self
-            .callers
-            .named(&principal, self.handles.clock.now())
-            .ok_or_else(|| Status::not_found(format!("no enabled principal has the ARN or access key {principal}")))?;
+        let identity = self.principal(&principal)?;
         let service = &self.handles.service;
         let question = AccessQuestion {
             identity: Arc::clone(&identity),

@@ -4,10 +4,13 @@
 //! Files are read page by page off the async threads, and only as fast as the caller takes the pages.
 
 mod archiving;
+mod files;
 mod reader;
 
 use super::recording::Call;
+use crate::node::audit::checkpoints::known_of_all_logs;
 use crate::node::handles::Handles;
+use files::Content;
 use futures::FutureExt as _;
 use kms_audit::{Cursor, Day, Elements, Filter, Member, WantedOutcome};
 use kms_proto::cluster::v1 as pb;
@@ -37,6 +40,8 @@ const PAGES_WAITING: usize = 2;
 
 /// What a call answers.
 type Pages = Messages<pb::AuditPage>;
+/// A file in parts.
+type Parts = Messages<pb::AuditFilePart>;
 
 #[derive(Debug)]
 pub(crate) struct AuditService {
@@ -72,6 +77,13 @@ impl AuditService {
         readers.spawn(async move { stopped.run_until_cancelled(read).await.unwrap_or_default() }.boxed());
     }
 
+    /// Starts to send a file.
+    fn send(&self, content: Content, offset: u64, place: OwnedSemaphorePermit) -> Parts {
+        let (sender, parts) = mpsc::channel(PAGES_WAITING);
+        self.start(content.send(offset, sender).map(|()| drop(place)));
+        Box::pin(ReceiverStream::new(parts))
+    }
+
     fn search(&self, asked: &pb::SearchAuditRequest) -> Result<Pages, Status> {
         let filter = filter(asked.filter.as_ref())?;
         let after = asked.after.as_ref().map(cursor).transpose()?;
@@ -101,6 +113,42 @@ impl Audit for AuditService {
         let shown = shown(request.get_ref().filter.as_ref(), request.get_ref().count);
         let tail = async |request| self.tail(&request);
         Call::read("TailAuditLog", shown).make(&self.handles, request, tail).await
+    }
+
+    async fn read_audit_evidence(
+        &self,
+        request: Request<pb::ReadAuditEvidenceRequest>,
+    ) -> Result<Response<Parts>, Status> {
+        let read = async |_| {
+            let place = self.place()?;
+            let text =
+                known_of_all_logs(&self.handles).to_text().map_err(|error| Status::internal(error.to_string()))?;
+            Ok(self.send(Content::Text(text), 0, place))
+        };
+        Call::read("ReadAuditEvidence", Elements::new()).make(&self.handles, request, read).await
+    }
+
+    async fn list_audit_files(
+        &self,
+        request: Request<pb::ListAuditFilesRequest>,
+    ) -> Result<Response<pb::ListAuditFilesResponse>, Status> {
+        let list = async |_| {
+            let _place = self.place()?;
+            let names = files::names(self.handles.audit.volume(), self.handles.service.region().clone()).await?;
+            Ok(pb::ListAuditFilesResponse { names })
+        };
+        Call::read("ListAuditFiles", Elements::new()).make(&self.handles, request, list).await
+    }
+
+    async fn read_audit_file(&self, request: Request<pb::ReadAuditFileRequest>) -> Result<Response<Parts>, Status> {
+        let shown = Elements::new().text(Member::NAME, request.get_ref().name.clone());
+        let read = async |pb::ReadAuditFileRequest { name, offset }| {
+            let place = self.place()?;
+            let content =
+                Content::open(self.handles.audit.volume(), self.handles.service.region().clone(), name).await?;
+            Ok(self.send(content, offset, place))
+        };
+        Call::read("ReadAuditFile", shown).make(&self.handles, request, read).await
     }
 
     async fn archive_audit(

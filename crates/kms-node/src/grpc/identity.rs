@@ -5,7 +5,7 @@ use crate::node::identities::KnownPrincipals;
 use crate::node::peer_partitions::PeerPartitions;
 use crate::tls::Peer;
 use kms_control::PeerRegion;
-use kms_service::{Identity, Origin, RequestId};
+use kms_service::{Identity, IdentityKind, Origin, RequestId};
 use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, Timestamp};
 use std::sync::Arc;
@@ -83,6 +83,19 @@ impl CallerLookup {
         let is = |identity: &&Arc<Identity>| *identity.arn == *name || identity.access_key_id.as_deref() == Some(name);
         let found = self.identity.file.load().all.iter().find(is).cloned();
         found.or_else(|| self.identity.identities.named(name, now))
+    }
+
+    /// Returns the users with this name, of the principals file and of the directory, by ARN.
+    pub(super) fn users_named(&self, name: &str) -> Vec<Arc<Identity>> {
+        let is = |user: &&Arc<Identity>| {
+            matches!(user.kind, IdentityKind::User) && user.arn.rsplit_once('/').is_some_and(|(_, last)| last == name)
+        };
+        let mut users: Vec<_> = self.identity.file.load().all.iter().filter(is).cloned().collect();
+        users.extend(self.identity.identities.users_named(name));
+        // The sort is stable, so the file takes precedence.
+        users.sort_by(|a, b| a.arn.cmp(&b.arn));
+        users.dedup_by(|a, b| a.arn == b.arn);
+        users
     }
 
     /// Returns whether requests of this principal are refused regardless of policies, because it belongs to the

@@ -134,6 +134,20 @@ impl Members for MembersService {
         }))
     }
 
+    async fn list_addresses(
+        &self,
+        _: Request<pb::ListAddressesRequest>,
+    ) -> Result<Response<pb::ListAddressesResponse>, Status> {
+        let state = self.handles.control.state();
+        let nodes = state.members().map(|entry| pb::NodeAddress {
+            region: entry.node.region.to_string(),
+            node_id: entry.node.node_id,
+            address: entry.node.address.clone(),
+            removed: entry.standing == MemberStanding::Removed,
+        });
+        Ok(Response::new(pb::ListAddressesResponse { nodes: nodes.collect(), node_id: self.handles.node_id }))
+    }
+
     async fn list_held_keys(
         &self,
         request: Request<pb::ListHeldKeysRequest>,

@@ -22,6 +22,7 @@ const ADMIN: Need = Need::Right(Rights::Admin);
 const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Access", READ, &["ExplainAccess"]),
     ("meridian.cluster.v1.Audit", READ, &["SearchAudit", "TailAudit"]),
+    ("meridian.cluster.v1.Audit", READ, &["ReadAuditEvidence", "ListAuditFiles", "ReadAuditFile"]),
     ("meridian.cluster.v1.Audit", ADMIN, &["ArchiveAudit"]),
     ("meridian.cluster.v1.Backup", BACKUP, &["BackUpRegion", "ConfirmBackup"]),
     ("meridian.cluster.v1.Backup", ADMIN, &["PlanRestore", "RestoreKeys"]),
@@ -59,6 +60,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
         ],
     ),
     ("meridian.cluster.v1.Inspection", READ, &["Poll", "FindKeys", "InspectKey", "ListAliases"]),
+    ("meridian.cluster.v1.Members", Need::Anyone, &["ListAddresses"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
     ("meridian.cluster.v1.Members", ADMIN, &["AddMember", "ReplaceMember", "RemoveMember"]),
     ("meridian.cluster.v1.Operators", READ, &["ListOperators", "DescribeCertificates"]),

@@ -1,7 +1,7 @@
 //! This Region's audit log. It is opened before requests are served, and each request is answered after its record is
 //! durable. The files of this folder write what belongs to no request: events, faults and checkpoints.
 
-pub(super) mod checkpoints;
+pub(crate) mod checkpoints;
 pub(super) mod deleted_keys;
 pub(super) mod events;
 pub(super) mod faults;
@@ -171,8 +171,13 @@ impl RegionAudit {
     /// # Errors
     /// When the directory cannot be listed.
     pub(crate) fn files(&self) -> std::io::Result<LogFiles> {
-        let files = LogFiles::of(Arc::new(DiskVolume::new(self.directory.clone())), self.name.clone())?;
+        let files = LogFiles::of(Arc::new(self.volume()), self.name.clone())?;
         Ok(files.remembering(&self.damaged_days))
+    }
+
+    /// Returns the directory of the log.
+    pub(crate) fn volume(&self) -> DiskVolume {
+        DiskVolume::new(self.directory.clone())
     }
 
     /// Returns the closed days that were found damaged since the start.

@@ -56,6 +56,11 @@ impl KnownUsers {
         users.values().filter(|user| condition(&user.identity)).map(|user| Arc::clone(&user.identity.arn)).collect()
     }
 
+    pub(super) fn by_name(&self, name: &str) -> Vec<Arc<Identity>> {
+        let users = self.by_id.lock();
+        users.iter().filter(|(id, _)| id.name.as_str() == name).map(|(_, user)| Arc::clone(&user.identity)).collect()
+    }
+
     /// Makes one user and its access keys match the state. Credentials that stay valid are never absent in between.
     pub(super) fn load(&self, id: &PrincipalId, policies: &KnownPolicies, state: &IdentityState, keyring: &Keyring) {
         let (mut users, keys, certificates) = (self.by_id.lock(), self.by_access_key.pin(), self.by_certificate.pin());

@@ -1,12 +1,14 @@
-//! `meridian audit`: reads, checks and reconciles audit logs without a running Region, or asks one for its records.
-//! `archive` asks the Regions to move closed days.
+//! `meridian audit`: reads, verifies and reconciles audit logs, from files or from the running Regions. `archive` asks
+//! the Regions to move closed days.
 
 mod archive;
 mod cloudtrail;
 mod online;
 mod places;
+mod progress;
 mod reconcile;
 mod records;
+mod remote;
 mod verify;
 
 use super::cluster::ClusterArgs;
@@ -19,27 +21,30 @@ use std::path::PathBuf;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian audit tail                                the last records of every Region
-  meridian audit tail --follow --cluster cluster.toml  and new ones as the Regions write them
-  meridian audit search --key KEY --outcome denied   denied requests for this key, in every Region
-  meridian audit search --cloudtrail > records.json  all records, for programs that read CloudTrail's files
-  meridian audit verify --data-dir DIR               finds edited, removed and moved records
-  meridian audit verify audit-eu-west-1-2026-11-28.jsonl  copies of files, with witnesses.jsonl beside them
-  meridian audit reconcile --data-dir DIR            compares all Regions and their checkpoints
-  meridian audit reconcile --key KEY                 also lists every use of one key
-  meridian audit archive --to /mnt/archive           move days older than 90 days, with a signed note
+  meridian audit tail                               the last records of every Region
+  meridian audit tail --follow --cluster prod       and new ones as the Regions write them
+  meridian audit search --key KEY --outcome denied  denied requests for this key, in every Region
+  meridian audit search --cloudtrail > all.json     for programs that read CloudTrail's files
+  meridian audit verify --cluster prod              finds edited, removed and moved records
+  meridian audit verify --from 2026-11-28           the same, from this day on
+  meridian audit verify audit-eu-west-1-*.jsonl     copies, with witnesses.jsonl beside them
+  meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
+  meridian audit reconcile --key KEY                also lists every use of one key
+  meridian audit archive --to /mnt/archive          move days older than 90 days
 
-Every Region writes its records to audit/ in its data directory. DIR is the directory of a
-development cluster, of one of its Regions, or the data_dir of a node; the default is the development cluster
+With --cluster, --online or --follow, the commands ask the running Regions, which record these
+requests. verify and reconcile fetch the files and check hashes and signatures themselves.
+
+Otherwise they read audit/ in the Regions' data directories. DIR is the directory of a development
+cluster, of one of its Regions, or the data_dir of a node; the default is the development cluster
 that runs at --port. While a log is being written, its last line can be unfinished.
 
-Closed days are compressed (zcat reads them). Archived days are read from the folder that their note names, or
-from the folders that --archive names. Without them, verify and reconcile use the signed notes.
+Closed days are compressed (zcat reads them). Archived days are read from the folders that --archive
+names, and without --cluster from the folder in their note. Without them, verify and reconcile use
+the signed notes.
 
-With --cluster, --online or --follow, tail and search ask the running Regions instead of reading files. Every
-Region records these requests.
-
-Exit codes: 0 no findings   1 findings, which are listed   2 wrong command line   69 nothing to read")]
+Exit codes: 0 no findings   1 findings, which are listed   2 wrong command line
+  69 nothing to read, or a Region does not answer")]
 pub(crate) struct AuditArgs {
     #[command(subcommand)]
     command: AuditCommand,
@@ -88,14 +93,14 @@ enum AuditCommand {
     },
     /// Verify the chain of each log, and list every record that was edited, removed, moved or inserted.
     Verify {
-        /// Files of one Region's log, in one directory; default: all logs of --data-dir.
-        #[arg(value_name = "FILE", conflicts_with = "data_dir")]
+        /// Files of one Region's log, in one directory; default: the logs of all Regions.
+        #[arg(value_name = "FILE", conflicts_with_all = ["data_dir", "from", "to"])]
         files: Vec<PathBuf>,
         /// Name of the cluster, if there is no witnesses.jsonl beside the files.
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
         #[command(flatten)]
-        refused: OnlineOptions,
+        days: places::DaysArgs,
     },
     /// Compare the logs of all Regions with each other, with countersigned checkpoints and with the shared changes.
     Reconcile {
@@ -107,36 +112,21 @@ enum AuditCommand {
         #[arg(long = "witnesses", value_name = "COUNT")]
         countersignatures: Option<usize>,
         #[command(flatten)]
-        refused: OnlineOptions,
+        days: places::DaysArgs,
     },
     /// Move closed days to another folder, with a note that the Region signs.
     Archive(archive::ArchiveArgs),
 }
 
-/// The options of `audit` that commands which read files refuse. They are declared again for their help.
-#[derive(Debug, Args)]
-struct OnlineOptions {
-    /// Refused: this command reads files. Use --data-dir.
-    #[arg(long)]
-    online: bool,
-    /// Refused: this command reads files. Use --data-dir.
-    #[arg(long, value_name = "FILE")]
-    cluster: Option<PathBuf>,
-}
-
-impl OnlineOptions {
-    const fn is_used(&self) -> bool {
-        self.online || self.cluster.is_some()
-    }
-}
-
 pub(crate) fn run(args: AuditArgs) -> anyhow::Result<()> {
-    let asks = args.online || args.cluster.names_file();
+    let asks = args.online || args.cluster.names_file() && args.data_dir.is_none();
     let client = || args.cluster.connect();
-    if args.data_dir.is_some() && args.cluster.names_file() {
+    if args.data_dir.is_some() && args.cluster.has_option() {
         return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
     }
     let source = places::Source { data_dir: args.data_dir, port: args.cluster.port(), archives: args.archives };
+    let logs =
+        |days| if asks { places::Logs::of_cluster(&client()?, &source.archives) } else { source.logs() }?.limited(days);
     match args.command {
         AuditCommand::Archive(asked) if asked.name_files() || source.data_dir.is_some() => {
             Err(Failure::usage("only a running Region archives its log; use --cluster or --port").into())
@@ -151,23 +141,19 @@ pub(crate) fn run(args: AuditArgs) -> anyhow::Result<()> {
         AuditCommand::Search { limit, filter, .. } if asks => {
             online::search(&client()?, limit.unwrap_or(LIMIT_DEFAULT), &filter, args.output)
         }
-        AuditCommand::Verify { refused, .. } | AuditCommand::Reconcile { refused, .. } if asks || refused.is_used() => {
-            Err(Failure::usage("verify and reconcile read files; use --data-dir").into())
-        }
         AuditCommand::Tail { count, filter, .. } => records::tail(&source, count, &filter, args.output),
         AuditCommand::Search { limit, filter, .. } => {
             records::search(&source, limit.unwrap_or(LIMIT_DEFAULT), &filter, args.output)
         }
-        AuditCommand::Verify { files, cluster_id, .. } => {
-            let logs = if files.is_empty() {
-                source.logs()?
-            } else {
-                places::of_files(&files, cluster_id.as_deref(), &source.archives)?
-            };
-            verify::run(&logs, args.output)
+        AuditCommand::Verify { files, days, .. } if files.is_empty() => verify::run(&logs(days)?, args.output),
+        AuditCommand::Verify { .. } if args.online || args.cluster.has_option() => {
+            Err(Failure::usage("name files, or ask the Regions with --cluster or --online, but not both").into())
         }
-        AuditCommand::Reconcile { key, countersignatures, .. } => {
-            reconcile::run(&source.logs()?, key.as_deref(), countersignatures, args.output)
+        AuditCommand::Verify { files, cluster_id, .. } => {
+            verify::run(&places::of_files(&files, cluster_id.as_deref(), &source.archives)?, args.output)
+        }
+        AuditCommand::Reconcile { key, countersignatures, days } => {
+            reconcile::run(&logs(days)?, key.as_deref(), countersignatures, args.output)
         }
     }
 }

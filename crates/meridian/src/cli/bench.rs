@@ -40,14 +40,14 @@ const DATA_KEY_BYTES_MAX: u16 = 1024;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian bench                                    Encrypt in the development cluster, as fast as it answers
+  meridian bench                                    Encrypt in the development cluster at full speed
   meridian bench --operation encrypt,decrypt --protocol http1,http2,grpc
   meridian bench --rate 2000 --duration 30s         latency at a set rate
   meridian bench --config /etc/meridian/node.toml --key alias/bench
 
-The same load goes to two servers inside this command. The floor verifies the signature and encrypts, without
-policies and audit log. The empty handler only answers. Requests are signed as the first principal of the
-node's principals file, and each one adds a record to the audit log.")]
+The same load goes to two servers inside this command. The floor verifies the signature and
+encrypts, without policies and audit log. The empty handler only answers. Requests are signed as the
+first principal of the node's principals file, and each one adds a record to the audit log.")]
 pub(crate) struct BenchArgs {
     /// Base port of a development cluster on this machine.
     #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE)]

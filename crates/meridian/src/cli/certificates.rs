@@ -29,10 +29,11 @@ Examples:
   meridian certificates revoke old.pem --cluster prod/cluster.toml
   meridian certificates replace-authority prod --begin
 
-DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a company's.
-If a new certificate would not verify, no file is changed. Copy the new node.pem and node-key.pem
-to the Region's machine and send the node a SIGHUP (`systemctl reload meridian-node`): it uses them for new
-connections. Certificates last five years. The metric meridian_certificate_expires_seconds has the rest.")]
+DIR is what `meridian init` wrote, with the authority's key in DIR/ca. The authority may be a
+company's. If a new certificate would not verify, no file is changed. Copy the new node.pem and
+node-key.pem to the Region's machine and send the node a SIGHUP (`systemctl reload meridian-node`):
+it uses them for new connections. Certificates last five years. The metric
+meridian_certificate_expires_seconds has the rest.")]
 pub(crate) struct CertificatesArgs {
     #[command(subcommand)]
     command: CertificatesCommand,

@@ -22,7 +22,8 @@ Examples:
   meridian chaos bandwidth 300                      300 KiB per second in each direction
   meridian chaos heal && meridian chaos status
 
-A partition discards data without an error, like a real one. It does not affect the requests of clients.")]
+A partition discards data without an error, like a real one. It does not affect the requests of
+clients.")]
 pub(crate) struct ChaosArgs {
     #[command(subcommand)]
     command: ChaosCommand,

@@ -4,22 +4,34 @@ use crate::dev::ports::DEFAULT_BASE;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
-use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
+use clap::{Args, ValueHint};
+use kms_client::cluster::file_at;
 use kms_client::{Client, Cluster};
 use kms_node::config::parse_duration;
 use kms_tls::TlsFiles;
 use kms_types::{ClusterId, RegionName};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 use std::time::Duration;
+
+/// The environment variable that names the cluster if no option does.
+pub(super) const VARIABLE: &str = "MERIDIAN_CLUSTER";
+
+/// Clap does not read the variable, because it would then conflict with `--port` and `--data-dir` instead of yielding.
+static FILE_OF_VARIABLE: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(|path| file_at(path.into())));
 
 /// Which cluster.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClusterArgs {
-    /// Base port of a development cluster on this machine.
-    #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE, global = true)]
-    port: u16,
-    /// Cluster file written by `meridian init`, instead of a development cluster.
-    #[arg(long, value_name = "FILE", global = true, conflicts_with = "port")]
+    /// Base port of a development cluster on this machine [default: 8700].
+    #[arg(long, value_name = "BASE", global = true)]
+    port: Option<u16>,
+    /// Cluster file written by `meridian init`, or its directory, instead of a development cluster [default:
+    /// $MERIDIAN_CLUSTER].
+    #[arg(long, value_name = "PATH", global = true, conflicts_with = "port")]
+    #[arg(value_parser = PathBufValueParser::new().map(file_at), value_hint = ValueHint::AnyPath)]
     cluster: Option<PathBuf>,
     /// Longest time that the command waits for the cluster, such as 500ms, 30s or 2m [default: 10s for an answer, 30s
     /// for a change or for the first Region that answers].
@@ -35,18 +47,23 @@ pub(super) fn length_of_time(text: &str) -> Result<Duration, String> {
 
 impl ClusterArgs {
     /// Returns the base port of the development cluster. It counts only without a cluster file.
-    pub(crate) const fn port(&self) -> u16 {
-        self.port
+    pub(crate) fn port(&self) -> u16 {
+        self.port.unwrap_or(DEFAULT_BASE)
     }
 
-    /// Returns whether the arguments name a cluster file.
-    pub(crate) const fn names_file(&self) -> bool {
+    /// Returns whether the arguments or the environment name a cluster file.
+    pub(crate) fn names_file(&self) -> bool {
+        self.file().is_some()
+    }
+
+    /// Returns whether the command line has `--cluster`.
+    pub(crate) const fn has_option(&self) -> bool {
         self.cluster.is_some()
     }
 
     /// Returns the cluster file; `None` for a development cluster.
     pub(crate) fn file(&self) -> Option<&Path> {
-        self.cluster.as_deref()
+        self.cluster.as_deref().or_else(|| FILE_OF_VARIABLE.as_deref().filter(|_| self.port.is_none()))
     }
 
     /// Finds the cluster of the arguments.
@@ -54,18 +71,26 @@ impl ClusterArgs {
     /// # Errors
     /// Fails when no such development cluster runs, or the cluster file is wrong.
     pub(crate) fn find(&self) -> anyhow::Result<Cluster> {
-        match &self.cluster {
+        match self.file() {
             Some(path) => Ok(Cluster::from_file(path)?),
-            None => in_development(self.port),
+            None => in_development(self.port()),
         }
     }
 
-    /// Returns a client for the cluster of the arguments. The time of `--timeout` begins.
+    /// Returns a client for the present members of the cluster. The time of `--timeout` begins.
     ///
     /// # Errors
     /// Fails when the cluster is not found, or the operator's certificate cannot be used.
     pub(crate) fn connect(&self) -> anyhow::Result<Client> {
-        self.connect_to(self.find()?)
+        self.discover(self.connect_to(self.find()?)?)
+    }
+
+    /// Replaces the Regions of a cluster file by the present members. A development cluster keeps its list up to date.
+    ///
+    /// # Errors
+    /// Fails when no runtime can be created.
+    pub(crate) fn discover(&self, client: Client) -> anyhow::Result<Client> {
+        Ok(if self.names_file() { super::runtime()?.block_on(client.with_present_members()) } else { client })
     }
 
     /// Returns a client for `cluster` that keeps to `--timeout`.

@@ -27,7 +27,7 @@ const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 Examples:
   meridian console --cluster cluster.toml                  read-only, until Ctrl-C
   meridian console --cluster cluster.toml --allow-changes  can also move keys and activate rotations
-  meridian console --allow-changes                         for a development cluster, with buttons for faults
+  meridian console --allow-changes                         also causes faults, in `meridian dev`
 
 The console calls the Regions with the operator's certificate, which needs the right `read`.")]
 pub(crate) struct ConsoleArgs {

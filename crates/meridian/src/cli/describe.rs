@@ -14,7 +14,7 @@ pub(super) fn print(described: &Description) {
         ("Description", described.description.clone()),
         ("State", format!("{} in {region}", key.key_state)),
         ("Spec", key.key_spec.clone()),
-        ("Aliases", key.aliases.join(", ")),
+        ("Aliases", output::list(&key.aliases, ", ")),
     ];
     if key.multi_region {
         facts.push(("Primary", format!("{} (epoch {})", key.primary_region, key.epoch)));
@@ -53,7 +53,8 @@ pub(super) fn print(described: &Description) {
     }
     output::line("");
     let rows = described.materials.iter().map(material_row);
-    output::line(output::table(&["MATERIAL", "STATE", "CREATED", "ACTIVATED", "ROTATION", "WITHOUT"], rows));
+    let fit = output::Fit { optional: &["CREATED"], least: &[("WITHOUT", 14)] };
+    output::line(fit.table(&["MATERIAL", "STATE", "CREATED", "ACTIVATED", "ROTATION", "WITHOUT"], rows));
 }
 
 fn rotation_words(rotation: &Rotation) -> String {

@@ -110,7 +110,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         otlp_endpoint: args.otlp_endpoint,
         principals: args.principals,
     };
-    super::runtime()?.block_on(async {
+    super::server_runtime()?.block_on(async {
         let signals = signals::listen()?;
         let requests = Requests { shutdown: signals.shutdown, reloads: signals.reloads };
         let commands = Commands {
@@ -138,6 +138,8 @@ fn environment(port: u16, region: Option<String>) -> anyhow::Result<()> {
     }
     // A session token of another account would be sent along with these keys.
     output::line("unset AWS_SESSION_TOKEN AWS_PROFILE");
+    // Otherwise `aws` would use the development cluster, and `meridian` another one.
+    output::line(format_args!("unset {}", super::cluster::VARIABLE));
     Ok(())
 }
 

@@ -46,16 +46,19 @@ use std::time::Duration;
 #[command(after_help = "\
 Examples:
   meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --report lost-region
-  meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --cut isolate --all-keys
+  meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 \\
+      --cut isolate --all-keys
   meridian drill rotation --key alias/orders
   meridian drill restore --key alias/orders --region eu-west-1
-  meridian drill verify lost-region                  offline, with the public keys of the cluster
+  meridian drill verify lost-region --cluster prod
 
-On a development cluster the drill cuts the Region off itself. On any other it asks the operator to do so,
-and waits until the cluster sees it. --principal then names a client certificate that may encrypt and decrypt
-with the key, and rotate it. Ctrl-C ends a drill and brings back what it has cut off.
+On a development cluster the drill cuts the Region off itself. On any other it asks the operator to
+do so, and waits until the cluster sees it. --principal then names a client certificate that may
+encrypt and decrypt with the key, and rotate it. Ctrl-C ends a drill and brings back what it has cut
+off.
 
-Every call of a drill is in the audit log. A rotation counts as one of the key's rotations on demand.
+Every call of a drill is in the audit log. A rotation counts as one of the key's rotations on
+demand.
 
 Exit codes: 0 every promise was kept   1 a promise was broken, or the drill could not be completed")]
 pub(crate) struct DrillArgs {
@@ -109,7 +112,8 @@ enum DrillCommand {
         #[command(flatten)]
         settings: Settings,
     },
-    /// Check that a saved report is unchanged and signed by a Region. Needs no running Region.
+    /// Check that a saved report is unchanged and signed by a Region. With --cluster, the public keys are those that
+    /// most Regions report. Otherwise it needs no running Region.
     Verify {
         /// Directory of the report.
         #[arg(value_name = "DIR")]

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian explain-access --principal arn:aws:iam::111122223333:user/alice --action kms:Decrypt \\
-      --key alias/orders --context department=sales
+  meridian explain-access --principal alice --action kms:Decrypt --key alias/orders \\
+      --context department=sales
   meridian explain-access --principal AKIAALICE --action kms:ReplicateKey --key alias/orders \\
       --fact kms:ReplicaRegion=eu-west-1 --region us-east-1
   meridian explain-access --principal AKIAALICE --action kms:ListKeys --output json
@@ -24,8 +24,8 @@ Key policies, tags, aliases and grants belong to one Region, so the answer is fo
 The request is assumed to use TLS. Add other condition keys with --fact, such as
 --fact aws:SourceIp=203.0.113.7.")]
 pub(crate) struct ExplainAccessArgs {
-    /// ARN of a user, a role or a role session, or an access key ID.
-    #[arg(long, value_name = "ARN|ACCESS_KEY")]
+    /// Name of a user; ARN of a user, a role or a role session; or an access key ID.
+    #[arg(long, value_name = "NAME|ARN|ACCESS_KEY")]
     principal: String,
     /// The action with its prefix, such as kms:Decrypt.
     #[arg(long)]
@@ -102,7 +102,7 @@ fn document(explained: &ExplainAccessResponse) -> Value {
 }
 
 fn print(explained: &ExplainAccessResponse) {
-    let verdict = if explained.allowed { "ALLOWED" } else { "DENIED" };
+    let verdict = if explained.allowed { "ALLOWED".to_owned() } else { output::alarm("DENIED") };
     let ExplainAccessResponse { principal, action, region, .. } = explained;
     output::line(format_args!("{verdict}   {action} by {principal} in {region}"));
     for decision in &explained.decisions {

@@ -22,11 +22,12 @@ const ANSWER_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian health                                       at MERIDIAN__OPS__LISTEN, or else at 127.0.0.1:8730
+  meridian health                                       at MERIDIAN__OPS__LISTEN or 127.0.0.1:8730
   meridian health --config /etc/meridian/node.toml      at its ops.listen
   meridian health --live --address 10.0.0.1:8730
 
-Ends with 0 if the node is ready, with 1 and the reason if it is not, and with 69 if it does not answer.")]
+Ends with 0 if the node is ready, with 1 and the reason if it is not, and with 69 if it does not
+answer.")]
 pub(crate) struct HealthArgs {
     /// Configuration file of the node.
     #[arg(long, value_name = "FILE", conflicts_with = "address")]

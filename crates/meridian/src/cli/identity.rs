@@ -29,20 +29,22 @@ Examples:
   meridian identity user create alice
   meridian identity access-key create alice            shows the secret, only this time
   meridian identity policy put alice use-keys --document policy.json
-  meridian identity user disable alice                 effective in every reachable Region within a second
+  meridian identity user disable alice                 in every reachable Region within a second
   meridian identity role create operator --trust trust.json
   meridian identity policy put operator use-keys --role --document policy.json
   meridian identity managed-policy create use-keys --document policy.json
   meridian identity managed-policy attach use-keys operator --role
-  meridian identity iam-api status                     is the IAM API served, and which principals may call it
+  meridian identity iam-api status                     is the IAM API served, and who may call it
   meridian identity session-key rotate --end-sessions  end all sessions of all roles
 
-A user or role with the name of a deleted one gets none of its access. Names in key policies, grants and
-trust policies mean the principal that had the name when they were written, or the first that gets it.
+A user or role with the name of a deleted one gets none of its access. Names in key policies, grants
+and trust policies mean the principal that had the name when they were written, or the first that
+gets it.
 
-Changes need a majority of Regions. The command uses the first Region that responds, or --region.
-A disconnected Region accepts the users and sessions that it knows for its lease (identity.lease in node.toml,
-1h by default), and then refuses all of them. Principals of the principals file stay valid.")]
+Changes need a majority of Regions. The command uses the first Region that responds, or --region. A
+disconnected Region accepts the users and sessions that it knows for its lease (identity.lease in
+node.toml, 1h by default), and then refuses all of them. Principals of the principals file stay
+valid.")]
 pub(crate) struct IdentityArgs {
     #[command(subcommand)]
     command: IdentityCommand,

@@ -35,11 +35,12 @@ Examples:
       --region us-east-1=10.0.0.1 --region eu-west-1=10.1.0.1 --witness eu-north-1=10.2.0.1
   meridian init --containers --out prod --cluster-id prod --account 111122223333 \\
       --backup-recipient keys/recipient.pub --api-name kms.example.net \\
-      --region us-east-1=10.0.0.1:9720 --region eu-west-1=10.1.0.1:9720 --region sa-east-1=10.2.0.1:9720
+      --region us-east-1=10.0.0.1:9720 --region eu-west-1=10.1.0.1:9720 \\
+      --region sa-east-1=10.2.0.1:9720
 
-Then copy DIR/<region> to each machine, run `meridian node --config node.toml` there, and operate the
-cluster with `meridian status --cluster DIR/cluster.toml`. With --systemd, each directory has a unit too, and
-the paths in node.toml are those of the unit. DIR/aws.config is for AWS_CONFIG_FILE.
+Then copy DIR/<region> to each machine, run `meridian node --config node.toml` there, and operate
+the cluster with `meridian status --cluster DIR/cluster.toml`. With --systemd, each directory has a
+unit too, and the paths in node.toml are those of the unit. DIR/aws.config is for AWS_CONFIG_FILE.
 
 Move DIR/ca/ca-key.pem offline: it can issue certificates for every operator. Back up each root.key
 separately from the data: without it, a Region's keys cannot be decrypted.")]
@@ -134,7 +135,8 @@ fn report(args: &InitArgs, members: &[Member], backups: Option<&Backups>) -> any
         let copy = format!("{out}/{}", node.region);
         vec![node.region.to_string(), role.to_owned(), node.address.clone(), copy, endpoint.to_owned()]
     });
-    output::line(output::table(&["REGION", "ROLE", "PEER ADDRESS", "COPY TO ITS MACHINE", "ENDPOINT"], rows));
+    let fit = output::Fit { optional: &["ROLE", "PEER ADDRESS"], least: &[("COPY TO ITS MACHINE", 24)] };
+    output::line(fit.table(&["REGION", "ROLE", "PEER ADDRESS", "COPY TO ITS MACHINE", "ENDPOINT"], rows));
     let installation = args.settings.installation();
     output::line(backups.map_or_else(|| installation.clone(), |backups| backups.added_to(&installation)));
     output::line(format_args!(

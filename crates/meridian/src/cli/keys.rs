@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterArgs;
 use super::describe;
-use crate::output::{self, Format};
+use crate::output::{self, Fit, Format};
 use clap::{Args, Subcommand};
 use kms_client::keys::{self, KEYS_MAX, KeyList};
 
@@ -79,11 +79,13 @@ fn print_list(list: &KeyList, format: Format) -> anyhow::Result<()> {
     }
     let rows = keys.iter().map(|key| {
         let home = if key.multi_region { key.primary_region.clone() } else { "-".to_owned() };
-        let replicas = if key.replica_regions.is_empty() { "-".to_owned() } else { key.replica_regions.join(",") };
-        let aliases = if key.aliases.is_empty() { "-".to_owned() } else { key.aliases.join(",") };
+        let replicas =
+            if key.replica_regions.is_empty() { "-".to_owned() } else { output::list(&key.replica_regions, ",") };
+        let aliases = if key.aliases.is_empty() { "-".to_owned() } else { output::list(&key.aliases, ",") };
         vec![key.key_id.clone(), key.key_state.clone(), key.key_spec.clone(), home, replicas, aliases]
     });
-    output::line(output::table(&["KEY ID", "STATE", "SPEC", "PRIMARY", "REPLICAS", "ALIASES"], rows));
+    let fit = Fit { optional: &["SPEC", "REPLICAS", "PRIMARY"], least: &[("ALIASES", 20)] };
+    output::line(fit.table(&["KEY ID", "STATE", "SPEC", "PRIMARY", "REPLICAS", "ALIASES"], rows));
     let count = keys.len();
     output::note(format_args!("{count} {} in {region}", if count == 1 { "key" } else { "keys" }));
     Ok(())

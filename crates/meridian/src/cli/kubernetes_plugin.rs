@@ -24,10 +24,12 @@ use std::time::Duration;
 Examples:
   meridian kubernetes-plugin --socket kms.sock --key mrk-1234…        with the development cluster
   meridian kubernetes-plugin --socket /run/meridian-kubernetes/kms.sock --key mrk-1234… \\
-      --cluster cluster.toml --principal principal-kubernetes.pem --region eu-west-1 --region us-east-1
+      --cluster cluster.toml --principal principal-kubernetes.pem \\
+      --region eu-west-1 --region us-east-1
   kill -HUP PID                                                       read the certificate again
 
-The principal needs kms:Encrypt and kms:Decrypt in each Region. docs/kubernetes.md has the whole set-up.")]
+The principal needs kms:Encrypt and kms:Decrypt in each Region. docs/kubernetes.md has the whole
+set-up.")]
 pub(crate) struct PluginArgs {
     /// Unix socket for the API server. Only its owner can connect.
     #[arg(long, value_name = "PATH")]

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 Examples:
   meridian node --config /etc/meridian/node.toml
   meridian node --config node.toml --check        only check the file and those that it names
-  kill -HUP PID                                   read certificates, principals and the log filter again
+  kill -HUP PID                                   reload certificates, principals and the log filter
   MERIDIAN__LOG__FILTER=debug meridian node --config node.toml
 
 A variable MERIDIAN__SECTION__KEY takes precedence over that key in the file.
@@ -46,7 +46,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     }
     hardening::raise_lock_capability();
     // Before any file is read: without a handler, SIGHUP ends the process.
-    let runtime = super::runtime()?;
+    let runtime = super::server_runtime()?;
     let signals = runtime.block_on(async { signals::listen() })?;
     let written = Written::read(args.config.as_deref(), Variables::of_process())?;
     let mut config = written.check().map_err(|error| refuse(&written, error.into()))?;

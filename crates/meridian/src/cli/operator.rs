@@ -39,7 +39,8 @@ pub(crate) struct OperatorArgs {
 
 #[derive(Debug, Subcommand)]
 enum OperatorCommand {
-    /// Write a directory with a certificate and a cluster.toml. Repeat the command to renew the certificate.
+    /// Write a directory with a certificate and a cluster.toml. To renew the certificate, repeat the command
+    /// with a new directory.
     Create {
         /// Name in certificates and audit records: a-z, 0-9, `.`, `_` and `-`.
         #[arg(value_parser = OperatorName::parse)]
@@ -79,6 +80,7 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
             let written = write(&present, &name, rights, &out, authority.as_deref())?;
             // A new administrator lists itself, so the key of the authority is enough after all others are lost.
             let client = args.cluster.connect_to(if rights == Rights::Admin { written } else { present })?;
+            let client = args.cluster.discover(client)?;
             if let Err(error) = runtime.block_on(operators::create(&client, &name, rights)) {
                 std::fs::remove_dir_all(&out).with_context(|| format!("{error}; remove {}", out.display()))?;
                 return Err(error.into());

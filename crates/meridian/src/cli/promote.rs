@@ -19,8 +19,8 @@ Examples:
   meridian promote --from us-east-1                         moves every key away from that Region
   meridian promote --back-to us-east-1                      returns exactly those keys
 
-Works while the present primary Region is down, as long as a majority of Regions is up. Nothing that was
-acknowledged is lost; the old primary Region becomes a replica automatically when it is back.")]
+Works while the present primary Region is down, as long as a majority of Regions is up. Nothing that
+was acknowledged is lost; the old primary Region becomes a replica automatically when it is back.")]
 pub(crate) struct PromoteArgs {
     /// Key ID, key ARN, alias name or alias ARN.
     #[arg(required_unless_present_any = ["from", "back_to"], requires = "to")]

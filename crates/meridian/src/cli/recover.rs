@@ -12,14 +12,14 @@ use kms_client::recover::{self, Finding};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian recover plan                             who is left, what may be lost, and the hash of the plan
+  meridian recover plan                             who is left, what may be lost, the plan's hash
   meridian recover apply --plan 6d1f0c2ab3e49587    form a new group without the lost Regions
 
-Without a majority, cryptography continues, but keys cannot be replicated, rotated or promoted. If the
-missing Regions can be started again with their data, do that instead: nothing is lost then, and this command
-has nothing to do. Otherwise the surviving Regions form a new group. The lost ones must never return with
-their old data, because they could form a group of their own. Regions that run with an empty disk are not
-given up: the new leader fills them.")]
+Without a majority, cryptography continues, but keys cannot be replicated, rotated or promoted. If
+the missing Regions can be started again with their data, do that instead: nothing is lost then, and
+this command has nothing to do. Otherwise the surviving Regions form a new group. The lost ones must
+never return with their old data, because they could form a group of their own. Regions that run
+with an empty disk are not given up: the new leader fills them.")]
 pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: RecoverCommand,

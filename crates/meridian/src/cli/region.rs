@@ -40,16 +40,16 @@ Examples:
   meridian region add sa-east-1=10.3.0.1 --cluster prod/cluster.toml
   meridian region remove sa-east-1 --plan            what the removal would mean for each key
   meridian region keks                               the epochs of the Region KEK, in every Region
-  meridian region rotate-kek eu-west-1               begin a new epoch; destroy the old one a day later
+  meridian region rotate-kek eu-west-1               begin a new epoch; the old one ends a day later
   meridian region rotate-kek eu-west-1 --destroy-old destroy it as soon as everything is re-wrapped
   meridian region trust eu-west-1                    confirm new keys after the loss of the disk
-  meridian region accept-restored                    start a cluster whose directories are all from backups
-  meridian region held-dates eu-west-1               deletions and expiries from a copy of the data directory
+  meridian region accept-restored                    start a cluster from copied data directories
+  meridian region held-dates eu-west-1               deletions and expiries from a copied directory
   meridian region extend-lease eu-west-1 --for 8h    accept users and roles during a long outage
 
-The Region KEK wraps all key material in a Region's store. Once the epoch that wrapped a deleted key is
-destroyed, the key cannot be recovered, not even with the disk and the root key. Each Region also rotates by
-schedule ([region_kek] rotation_days in node.toml). Requests continue during a rotation.")]
+The Region KEK wraps all key material in a Region's store. Once the epoch that wrapped a deleted key
+is destroyed, the key cannot be recovered, not even with the disk and the root key. Each Region also
+rotates by schedule ([region_kek] rotation_days in node.toml). Requests continue during a rotation.")]
 pub(crate) struct RegionArgs {
     #[command(subcommand)]
     command: RegionCommand,
@@ -122,14 +122,15 @@ enum RegionCommand {
 }
 
 pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
-    let client = args.cluster.connect()?;
+    let connect = || args.cluster.connect();
     let runtime = super::runtime()?;
     match args.command {
-        RegionCommand::List => runtime.block_on(list::run(&client, args.output)),
+        RegionCommand::List => runtime.block_on(list::run(&connect()?, args.output)),
         RegionCommand::Add(add) => runtime.block_on(add::run(&args.cluster, add, args.output)),
         RegionCommand::Replace(replace) => runtime.block_on(replace::run(&args.cluster, replace, args.output)),
         RegionCommand::Remove(remove) => runtime.block_on(remove::run(&args.cluster, remove, args.output)),
         RegionCommand::Keks { region } => {
+            let client = connect()?;
             let regions = match region {
                 Some(region) => vec![client.known(&region)?],
                 None => client.regions().cloned().collect(),
@@ -137,21 +138,25 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
             runtime.block_on(show(&client, &regions, args.output))
         }
         RegionCommand::SealingKey { region } => {
+            let client = connect()?;
             let region = client.known(&region)?;
             runtime.block_on(sealing_key::show(&client, &region, args.output))
         }
         RegionCommand::Trust { region, fingerprint, yes } => {
+            let client = connect()?;
             let region = client.known(&region)?;
             runtime.block_on(sealing_key::trust(&client, &region, fingerprint.as_deref(), yes, args.output))
         }
         RegionCommand::AcceptRestored { regions, yes } => {
+            let client = connect()?;
             let named = regions.iter().map(|region| client.known(region)).collect::<Result<Vec<_>, _>>()?;
             let regions = if named.is_empty() { client.regions().cloned().collect() } else { named };
             runtime.block_on(restored::accept(&client, &regions, yes, args.output))
         }
-        RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&client, &extend, args.output)),
-        RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&client, &held, args.output)),
+        RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&connect()?, &extend, args.output)),
+        RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&connect()?, &held, args.output)),
         RegionCommand::RotateKek { region, destroy_old, yes } => {
+            let client = connect()?;
             let region = client.known(&region)?;
             if destroy_old {
                 let question = format!("Destroy the old Region KEK of {region} and the tokens made under it?");

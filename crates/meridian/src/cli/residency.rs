@@ -22,14 +22,15 @@ use std::path::PathBuf;
 #[command(after_help = "\
 Examples:
   meridian residency put rules.toml                  show what changes, ask, then replace the rules
-  meridian residency put none.toml --yes             do not ask; a file without rules removes all of them
+  meridian residency put none.toml --yes             a file without rules removes all of them
   meridian residency put rules.toml --accept-existing  keep keys that violate them, and record this
   meridian residency check rules.toml                what would violate these rules, in every Region
   meridian residency report alias/orders --output json > orders.json
   meridian residency verify orders.json
 
-A rule file. Without rules every Region can hold every key. A key must satisfy all rules that apply to it. A
-rule applies to the keys that match its accounts, tag and keys; a rule without them applies to every key:
+A rule file. Without rules every Region can hold every key. A key must satisfy all rules that apply
+to it. A rule applies to the keys that match its accounts, tag and keys; a rule without them applies
+to every key:
   [[rule]]
   name = \"eu-customers\"
   accounts = [\"111122223333\"]
@@ -235,15 +236,17 @@ async fn show(client: &Client, format: Format) -> anyhow::Result<()> {
         return Ok(());
     }
     output::line(format_args!("Version {}, put {} through {}", rules.version, time(rules.put_at_ms), rules.put_by));
-    let any = |texts: &[String]| if texts.is_empty() { "any".to_owned() } else { texts.join(",") };
+    let any = |texts: &[String]| if texts.is_empty() { "any".to_owned() } else { output::list(texts, ",") };
     let rows = rules.rules.iter().map(|rule| {
         let tag = rule.tag.as_ref().map_or_else(|| "any".to_owned(), |tag| format!("{}={}", tag.key, tag.value));
         vec![rule.name.clone(), any(&rule.accounts), tag, any(&rule.keys), rule.allow.join(",")]
     });
-    output::line(output::table(&["RULE", "ACCOUNTS", "TAG", "KEYS", "ALLOWED REGIONS"], rows));
-    for accepted in &rules.accepted {
-        output::line(format_args!("Accepted: {} in {}", accepted.key_id, accepted.region));
-    }
+    let least = &[("RULE", 16), ("ACCOUNTS", 12), ("TAG", 14), ("KEYS", 14)];
+    let header = ["RULE", "ACCOUNTS", "TAG", "KEYS", "ALLOWED REGIONS"];
+    output::line(output::Fit { least, optional: &[] }.table(&header, rows));
+    output::lines(
+        rules.accepted.iter().map(|accepted| format!("Accepted: {} in {}", accepted.key_id, accepted.region)),
+    );
     Ok(())
 }
 
@@ -258,9 +261,7 @@ async fn check(client: &Client, rules: Option<Vec<pb::Rule>>, format: Format) ->
         Format::Table => output::line(table(&found)),
     }
     if format == Format::Table {
-        for (region, violation) in &refused {
-            output::line(format_args!("{region} keeps out {}: rule {}", violation.key_id, violation.rule));
-        }
+        output::lines(refused.iter().map(|(region, it)| format!("{region} keeps out {}: rule {}", it.key_id, it.rule)));
     }
     if !names.is_empty() {
         return Err(Failure::unavailable(format!("these Regions do not answer: {}", names.join(", "))).into());

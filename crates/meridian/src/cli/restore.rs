@@ -27,14 +27,15 @@ use survey::Survey;
 #[command(after_help = "\
 Examples:
   meridian restore us-east-1.backup --identity identity.key --verify        needs no cluster
-  meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows the plan, then asks
+  meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows a plan, then asks
   meridian restore /mnt/backup --identity identity.key --to us-east-1       from a backup folder
 
-First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region keys from
-the other Regions. The restore then adds what the backup has and the cluster lacks: single-Region keys,
-versions of key material, aliases and grants. Keys that were destroyed after the backup are skipped. Backups
-can be restored in any order. The plan names what may have been revoked since the backup. Repeat the command
-after an interruption: it continues. It ends with 0 only if everything has returned that could.
+First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region
+keys from the other Regions. The restore then adds what the backup has and the cluster lacks:
+single-Region keys, versions of key material, aliases and grants. Keys that were destroyed after the
+backup are skipped. Backups can be restored in any order. The plan names what may have been revoked
+since the backup. Repeat the command after an interruption: it continues. It ends with 0 only if
+everything has returned that could.
 
 A backup folder has every change, so from it keys, aliases and grants return as they were last.")]
 pub(crate) struct RestoreArgs {

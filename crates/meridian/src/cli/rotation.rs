@@ -15,8 +15,8 @@ Examples:
   meridian keys describe alias/orders               shows what the rotation waits for
   meridian rotation activate alias/orders --without ap-southeast-1
 
-The excluded Regions cannot decrypt newer ciphertext until they have caught up. They respond with an error
-that clients retry. `meridian keys describe` shows which were excluded.")]
+The excluded Regions cannot decrypt newer ciphertext until they have caught up. They respond with an
+error that clients retry. `meridian keys describe` shows which were excluded.")]
 pub(crate) struct RotationArgs {
     #[command(subcommand)]
     command: RotationCommand,

@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Fit, Format};
 use clap::Args;
 use kms_client::status::{self, RegionStatus, StatusAnswer};
 
@@ -11,11 +11,11 @@ use kms_client::status::{self, RegionStatus, StatusAnswer};
 #[command(after_help = "\
 Examples:
   meridian status                                   the development cluster on this machine
-  meridian status --cluster prod/cluster.toml
+  meridian status --cluster prod --wide             with positions, uptimes and versions
   meridian status --output json | jq '.regions[] | select(.reachable | not) | .region'
 
-The exit code is 0 when every Region answers, one leads and reaches all others in one group, none waits for
-`meridian region trust`, and none lacks key material that it is to install; 69 otherwise.")]
+The exit code is 0 when every Region answers, one leads and reaches all others in one group, none
+waits for `meridian region trust`, and none lacks key material that it is to install; 69 otherwise.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -45,10 +45,11 @@ fn material(status: &RegionStatus) -> String {
     }
 }
 
-/// Formats the state of the audit log, its waiting records and its last sequence number.
+/// Formats the state of the audit log, and with `--wide` its last sequence number and its waiting records.
 fn audit(status: &RegionStatus) -> String {
     let (state, sequence) = (or_dash(&status.audit.state), status.audit.head.sequence);
     match status.audit.waiting {
+        _ if !output::is_wide() => state,
         0 => format!("{state}, at {sequence}"),
         waiting => format!("{state}, at {sequence}, {waiting} waiting"),
     }
@@ -73,7 +74,6 @@ fn print_table(answers: &[StatusAnswer]) {
         Ok(status) => {
             let reached = status.peers.iter().filter(|peer| peer.reachable && peer.region != status.region).count();
             let others = status.peers.iter().filter(|peer| peer.region != status.region).count();
-            let keys = format!("{} ({} multi-Region)", status.key_count, status.multi_region_key_count);
             vec![
                 region.to_string(),
                 status.raft_role.to_string(),
@@ -81,7 +81,8 @@ fn print_table(answers: &[StatusAnswer]) {
                 or_dash(&status.leader_region),
                 status.applied_index.to_string(),
                 newest.saturating_sub(status.applied_index).to_string(),
-                keys,
+                status.key_count.to_string(),
+                status.multi_region_key_count.to_string(),
                 material(status),
                 lease(status),
                 status.pending_steps.to_string(),
@@ -93,7 +94,7 @@ fn print_table(answers: &[StatusAnswer]) {
         }
         Err(_) => {
             let mut row = vec![region.to_string(), "unreachable".to_owned()];
-            row.resize(12, "-".to_owned());
+            row.resize(15, "-".to_owned());
             row
         }
     });
@@ -105,6 +106,7 @@ fn print_table(answers: &[StatusAnswer]) {
         "APPLIED",
         "BEHIND",
         "KEYS",
+        "MULTI-REGION",
         "MATERIAL",
         "LEASE",
         "PENDING STEPS",
@@ -113,7 +115,9 @@ fn print_table(answers: &[StatusAnswer]) {
         "UPTIME",
         "VERSION",
     ];
-    output::line(output::table(&header, rows));
+    let optional =
+        &["VERSION", "UPTIME", "MULTI-REGION", "TERM", "APPLIED", "PENDING STEPS", "LEADER", "KEYS", "BEHIND"];
+    output::line(Fit { optional, ..Fit::default() }.table(&header, rows));
     for (_, answer) in answers {
         if let Err(failure) = answer {
             output::note(failure);

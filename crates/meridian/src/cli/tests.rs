@@ -36,7 +36,7 @@ fn command_line_is_consistent_and_every_command_has_examples() {
     for sub in command.get_subcommands() {
         let help = sub.get_after_help().map(ToString::to_string).unwrap_or_default();
         assert!(help.contains("Examples:"), "{}", sub.get_name());
-        assert!(help.lines().all(|line| line.chars().count() <= 110), "{}: {help}", sub.get_name());
+        assert!(help.lines().all(|line| line.chars().count() <= output::COLUMNS), "{}: {help}", sub.get_name());
     }
 }
 
@@ -50,6 +50,7 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian chaos latency 0 --between us-east-1 eu-west-1",
         "meridian status --cluster c.toml --output json",
         "meridian status --timeout 500ms",
+        "meridian audit verify --cluster prod --from 2026-11-27 --to 2026-11-28 --wide",
         "meridian keys describe alias/a --region eu-west-1",
         "meridian promote alias/a --to eu-west-1 --yes",
         "meridian recover plan --output json",
@@ -97,6 +98,8 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian chaos latency 0 --between us-east-1",
         "meridian status --cluster c.toml --port 8700",
         "meridian status --timeout 0s",
+        "meridian audit verify --from yesterday",
+        "meridian audit verify audit-eu-west-1-2026-11-28.jsonl --to 2026-11-28",
         "meridian status --timeout soon",
         "meridian promote alias/a",
         "meridian promote alias/a --to eu-west-1 --plan --yes",
@@ -133,6 +136,7 @@ fn exit_code_is_found_behind_context() {
     let check = |error: anyhow::Error, expected: Exit| assert_eq!(exit_of(&error), expected, "{error:#}");
     check(anyhow::anyhow!("x"), Exit::Failed);
     check(Failure::unavailable("x").into(), Exit::Unavailable);
+    check(std::io::Error::other(Failure::unavailable("x")).into(), Exit::Unavailable);
     let config = ConfigError::one(Path::new("node.toml"), Problem::new("region", "is missing"));
     check(config.into(), Exit::Configuration);
     check(Err::<(), _>(Failure::usage("x")).context("while y").unwrap_err(), Exit::Usage);

@@ -13,12 +13,12 @@ use kms_types::RegionName;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  meridian upgrade status                       each Region's version, and what finishing switches on
+  meridian upgrade status                       each Region's version, and what finishing enables
   meridian upgrade finish                       once every Region runs the new version
   meridian upgrade finish --without eu-west-1   while that Region is down for long
 
-Update the Regions one after the other; the cluster keeps running. Until `finish`, each Region can return to
-the version from which it came. What needs the new format works from `finish` on.")]
+Update the Regions one after the other; the cluster keeps running. Until `finish`, each Region can
+return to the version from which it came. What needs the new format works from `finish` on.")]
 pub(crate) struct UpgradeArgs {
     #[command(subcommand)]
     command: UpgradeCommand,

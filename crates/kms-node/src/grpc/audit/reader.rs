@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 /// Time for one search, and for a caller to take a page.
-const DEADLINE: Duration = Duration::from_secs(20);
+pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 /// Time between two polls for new records.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A page is far smaller than 4 MiB, the default limit of gRPC clients, even with one more record.
@@ -190,6 +190,9 @@ async fn read(mut search: Search, bounds: PageBounds) -> io::Result<(Search, Pag
     off_thread(move || search.page(bounds).map(|page| (search, page))).await
 }
 
-async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+/// Runs work that waits for the disk.
+pub(super) async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     spawn_blocking(work).await.map_err(io::Error::other)?
 }

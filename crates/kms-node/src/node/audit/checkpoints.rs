@@ -17,11 +17,11 @@ use kms_audit::{
 };
 use kms_core::control::{
     AuditBreak, AuditBreakReason, AuditCheckpoint, AuditHead, AuditSignature, ControlBody, ControlOutcome,
-    ControlState, CountersignCheckpoint, FormatLevel,
+    CountersignCheckpoint, FormatLevel,
 };
 use kms_crypto::SigningPublicKey;
 use kms_service::ControlLog as _;
-use kms_types::{ClusterId, RegionName};
+use kms_types::RegionName;
 pub(crate) use own_log::OwnLog;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -203,10 +203,7 @@ impl Checkpoints {
 
     /// Writes keys and checkpoints of all Regions beside the log, if they have changed.
     fn keep_copy(&mut self) {
-        // Read before the state, which then holds everything up to here.
-        let applied = self.handles.control.applied_index();
-        let state = self.handles.control.state();
-        let known = known_of_all_logs(&state, applied, &self.handles.cluster_id);
+        let known = known_of_all_logs(&self.handles);
         let wanted = (known.keys.len(), known.checkpoints.clone(), known.breaks.len());
         if self.copied.as_ref() == Some(&wanted) {
             return;
@@ -223,9 +220,12 @@ impl Checkpoints {
 }
 
 /// Collects keys, checkpoints and breaks of all Regions' logs from the control state.
-fn known_of_all_logs(state: &ControlState, applied: u64, cluster_id: &ClusterId) -> CheckpointCopy {
+pub(crate) fn known_of_all_logs(handles: &Handles) -> CheckpointCopy {
+    // Read before the state, which then holds everything up to here.
+    let applied = handles.control.applied_index();
+    let (state, cluster_id) = (handles.control.state(), &handles.cluster_id);
     let mut known = CheckpointCopy::new(cluster_id.clone());
-    known.journal = Journal::of(state, applied);
+    known.journal = Journal::of(&state, applied);
     for line in state.present_and_former_regions() {
         for key in line.former_signing_keys.iter().chain([&line.signing_public_key]) {
             if let Ok(key) = SigningPublicKey::from_bytes(key) {

@@ -2469,7 +2469,7 @@ pub mod residency_server {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExplainAccessRequest {
-    /// ARN of a user, role session or root user, or an access key ID.
+    /// ARN of a user, role session or root user, an access key ID, or the name of a user that only one account has.
     #[prost(string, tag = "1")]
     pub principal: ::prost::alloc::string::String,
     /// An action as in policies, such as kms:Decrypt.
@@ -2647,6 +2647,33 @@ pub struct AuditCursor {
     #[prost(uint64, tag = "2")]
     pub offset: u64,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadAuditEvidenceRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAuditFilesRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAuditFilesResponse {
+    /// Names without a path, in ascending order.
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadAuditFileRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Position of the first byte to return.
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+/// The next bytes of a file. The first part of a stream has none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditFilePart {
+    /// Length of the whole file, in bytes.
+    #[prost(uint64, tag = "1")]
+    pub length: u64,
+    #[prost(bytes = "vec", tag = "2")]
+    pub content: ::prost::alloc::vec::Vec<u8>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ArchiveAuditRequest {
     /// Absolute path of a directory that exists on the Region's machine.
@@ -2703,6 +2730,24 @@ pub mod audit_client {
         ) -> rpc::Reply<'_, tonic::Streaming<super::AuditPage>> {
             self.0.server_streaming("/meridian.cluster.v1.Audit/TailAudit", request)
         }
+        pub fn read_audit_evidence(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadAuditEvidenceRequest>,
+        ) -> rpc::Reply<'_, tonic::Streaming<super::AuditFilePart>> {
+            self.0.server_streaming("/meridian.cluster.v1.Audit/ReadAuditEvidence", request)
+        }
+        pub fn list_audit_files(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAuditFilesRequest>,
+        ) -> rpc::Reply<'_, super::ListAuditFilesResponse> {
+            self.0.unary("/meridian.cluster.v1.Audit/ListAuditFiles", request)
+        }
+        pub fn read_audit_file(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadAuditFileRequest>,
+        ) -> rpc::Reply<'_, tonic::Streaming<super::AuditFilePart>> {
+            self.0.server_streaming("/meridian.cluster.v1.Audit/ReadAuditFile", request)
+        }
         pub fn archive_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::ArchiveAuditRequest>,
@@ -2723,6 +2768,18 @@ pub mod audit_server {
             &self,
             request: tonic::Request<super::TailAuditRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AuditPage>>>> + Send;
+        fn read_audit_evidence(
+            &self,
+            request: tonic::Request<super::ReadAuditEvidenceRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AuditFilePart>>>> + Send;
+        fn list_audit_files(
+            &self,
+            request: tonic::Request<super::ListAuditFilesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListAuditFilesResponse>>> + Send;
+        fn read_audit_file(
+            &self,
+            request: tonic::Request<super::ReadAuditFileRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AuditFilePart>>>> + Send;
         fn archive_audit(
             &self,
             request: tonic::Request<super::ArchiveAuditRequest>,
@@ -2737,6 +2794,15 @@ pub mod audit_server {
                 }
                 "/meridian.cluster.v1.Audit/TailAudit" => {
                     call.server_streaming(it, |it, request| Box::pin(it.tail_audit(request)))
+                }
+                "/meridian.cluster.v1.Audit/ReadAuditEvidence" => {
+                    call.server_streaming(it, |it, request| Box::pin(it.read_audit_evidence(request)))
+                }
+                "/meridian.cluster.v1.Audit/ListAuditFiles" => {
+                    call.unary(it, |it, request| Box::pin(it.list_audit_files(request)))
+                }
+                "/meridian.cluster.v1.Audit/ReadAuditFile" => {
+                    call.server_streaming(it, |it, request| Box::pin(it.read_audit_file(request)))
                 }
                 "/meridian.cluster.v1.Audit/ArchiveAudit" => {
                     call.server_streaming(it, |it, request| Box::pin(it.archive_audit(request)))
@@ -2808,6 +2874,30 @@ pub struct MemberStatus {
     /// When it got its standing.
     #[prost(uint64, tag = "14")]
     pub since_ms: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAddressesRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAddressesResponse {
+    /// By node number. Empty while the members are not on record.
+    #[prost(message, repeated, tag = "1")]
+    pub nodes: ::prost::alloc::vec::Vec<NodeAddress>,
+    /// The node that answers.
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeAddress {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// HOST:PORT of its gRPC services.
+    #[prost(string, tag = "3")]
+    pub address: ::prost::alloc::string::String,
+    /// The node was replaced, or its Region was removed.
+    #[prost(bool, tag = "4")]
+    pub removed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListHeldKeysRequest {
@@ -2923,6 +3013,12 @@ pub mod members_client {
         ) -> rpc::Reply<'_, super::ListMembersResponse> {
             self.0.unary("/meridian.cluster.v1.Members/ListMembers", request)
         }
+        pub fn list_addresses(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListAddressesRequest>,
+        ) -> rpc::Reply<'_, super::ListAddressesResponse> {
+            self.0.unary("/meridian.cluster.v1.Members/ListAddresses", request)
+        }
         pub fn list_held_keys(
             &mut self,
             request: impl tonic::IntoRequest<super::ListHeldKeysRequest>,
@@ -2963,6 +3059,10 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::ListMembersRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListMembersResponse>>> + Send;
+        fn list_addresses(
+            &self,
+            request: tonic::Request<super::ListAddressesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListAddressesResponse>>> + Send;
         fn list_held_keys(
             &self,
             request: tonic::Request<super::ListHeldKeysRequest>,
@@ -2990,6 +3090,9 @@ pub mod members_server {
             match call.path() {
                 "/meridian.cluster.v1.Members/ListMembers" => {
                     call.unary(it, |it, request| Box::pin(it.list_members(request)))
+                }
+                "/meridian.cluster.v1.Members/ListAddresses" => {
+                    call.unary(it, |it, request| Box::pin(it.list_addresses(request)))
                 }
                 "/meridian.cluster.v1.Members/ListHeldKeys" => {
                     call.unary(it, |it, request| Box::pin(it.list_held_keys(request)))

@@ -189,7 +189,7 @@ fn print(answers: Vec<(RegionName, anyhow::Result<Vec<String>>)>, format: Format
 
 fn print_one(record: &str, format: Format) {
     match (format, Event::parse(record)) {
-        (Format::Table, Some(event)) => output::line(records::row(&event).join("  ")),
+        (Format::Table, Some(event)) => output::line(records::layout().row(&records::row(&event))),
         (Format::Table, None) | (Format::Json, _) => output::line(record),
     }
 }

@@ -1,14 +1,20 @@
 //! Finds the logs, and the evidence about them besides their files.
 
+use super::progress::Progress;
+use super::remote::RemoteVolume;
 use crate::cli::cluster::none_running;
+use crate::cli::evidence::{self, Reported};
+use crate::cli::runtime;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
+use clap::Args;
 use kms_audit::{
-    Day, DeclaredBreak, DiskVolume, Filter, LogFiles, LogName, SignedArchiveNote, SignedCheckpoint, Start,
-    archive_notes, ended_by, tail,
+    Day, DeclaredBreak, DiskVolume, Excerpt, Filter, LogFiles, LogName, Report, SignedArchiveNote, SignedCheckpoint,
+    Start, archive_notes, ended_by, tail,
 };
+use kms_client::Client;
 use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_types::{ClusterId, RegionName};
 use std::collections::BTreeSet;
@@ -27,45 +33,107 @@ pub(super) struct Source {
 /// The logs of a cluster, and the copies of keys and checkpoints beside them.
 #[derive(Debug)]
 pub(super) struct Logs {
-    pub(super) logs: Vec<Log>,
+    pub(super) logs: Vec<Excerpt>,
     pub(super) copy: CheckpointCopy,
-}
-
-/// One Region's log.
-#[derive(Debug)]
-pub(super) struct Log {
-    pub(super) files: LogFiles,
-    pub(super) start: Start,
-    /// Breaks that its Region has declared, oldest first.
-    pub(super) breaks: Vec<DeclaredBreak>,
     /// The break that ended the log, if the files belong to a former log.
     pub(super) ended_by: Option<DeclaredBreak>,
-    /// Notes of days that were moved elsewhere.
-    pub(super) archived: Vec<SignedArchiveNote>,
+    /// Whether only a range of days was asked for.
+    pub(super) is_range: bool,
+    /// Members that have not sent their logs, with the reason.
+    pub(super) unanswered: Vec<(RegionName, Failure)>,
+    progress: Option<Arc<Progress>>,
 }
 
-impl Log {
-    /// Returns the last archived day that is not among the files, with the folder in its note.
-    pub(super) fn last_unread(&self) -> Option<(Day, &str)> {
-        let moved = self
-            .archived
-            .iter()
-            .flat_map(|signed| signed.note.days.iter().map(|archived| (archived.day, signed.note.place.as_str())));
-        moved.filter(|(day, _)| !self.files.days().contains(day)).max()
-    }
+/// The options that select days.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct DaysArgs {
+    /// First day to check, in UTC, such as 2026-11-28.
+    #[arg(long, value_name = "DAY", value_parser = day)]
+    from: Option<Day>,
+    /// Last day to check.
+    #[arg(long, value_name = "DAY", value_parser = day)]
+    to: Option<Day>,
+}
+
+fn day(text: &str) -> Result<Day, &'static str> {
+    Day::parse(text).ok_or("must be a day such as 2026-11-28")
+}
+
+/// Returns the last archived day that is not among the files of a log, with the folder in its note.
+pub(super) fn last_unread(log: &Excerpt) -> Option<(Day, &str)> {
+    let notes = log.archived.iter().map(|signed| &signed.note);
+    let moved = notes.flat_map(|note| note.days.iter().map(|archived| (archived.day, note.place.as_str())));
+    moved.filter(|(day, _)| !log.files.days().contains(day)).max()
+}
+
+/// Returns a log from its origin on, with the checkpoints and breaks that `copy` has of it.
+fn whole(files: LogFiles, archived: Vec<SignedArchiveNote>, copy: &CheckpointCopy) -> Excerpt {
+    let own = copy.checkpoints.iter().filter(|signed| signed.checkpoint.log == *files.log());
+    let mut checkpoints: Vec<SignedCheckpoint> = own.cloned().collect();
+    checkpoints.sort_by_key(|signed| (signed.checkpoint.head, signed.countersignatures.len()));
+    // Keeps the copy of a checkpoint with the most countersignatures.
+    checkpoints.reverse();
+    checkpoints.dedup_by_key(|signed| signed.checkpoint.head);
+    checkpoints.reverse();
+    Excerpt { breaks: copy.breaks_of(files.log()), files, start: Start::Origin, end: None, checkpoints, archived }
 }
 
 impl Logs {
-    /// Returns the checkpoints of one log in ascending order.
-    pub(super) fn checkpoints_of(&self, log: &LogName) -> Vec<SignedCheckpoint> {
-        let own = self.copy.checkpoints.iter().filter(|signed| signed.checkpoint.log == *log);
-        let mut own: Vec<SignedCheckpoint> = own.cloned().collect();
-        own.sort_by_key(|signed| (signed.checkpoint.head, signed.countersignatures.len()));
-        // Keeps the copy of a checkpoint with the most countersignatures.
-        own.reverse();
-        own.dedup_by_key(|signed| signed.checkpoint.head);
-        own.reverse();
-        own
+    const fn new(logs: Vec<Excerpt>, copy: CheckpointCopy) -> Self {
+        Self { logs, copy, ended_by: None, is_range: false, unanswered: Vec::new(), progress: None }
+    }
+
+    /// Returns the logs of the running Regions. `archives` are folders on this machine.
+    ///
+    /// # Errors
+    /// Fails when no Region answers, or one stops to.
+    pub(super) fn of_cluster(client: &Client, archives: &[PathBuf]) -> anyhow::Result<Self> {
+        // The checkpoints come first, so that the logs have every record that they name.
+        let Reported { copy, answered, unanswered } = runtime()?.block_on(evidence::ask(client))?;
+        let (mut logs, progress) = (Vec::new(), Arc::new(Progress::new()));
+        for region in answered {
+            let volume = RemoteVolume::list(client, &region, &progress)?;
+            let name = LogName::new(client.cluster_id().clone(), region);
+            let archived = archive_notes(&volume, &name)?;
+            let files = with_named_archives(LogFiles::of(Arc::new(volume), name)?, &archived, archives)?;
+            logs.push(whole(files, archived, &copy));
+        }
+        Ok(Self { unanswered, progress: Some(progress), ..Self::new(logs, copy) })
+    }
+
+    /// Leaves out the days that are not asked for.
+    ///
+    /// # Errors
+    /// Fails when the range is empty, or a file cannot be read.
+    pub(super) fn limited(mut self, DaysArgs { from, to }: DaysArgs) -> anyhow::Result<Self> {
+        if from.zip(to).is_some_and(|(from, to)| from > to) {
+            return Err(Failure::usage("--from is after --to").into());
+        }
+        self.is_range = from.is_some() || to.is_some();
+        if self.is_range {
+            self.logs.iter_mut().try_for_each(|log| log.limit(from, to))?;
+        }
+        Ok(self)
+    }
+
+    /// Ends the display of progress, before the result is printed.
+    pub(super) fn end_progress(&self) {
+        self.progress.iter().for_each(|progress| progress.end());
+    }
+
+    /// Returns the outcome of a check without findings.
+    ///
+    /// # Errors
+    /// Fails if the log of a member was not read, or the range of days has no record.
+    pub(super) fn outcome(&self, reports: &[Report]) -> Result<(), Failure> {
+        if let Some((_, first)) = self.unanswered.first() {
+            let regions: Vec<&str> = self.unanswered.iter().map(|(region, _)| region.as_str()).collect();
+            return Err(Failure::new(first.exit(), format!("these logs were not checked: {}", regions.join(", "))));
+        }
+        if self.is_range && reports.iter().all(|report| report.records == 0) {
+            return Err(Failure::unavailable("no record of these days was read"));
+        }
+        Ok(())
     }
 }
 
@@ -97,7 +165,8 @@ impl Source {
                 let files = LogFiles::of(Arc::new(DiskVolume::new(directory.clone())), name)?;
                 let archived = archive_notes(&DiskVolume::new(directory.clone()), files.log())?;
                 let files = with_archives(files, &archived, &self.archives)?;
-                logs.push(Log { files, start: Start::Origin, breaks: Vec::new(), ended_by: None, archived });
+                warn_if_incomplete(&files)?;
+                logs.push((files, archived));
             }
             match &mut known {
                 Some(known) => known.merge(copy),
@@ -108,11 +177,8 @@ impl Source {
             return Err(Failure::unavailable(format!("there is no audit log in {}", root.display())).into());
         };
         // All copies have been compared by now.
-        for log in &mut logs {
-            log.breaks = copy.breaks_of(log.files.log());
-            warn_if_incomplete(&log.files)?;
-        }
-        Ok(Logs { logs, copy })
+        let logs = logs.into_iter().map(|(files, archived)| whole(files, archived, &copy)).collect();
+        Ok(Logs::new(logs, copy))
     }
 }
 
@@ -131,12 +197,22 @@ fn warn_if_incomplete(files: &LogFiles) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Adds the archived days in these folders and in those of their notes.
-fn with_archives(mut files: LogFiles, notes: &[SignedArchiveNote], archives: &[PathBuf]) -> anyhow::Result<LogFiles> {
+/// Adds the archived days in these folders.
+fn with_named_archives(
+    mut files: LogFiles,
+    notes: &[SignedArchiveNote],
+    archives: &[PathBuf],
+) -> anyhow::Result<LogFiles> {
     for folder in archives {
         let named = || format!("the archive {}", folder.display());
         files = files.with_archive(Arc::new(DiskVolume::new(folder.clone())), notes).with_context(named)?;
     }
+    Ok(files)
+}
+
+/// Adds the archived days in these folders and in those of their notes.
+fn with_archives(files: LogFiles, notes: &[SignedArchiveNote], archives: &[PathBuf]) -> anyhow::Result<LogFiles> {
+    let mut files = with_named_archives(files, notes, archives)?;
     let noted: BTreeSet<PathBuf> = notes.iter().map(|signed| PathBuf::from(&signed.note.place)).collect();
     for folder in noted {
         // The folder may be on another machine or not mounted. Verification uses the notes then.
@@ -209,7 +285,8 @@ pub(super) fn of_files(files: &[PathBuf], cluster_id: Option<&str>, archives: &[
     if let Some(end) = &ended_by {
         copy.checkpoints.retain(|signed| signed.checkpoint.control_log_index < end.index);
     }
-    Ok(Logs { logs: vec![Log { files, start, breaks, ended_by, archived }], copy })
+    let log = Excerpt { start, breaks, ..whole(files, archived, &copy) };
+    Ok(Logs { ended_by, ..Logs::new(vec![log], copy) })
 }
 
 fn no_copy(directory: &Path) -> Failure {

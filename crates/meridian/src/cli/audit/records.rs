@@ -1,16 +1,23 @@
 //! `meridian audit tail` and `search`: prints records unchanged, or their main members in a table.
 
 use super::cloudtrail::RecordsFile;
-use super::places::Source;
+use super::places::{Source, last_unread};
 use super::reconcile::key_of;
 use crate::exit::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Fit, Format, Layout};
 use clap::Args;
 use kms_audit::{Day, Event, Filter, Found, Search, WantedOutcome, tail as last_of};
 use kms_client::text::time;
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::{RegionName, Timestamp};
 use serde_json::Value;
+
+const HEADER: [&str; 7] = ["TIME", "REGION", "SEQUENCE", "EVENT", "PRINCIPAL", "ERROR", "RESOURCE"];
+/// With the longest usual name of a Region, these widths fill a line.
+const FIT: Fit<'static> = Fit {
+    optional: &["SEQUENCE"],
+    least: &[("REGION", 14), ("EVENT", 20), ("PRINCIPAL", 14), ("ERROR", 12), ("RESOURCE", 10)],
+};
 
 /// The options that select records.
 #[derive(Debug, Args)]
@@ -112,7 +119,7 @@ fn each(
 ) -> anyhow::Result<()> {
     let filter = args.filter()?;
     for log in source.logs()?.logs.iter().filter(|log| args.admits(log.files.log().region())) {
-        let unread = log.last_unread().filter(|(day, _)| filter.from.is_none_or(|from| *day >= Day::of(from)));
+        let unread = last_unread(log).filter(|(day, _)| filter.from.is_none_or(|from| *day >= Day::of(from)));
         if let Some((day, place)) = unread {
             let region = log.files.log().region();
             output::note(format_args!(
@@ -147,22 +154,33 @@ pub(super) fn print(mut found: Vec<Found>, format: Format) -> anyhow::Result<()>
 }
 
 /// Formats the main members of records.
-pub(super) fn table<'a>(found: impl IntoIterator<Item = &'a Found>) -> String {
-    let rows = found.into_iter().map(|found| row(&found.event));
-    output::table(&["TIME", "REGION", "SEQUENCE", "EVENT", "PRINCIPAL", "ERROR", "RESOURCE"], rows)
+fn table(found: &[Found]) -> String {
+    FIT.table(&HEADER, found.iter().map(|found| row(&found.event)))
 }
 
-/// Returns the main members of one record.
+/// Returns the layout for records that are printed as they are read.
+pub(super) fn layout() -> Layout<'static> {
+    FIT.layout(&HEADER, &[20, 14, 8, 24, 40, 24, 36])
+}
+
+/// Returns the main members of one record. Without `--wide`, ARNs and error codes lack what most of them share.
 pub(super) fn row(event: &Event) -> Vec<String> {
-    vec![
-        time(event.time.millis()),
-        event.region.clone(),
-        event.head.sequence.to_string(),
-        event.name.clone(),
-        event.principal.clone(),
-        event.error_code.clone().unwrap_or_else(|| "-".to_owned()),
-        event.resources.first().cloned().unwrap_or_else(|| "-".to_owned()),
-    ]
+    let principal = event.principal.as_str();
+    let error = event.error_code.as_deref().unwrap_or("-");
+    let resource = event.resources.first().map_or("-", String::as_str);
+    let short = [
+        without_account(principal).trim_start_matches("user/").trim_start_matches("assumed-role/"),
+        error.trim_end_matches("Exception"),
+        without_account(resource).trim_start_matches("key/"),
+    ];
+    let position = [time(event.time.millis()), event.region.clone(), event.head.sequence.to_string()];
+    let rest = if output::is_wide() { [principal, error, resource] } else { short };
+    position.into_iter().chain([event.name.clone()]).chain(rest.map(str::to_owned)).collect()
+}
+
+/// Returns the last part of an ARN, such as `user/alice`. Any other text stays as it is.
+fn without_account(text: &str) -> &str {
+    text.strip_prefix("arn:").and_then(|rest| rest.splitn(5, ':').nth(4)).unwrap_or(text)
 }
 
 /// Returns a record as it is in its file.

@@ -2,7 +2,7 @@
 
 use super::places::Logs;
 use crate::exit::Failure;
-use crate::output::{self, Format};
+use crate::output::{self, Fit, Format};
 use kms_audit::{Evidence, Report, verify};
 use kms_client::text::time;
 use kms_types::RegionName;
@@ -12,27 +12,31 @@ pub(super) fn run(logs: &Logs, format: Format) -> anyhow::Result<()> {
     let verifier = logs.copy.verifier();
     let mut reports = Vec::new();
     for log in &logs.logs {
-        let checkpoints = logs.checkpoints_of(log.files.log());
         let evidence = Evidence {
             start: log.start,
-            heads: &[],
-            checkpoints: &checkpoints,
+            heads: log.end.as_slice(),
+            checkpoints: &log.checkpoints,
             breaks: &log.breaks,
-            ended_by: log.ended_by.as_ref(),
+            ended_by: logs.ended_by.as_ref(),
             archived: &log.archived,
             verifier: &verifier,
         };
         reports.push(verify(&log.files, &evidence)?);
     }
+    logs.end_progress();
     let wrong: u64 = reports.iter().map(|report| report.findings_total).sum();
     match format {
         Format::Json => output::json(&reports.iter().map(as_json).collect::<Vec<_>>())?,
         Format::Table => {
             output::line(table(&reports));
-            findings(&reports);
+            findings(logs, &reports);
         }
     }
-    if wrong == 0 { Ok(()) } else { Err(Failure::failed(format!("the audit log has {wrong} findings")).into()) }
+    if wrong == 0 {
+        Ok(logs.outcome(&reports)?)
+    } else {
+        Err(Failure::failed(format!("the audit log has {wrong} findings")).into())
+    }
 }
 
 /// Formats a table with one line for each log.
@@ -47,7 +51,8 @@ pub(super) fn table(reports: &[Report]) -> String {
             result(report),
         ]
     });
-    output::table(&["REGION", "RECORDS", "LAST", "CHECKPOINTS", "COUNTERSIGNED TO", "RESULT"], rows)
+    let fit = Fit { optional: &["LAST", "CHECKPOINTS"], ..Fit::default() };
+    fit.table(&["REGION", "RECORDS", "LAST", "CHECKPOINTS", "COUNTERSIGNED TO", "RESULT"], rows)
 }
 
 fn result(report: &Report) -> String {
@@ -63,8 +68,14 @@ fn result(report: &Report) -> String {
 }
 
 /// Prints the archived days that were not read, every declared loss, and every finding with its position.
-pub(super) fn findings(reports: &[Report]) {
-    for report in reports {
+pub(super) fn findings(logs: &Logs, reports: &[Report]) {
+    for (log, report) in logs.logs.iter().zip(reports) {
+        if log.end.is_some() && report.records > 0 && report.countersigned_to < report.last.map(|last| last.sequence) {
+            let region = report.log.region();
+            output::line(format_args!(
+                "{region}: no checkpoint covers the end of the range; without --to, later ones do"
+            ));
+        }
         if let Some(end) = &report.ended_by {
             let (region, declared) = (report.log.region(), time(end.time.millis()));
             output::line(format_args!("{region}: these files are of a former log; its end was declared {declared}"));
@@ -84,9 +95,7 @@ pub(super) fn findings(reports: &[Report]) {
                 loss.to
             ));
         }
-        for finding in &report.findings {
-            output::line(format_args!("{}: {finding}", report.log.region()));
-        }
+        output::lines(report.findings.iter().map(|finding| format!("{}: {finding}", report.log.region())));
     }
 }
 

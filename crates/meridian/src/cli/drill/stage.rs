@@ -81,9 +81,10 @@ impl Stage {
     /// Fails when the cluster is not healthy, or the key is not a multi-Region key.
     pub(super) async fn connect(cluster: &ClusterArgs, settings: &Settings) -> anyhow::Result<Self> {
         let development = if cluster.names_file() { None } else { runtime_file::read(cluster.port())? };
-        let found = cluster.find()?;
+        let operator = cluster.connect()?;
+        let found = operator.present_cluster();
         let tls = principal_files(settings.principal.as_deref(), development.as_ref(), &found.tls.ca)?;
-        let (operator, principal) = (cluster.connect_to(found.clone())?, cluster.connect_to(Cluster { tls, ..found })?);
+        let principal = cluster.connect_to(Cluster { tls, ..found })?;
         let statuses = operator.statuses().await?;
         check_health(&statuses)?;
         let described = keys::describe(&operator, &settings.key).await?;

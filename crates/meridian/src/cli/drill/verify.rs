@@ -1,7 +1,8 @@
-//! `drill verify`: checks the signature of a saved report, without a running Region.
+//! `drill verify`: checks the signature of a saved report.
 
 use super::report::{PAGE, REPORT, SIGNATURE, SavedSignature};
 use crate::cli::cluster::{ClusterArgs, none_running};
+use crate::cli::{evidence, runtime};
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output::{self, Format};
@@ -28,8 +29,8 @@ pub(super) struct Summary {
     pub(super) passed: bool,
 }
 
-/// Checks that a Region has signed the files in `directory`. The public keys are those in `data_dir`, or in the
-/// directory of the development cluster.
+/// Checks that a Region has signed the files in `directory`. The public keys are those in `data_dir`, those that
+/// most running Regions report, or those in the directory of the development cluster.
 ///
 /// # Errors
 /// Fails when a file was changed or the signature is not of a Region of the cluster.
@@ -39,11 +40,12 @@ pub(super) fn run(
     cluster: &ClusterArgs,
     format: Format,
 ) -> anyhow::Result<()> {
-    if cluster.names_file() {
-        return Err(Failure::usage("a report is checked offline: use --data-dir instead of --cluster").into());
-    }
     let keys = match data_dir {
+        Some(_) if cluster.has_option() => {
+            return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
+        }
         Some(data_dir) => public_keys(data_dir)?,
+        None if cluster.names_file() => runtime()?.block_on(evidence::ask(&cluster.connect()?))?.copy,
         None => {
             let running = runtime_file::read(cluster.port())?.ok_or_else(|| none_running(cluster.port()))?;
             public_keys(&running.data_dir)?

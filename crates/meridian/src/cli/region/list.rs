@@ -12,7 +12,8 @@ pub(super) async fn run(client: &Client, format: Format) -> anyhow::Result<()> {
         Format::Table => {
             let rows = answer.present().map(|member| row(member, answer.last_log_index));
             let header = ["REGION", "NODE", "ADDRESS", "ROLE", "STANDING", "VOTES", "APPLIED", "KEYS", "PRIMARY OF"];
-            output::line(output::table(&header, rows));
+            let fit = output::Fit { optional: &["APPLIED", "PRIMARY OF", "KEYS"], ..output::Fit::default() };
+            output::line(fit.table(&header, rows));
             let spare = match answer.can_lose_before_control_changes_stop {
                 Some(number) => format!("{number} more can be lost before control changes stop"),
                 None => "control changes have stopped, because no majority answers".to_owned(),

@@ -9,9 +9,9 @@ use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
-use kms_client::Client;
 use kms_client::cluster::set_endpoint;
 use kms_client::members::{Member, MemberList, Supervision};
+use kms_client::{Client, Cluster};
 use kms_core::control::RegionRole;
 use kms_core::orders::{Asked, host_and_port};
 use kms_node::config::Peer;
@@ -233,7 +233,7 @@ impl PlacementArgs {
                 path.display()
             ));
         }
-        if client.address_of(region).is_none() {
+        if Cluster::from_file(file)?.endpoints.iter().all(|(known, _)| known != region) {
             set_endpoint(file, region, Some(&member.address))?;
         }
         Ok(())

@@ -161,7 +161,8 @@ fn print(history: &KeyHistory, statements: &[ResidencyStatement], unsigned: &[St
         let material: String = h.material_id.to_string().chars().take(16).collect();
         vec![material, h.region.to_string(), time(h.from.at.millis()), installed, until]
     });
-    output::line(output::table(&["MATERIAL", "REGION", "FROM", "INSTALLED", "UNTIL"], rows));
+    let fit = output::Fit { optional: &["INSTALLED"], ..output::Fit::default() };
+    output::line(fit.table(&["MATERIAL", "REGION", "FROM", "INSTALLED", "UNTIL"], rows));
     if history.reconstructed {
         output::line("The key is older than its history: holdings that ended before are not known.");
     }

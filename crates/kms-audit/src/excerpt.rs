@@ -1,0 +1,92 @@
+//! A range of days of one log, with the evidence that applies to it.
+//!
+//! The records next to the range fix its ends, so that verification finds records that were removed there.
+
+use crate::chain::SealedLine;
+use crate::verify::breaks::log_number;
+use crate::{Chain, Day, DeclaredBreak, Filter, Head, LogFiles, SignedArchiveNote, SignedCheckpoint, Start, tail};
+use std::io;
+
+/// The part of a log that is verified.
+#[derive(Clone, Debug)]
+pub struct Excerpt {
+    /// The files.
+    pub files: LogFiles,
+    /// Where they begin in the chain.
+    pub start: Start,
+    /// Their last record, according to the next day. `None` if they reach the end of the log.
+    pub end: Option<Head>,
+    /// Checkpoints of the log in ascending order of sequence.
+    pub checkpoints: Vec<SignedCheckpoint>,
+    /// Breaks that the Region has declared, oldest first.
+    pub breaks: Vec<DeclaredBreak>,
+    /// Notes of days that were moved elsewhere.
+    pub archived: Vec<SignedArchiveNote>,
+}
+
+impl Excerpt {
+    /// Leaves out the days before `first` and after `last`. A day next to the range stays if its adjacent record is
+    /// damaged, so that verification reports it.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    pub fn limit(&mut self, first: Option<Day>, last: Option<Day>) -> io::Result<()> {
+        if let Some(last) = last {
+            self.end_with(last)?;
+        }
+        if let Some(first) = first {
+            self.begin_with(first)?;
+        }
+        // A break is checked by a record of the present log. Without that record, the former logs are left out too.
+        let after = if let Start::After(head) = self.start { head.sequence } else { 0 };
+        let is_read = |head: Head| head.sequence > after && self.end.is_none_or(|end| head.sequence <= end.sequence);
+        if self.breaks.last().is_some_and(|declared| !is_read(declared.present)) {
+            let breaks = std::mem::take(&mut self.breaks);
+            self.checkpoints.retain(|signed| log_number(&breaks, &signed.checkpoint) == breaks.len());
+        }
+        Ok(())
+    }
+
+    fn end_with(&mut self, last: Day) -> io::Result<()> {
+        for day in self.files.days().iter().copied().filter(|day| *day > last).collect::<Vec<_>>() {
+            let read = self.files.lines(day, 0).and_then(|mut lines| {
+                let line = lines.next_line()?;
+                let next = line.and_then(|line| self.intact(line.bytes, day));
+                Ok(next.map(|next| Head { sequence: next.sequence.saturating_sub(1), hash: next.previous }))
+            });
+            let Some(end) = self.files.unless_damaged(day, read)?.flatten() else { continue };
+            self.files = self.files.clone().before(day);
+            self.end = Some(end);
+            // By time as well, so that an invented next day cannot exclude the checkpoints that contradict the range.
+            self.checkpoints
+                .retain(|it| it.checkpoint.head.sequence <= end.sequence || Day::of(it.checkpoint.time) <= last);
+            break;
+        }
+        Ok(())
+    }
+
+    fn begin_with(&mut self, mut first: Day) -> io::Result<()> {
+        let noted = self.archived.iter().flat_map(|signed| &signed.note.days).map(|archived| archived.day);
+        let last_unread = noted.filter(|day| !self.files.days().contains(day)).max();
+        // Up to the last archived day that is not read, the notes lead to the range.
+        let earlier = self.files.days().iter().copied().filter(|day| *day < first && Some(*day) > last_unread);
+        for day in earlier.rev().collect::<Vec<_>>() {
+            let found = tail(&self.files.clone().starting(day).ending(day), &Filter::default(), 1);
+            let found = self.files.unless_damaged(day, found)?.unwrap_or_default();
+            if let Some(record) = found.last().and_then(|found| self.intact(found.text.as_bytes(), day)) {
+                self.start = Start::After(Head { sequence: record.sequence, hash: record.hash });
+                self.archived.clear();
+                break;
+            }
+            first = day;
+        }
+        self.files = self.files.clone().starting(first);
+        Ok(())
+    }
+
+    /// Returns the record in a line if it is unaltered and belongs to this day.
+    fn intact<'a>(&self, line: &'a [u8], day: Day) -> Option<SealedLine<'a>> {
+        let chain = Chain::new(self.files.log().clone());
+        SealedLine::parse(line).filter(|sealed| sealed.day == day && chain.hash_of(sealed) == sealed.hash)
+    }
+}

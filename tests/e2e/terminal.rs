@@ -1,0 +1,118 @@
+//! The command line at a terminal: how it finds the cluster and its members, and how its output fits.
+
+use meridian_tests::cli::{self, Answer};
+use meridian_tests::installed::Installed;
+use meridian_tests::{AP, EU, REGIONS, US, binary, eventually, ports};
+use serde_json::json;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const SA: &str = "sa-east-1";
+
+/// Takes the place of a name server that never answers.
+const HANGING_LOOKUP: &str = r#"
+#include <unistd.h>
+int getaddrinfo(void) { if (write(2, "the lookup hangs\n", 17)) for (;;) pause(); return -1; }
+"#;
+
+/// Runs a command with `MERIDIAN_CLUSTER`.
+fn run(cluster: &Path, line: &str) -> Answer {
+    cli::run_in(&[("MERIDIAN_CLUSTER", cluster.to_str().unwrap())], &line.split(' ').collect::<Vec<_>>())
+}
+
+/// Returns what `meridian status` prints to a terminal.
+fn status_at_terminal(cluster: &Path, no_color: &str) -> String {
+    let mut command = Command::new("python3");
+    command.args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"]).arg(binary::meridian()).arg("status");
+    command.env("MERIDIAN_CLUSTER", cluster).env("TERM", "xterm").env("NO_COLOR", no_color).stdin(Stdio::null());
+    String::from_utf8(command.output().unwrap().stdout).unwrap()
+}
+
+/// Returns the width of the table at the beginning of an answer.
+fn width(answer: &Answer) -> usize {
+    let rows = answer.stdout.lines().take_while(|line| line.contains("  "));
+    rows.map(|line| line.chars().count()).max().unwrap_or_else(|| panic!("no table: {answer:?}"))
+}
+
+#[tokio::test]
+async fn tables_fit_and_only_terminals_get_colour() {
+    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    let directory = cluster.directory();
+    let created = cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await;
+    let key_id = created["KeyMetadata"]["KeyId"].as_str().unwrap();
+    for number in 0..9 {
+        let alias = format!("alias/orders-of-department-{number}");
+        cluster.done(US, "CreateAlias", &json!({ "AliasName": alias, "TargetKeyId": key_id })).await;
+    }
+    for line in ["status", "keys list --region us-east-1", "audit tail"] {
+        let (usual, wide) = (run(&directory, line), run(&directory, &format!("{line} --wide")));
+        assert!(width(&usual) <= 100 && width(&wide) > 100, "{usual:?}\n{wide:?}");
+    }
+    let keys = run(&directory, "keys list --region us-east-1").stdout;
+    assert!(keys.contains(key_id) && keys.contains("+5 more"), "{keys}");
+    assert_eq!(run(&directory, "keys list --region us-east-1 --wide").stdout.matches("alias/").count(), 9);
+    drop(run(&directory, "explain-access --principal administrator --action kms:ListKeys").done());
+
+    // Options take precedence over the variable.
+    let other = run(&directory, &format!("status --port {}", ports::free_base()));
+    assert!(other.stderr.contains("no development cluster is running"), "{other:?}");
+    let files = format!("audit tail --data-dir {}", cluster.data_dir(US).display());
+    assert!(run(Path::new("missing"), &files).done().stdout.contains("CreateAlias"));
+
+    cluster.kill(AP);
+    let (coloured, plain) = (status_at_terminal(&directory, ""), status_at_terminal(&directory, "1"));
+    assert!(coloured.contains("\x1b[1;31munreachable\x1b[0m"), "{coloured:?}");
+    let piped = run(&directory, "status");
+    assert!(width(&piped) <= 100, "{piped:?}");
+    for text in [plain, piped.stdout + &piped.stderr] {
+        assert!(text.contains("unreachable") && !text.contains('\x1b'), "{text:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_outdated_cluster_file_reaches_the_present_members() {
+    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    let outdated = cluster.directory().join("outdated.toml");
+    std::fs::copy(cluster.directory().join("cluster.toml"), &outdated).unwrap();
+    let is_healthy_with = async |expected: &[&str]| {
+        eventually("the outdated file leads to the present members", || async {
+            let answer = run(&outdated, "status --output json");
+            let status = answer.json();
+            let regions = status["regions"].as_array()?.iter().map(|it| it["region"].as_str().unwrap());
+            (answer.code == 0 && regions.eq(expected.iter().copied())).then_some(())
+        })
+        .await;
+    };
+    cluster.add(SA).await;
+    is_healthy_with(&[US, EU, AP, SA]).await;
+    drop(cluster.cli(&["region", "remove", AP, "--yes"]).await.done());
+    is_healthy_with(&[US, EU, SA]).await;
+
+    cluster.kill(EU);
+    cluster.move_to_new_address(EU).await;
+    is_healthy_with(&[US, EU, SA]).await;
+    // The new node has declared the loss of its log, and the others have recorded the removal.
+    eventually("the logs are reconciled", || async { (run(&outdated, "audit reconcile").code == 0).then_some(()) })
+        .await;
+}
+
+#[tokio::test]
+async fn a_name_lookup_that_hangs_delays_neither_the_answer_nor_the_exit() {
+    let cluster = Installed::start(&[US], &[]).await;
+    let (source, library) = (cluster.directory().join("lookup.c"), cluster.directory().join("lookup.so"));
+    std::fs::write(&source, HANGING_LOOKUP).unwrap();
+    assert!(Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success());
+    let file = cluster.directory().join("cluster.toml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let hanging = |line: &str| {
+        let environment = [("LD_PRELOAD", library.to_str().unwrap()), ("MERIDIAN_CLUSTER", file.to_str().unwrap())];
+        let answer = cli::run_in(&environment, &line.split(' ').collect::<Vec<_>>());
+        assert!(answer.stderr.contains("the lookup hangs"), "{answer:?}");
+        answer.code
+    };
+    // A command that waited for the lookup, or for its whole timeout, would exceed the deadline of the test.
+    std::fs::write(&file, format!("{text}\n[[endpoint]]\nregion = \"{EU}\"\ngrpc = \"localhost:1\"\n")).unwrap();
+    assert_eq!(hanging("keys list --region us-east-1 --timeout 10m"), 0);
+    std::fs::write(&file, text.replace("127.0.0.2", "localhost")).unwrap();
+    assert_eq!(hanging("status --timeout 2s"), 69);
+}
