@@ -164,6 +164,10 @@ async fn a_region_gets_back_what_only_its_backup_has() {
     let search = ["audit", "search", "--operation", "RestoreKeys", "--region", US, "--output", "json"];
     let records = cluster.cli_async(&search).await.done().stdout;
     assert!(records.contains("destroyedKeyIds") && records.contains(&destroyed), "{records}");
+    eventually("the destruction is withdrawn", || async {
+        cluster.log(US).contains("no longer counts as destroyed").then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

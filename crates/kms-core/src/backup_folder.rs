@@ -53,7 +53,7 @@ pub struct Fold {
     has_full: bool,
     /// The sum of all generations; `None` while that is the store's state.
     sum: Option<RegionalState>,
-    /// Destroyed keys as they were last. An older copy must not add them again.
+    /// Destroyed keys as they were last.
     destroyed: BTreeMap<KeyId, Arc<KeyRecord>>,
     /// Single-Region keys that an older copy has added to the sum. The files with their destruction may be gone.
     from_copy: BTreeSet<KeyId>,
@@ -78,9 +78,12 @@ impl Fold {
             before.amendments_to(&self.store).into_iter().for_each(|amendment| replay(sum, amendment));
             return;
         }
-        for record in self.store.keys_after(None).filter(|record| !self.destroyed.contains_key(&record.key_id)) {
-            let is_new = sum.key(&record.key_id).is_none();
-            replay_key(sum, None, record);
+        for record in self.store.keys_after(None) {
+            let (is_new, destroyed) = (sum.key(&record.key_id).is_none(), self.destroyed.get(&record.key_id));
+            if destroyed.is_some() && (record.is_multi_region() || !is_new) {
+                continue;
+            }
+            replay_key(sum, None, destroyed.and_then(|last| revived(last, None, record)).as_ref().unwrap_or(record));
             if is_new {
                 self.from_copy.extend(Some(record.key_id).filter(|key_id| !key_id.is_multi_region()));
                 let names = self.store.aliases_of(&record.key_id);
@@ -140,8 +143,8 @@ impl Fold {
         self.sum.as_ref().unwrap_or(&self.store)
     }
 
-    /// Returns whether an older copy has destroyed a single-Region key whose deletion another store had cancelled. Such a
-    /// key stays in [`Self::last`], and a restore returns it only if an operator names it.
+    /// Returns whether one store has destroyed a missing single-Region key that another one has kept. Such a key stays in
+    /// [`Self::last`], and a restore returns it only if an operator names it.
     #[must_use]
     pub fn is_disputed(&self, key_id: &KeyId) -> bool {
         let is_gone = self.destroyed.contains_key(key_id) && self.store.key(key_id).is_none();
@@ -290,11 +293,11 @@ fn replay_key(sum: &mut RegionalState, from: Option<&Arc<KeyRecord>>, to: &Arc<K
     sum.absorb(&RegionalChange::PutKey(Arc::new(record)));
 }
 
-/// Returns how a destroyed replica counts that the control log creates again, because `recover` has undone its removal:
-/// as disabled, and with its last properties. Returns `None` for any other change.
+/// Returns how a destroyed key counts that a later store has again: as disabled, and with its last properties. An older
+/// copy has such keys, and `recover` can undo the removal of a replica. Returns `None` for any other change.
 fn revived(last: &KeyRecord, from: Option<&Arc<KeyRecord>>, to: &KeyRecord) -> Option<Arc<KeyRecord>> {
     let is_new = from.is_none_or(|from| from.lifecycle == Lifecycle::Creating);
-    if !(is_new && to.is_multi_region() && to.created_at == last.created_at) {
+    if !(is_new && to.created_at == last.created_at) {
         return None;
     }
     let mut record = to.clone();

@@ -118,7 +118,7 @@ pub struct KeyPlan {
 pub struct Restorer {
     region: RegionName,
     terms: Terms,
-    /// Single-Region keys that were destroyed after the backup.
+    /// Single-Region keys that count as destroyed.
     destroyed: BTreeSet<KeyId>,
     /// The epochs of the landmarks in this cluster, by their epochs in the backup.
     epochs: BTreeMap<NameEpoch, NameEpoch>,
@@ -128,7 +128,7 @@ impl Restorer {
     /// Prepares the comparison.
     #[must_use]
     pub fn new(region: &RegionName, terms: Terms, regional: &RegionalState, control: &ControlState) -> Self {
-        let reported = control.destroyed_keys().filter(|key| key.at >= terms.origin.taken_at).map(|key| key.key_id);
+        let reported = control.destroyed_for(terms.origin.taken_at);
         let destroyed = regional.unreported().copied().chain(reported).collect();
         let landmarks = terms.landmarks.iter().flat_map(|landmarks| landmarks.directory.former_principals());
         let here = landmarks.filter_map(|former| {

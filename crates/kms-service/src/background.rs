@@ -7,6 +7,7 @@ mod recovery;
 mod review;
 mod synchronise;
 
+pub use destroyed::ComparedDestructions;
 pub use former_keys::FormerKeys;
 
 /// Progress of a piece of background work.

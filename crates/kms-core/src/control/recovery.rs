@@ -122,6 +122,14 @@ pub enum RecoveryBody {
         /// The signing key that the operator has confirmed; empty if only the sealing key awaits confirmation.
         signing_public_key: Vec<u8>,
     },
+    /// Removes a destruction from the record, because an operator has brought the key back to the proposing Region.
+    /// Needs [`super::FormatLevel::COPIES`].
+    WithdrawDestruction {
+        /// The single-Region key.
+        key_id: KeyId,
+        /// The time on record. A late repetition so leaves a later destruction alone.
+        reported_at: Timestamp,
+    },
     /// Reports boxes that do not open with the proposing Region's registered sealing key.
     ReportUnopened {
         /// The key.

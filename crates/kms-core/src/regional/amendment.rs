@@ -111,7 +111,15 @@ impl KeyRecord {
         let only_later = later.materials.iter().filter(|version| self.material(&version.material_id).is_none());
         let merged = self.materials.iter().chain(only_later).filter_map(|version| {
             let id = &version.material_id;
-            let Some(common) = base.material(id) else { return Some(version.clone()) };
+            let Some(common) = base.material(id) else {
+                // Both have added the version. An import in `later` is newer than a deletion of the material here.
+                let mut merged = version.clone();
+                let imported = later.material(id).and_then(|it| it.import.as_ref()).filter(|it| it.present);
+                if let (Some(import), Some(later)) = (&mut merged.import, imported) {
+                    (import.present, import.expires_at) = (true, later.expires_at);
+                }
+                return Some(merged);
+            };
             let picked = pick(self.material(id), Some(common), later.material(id));
             let mut merged = picked.or(Some(version).filter(|version| !version.is_pending()))?.clone();
             // A store that lacks imported material also follows its rotation. That is no deletion of the material.

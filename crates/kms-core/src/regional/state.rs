@@ -188,7 +188,7 @@ impl RegionalState {
     }
 
     /// Returns the keys that have returned from a backup.
-    pub fn restored_keys(&self) -> impl Iterator<Item = &KeyId> {
+    pub fn restored_keys(&self) -> impl ExactSizeIterator<Item = &KeyId> {
         self.restorations.keys()
     }
 

@@ -62,8 +62,15 @@ impl Restorer {
             version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
         });
         let rows = (holder.is_some() || joins).then(|| self.plan_rows(offer, record, existing, present, report));
-        if let Some(body) = addition {
+        if let Some(mut body) = addition {
             report.obstacle = self.obstacle_to(&body, set, record, control);
+            if report.obstacle == Some(Obstacle::NotHeld) {
+                // The known versions return first. Without them, no holder may be able to replicate the key as advised.
+                body.versions.retain(|version| set.material(&version.material_id).is_some());
+                if !body.versions.is_empty() {
+                    report.obstacle = self.obstacle_to(&body, set, record, control);
+                }
+            }
             return report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))));
         }
         let Some(holder) = holder else {

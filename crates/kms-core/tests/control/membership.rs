@@ -220,6 +220,16 @@ fn destroyed_single_region_keys_are_on_record() {
     let recorded: Vec<DestroyedKey> = log.state.destroyed_keys().cloned().collect();
     assert_eq!(recorded.iter().map(|key| (key.key_id, key.region.clone())).collect::<Vec<_>>(), [(key_id, b())]);
     log.refuses(&b(), ControlBody::ReportDestroyed(ReportDestroyed(BTreeSet::from([key()]))), Refusal::Malformed);
+
+    let (reported_at, later) = (recorded[0].at, recorded[0].at.plus(std::time::Duration::from_secs(1)));
+    assert_eq!(log.state.destroyed_for(later).count(), 0, "an earlier version may have brought the key back");
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
+    let withdrawal = |reported_at| ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
+    log.does(&a(), withdrawal(reported_at));
+    log.does(&b(), withdrawal(later));
+    assert_eq!(log.state.destroyed_for(later).collect::<Vec<_>>(), [key_id]);
+    log.does(&b(), withdrawal(reported_at));
+    assert_eq!(log.state.destroyed_keys().len(), 0);
 }
 
 /// Returns a log in which the only Region of the key was given up, and the key set with which it can return to `b()`.

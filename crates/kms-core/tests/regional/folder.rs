@@ -7,7 +7,7 @@ use kms_core::backup::KeyBackup;
 use kms_core::backup_folder::{Fold, keys_without_backup, missing_in, state_after_restore};
 use kms_core::control::{ControlState, InitialProperties};
 use kms_core::regional::{
-    Adoption, Amend, Amendment, ImportedMaterial, InstallMaterial, Lifecycle, RegionalBody, RegionalChange,
+    Adoption, Amend, Amendment, ImportedMaterial, InstallMaterial, KeyRecord, Lifecycle, RegionalBody, RegionalChange,
     RegionalState, RowChange,
 };
 use kms_types::{DayLength, ImportType, KeyId, KeyState, NameEpoch, RotationType};
@@ -133,15 +133,17 @@ fn the_sum_has_the_keys_and_material_of_every_generation() {
 }
 
 #[test]
-fn a_destroyed_key_does_not_enter_the_sum_from_an_older_copy() {
+fn a_destroyed_key_of_an_older_copy_is_disabled_and_returns_only_by_name() {
     let mut site = Recorded::new(Region::with_keys(1));
     let copy = site.region.state.clone();
     site.does(delete_at(key(1), Some(1)));
     site.does(RegionalBody::DestroyKey(key(1)));
     site.continue_on(copy);
-    assert_eq!(site.fold.last().key_count(), 0);
     site.does(tag(key(1), "later"));
-    assert_eq!(site.fold.last().key_count(), 0);
+    site.amend();
+    assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
+    site.continue_on(RegionalState::default());
+    assert!(site.fold.is_disputed(&key(1)));
 }
 
 #[test]
@@ -209,7 +211,8 @@ fn an_older_copy_does_not_return_a_key_that_was_destroyed_while_the_folder_was_a
     let copy = site.region.state.clone();
     site.fold.full(RegionalState::default());
     site.continue_on(copy);
-    assert_eq!(site.fold.last().key_count(), 0);
+    site.continue_on(RegionalState::default());
+    assert!(site.fold.is_disputed(&key(1)));
 }
 
 #[test]
@@ -289,6 +292,8 @@ fn a_rotation_in_an_older_copy_does_not_delete_material_that_was_imported_since(
     };
     assert_eq!(record(true, true).merged(&record(false, true), &record(false, false)), record(true, false));
     assert_eq!(record(true, false).merged(&record(true, true), &record(false, false)), record(false, false));
+    let base = KeyRecord { materials: Vec::new(), ..record(false, false) };
+    assert_eq!(record(false, false).merged(&base, &record(true, false)), record(true, false), "imported meanwhile");
 }
 
 #[test]

@@ -1,7 +1,8 @@
-//! Reports destroyed single-Region keys to the control log. They wait in the store until a majority can be reached.
+//! Keeps the control log's record of destroyed single-Region keys up to date. Destructions wait in the store until a
+//! majority can be reached.
 
 use super::beat;
-use kms_service::{Progress, Service};
+use kms_service::{ComparedDestructions, Progress, Service};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -12,10 +13,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
+    let mut compared = ComparedDestructions::default();
     loop {
+        let reporting = async {
+            service.report_destroyed().await?;
+            service.withdraw_destructions(&mut compared).await
+        };
         let reported = tokio::select! {
             () = shutdown.cancelled() => return,
-            reported = service.report_destroyed() => reported,
+            reported = reporting => reported,
         };
         let wait = match reported {
             Ok(Progress::Quiet | Progress::Waiting) => INTERVAL,

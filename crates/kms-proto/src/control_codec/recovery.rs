@@ -26,6 +26,12 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
                 signing_public_key: signing_public_key.clone(),
             })
         }
+        RecoveryBody::WithdrawDestruction { key_id, reported_at } => {
+            Body::WithdrawDestruction(pb::WithdrawDestruction {
+                key_id: key_id.to_string(),
+                reported_at_ms: reported_at.millis(),
+            })
+        }
         RecoveryBody::ReportUnopened { key_id, added_at, materials } => Body::ReportUnopened(pb::ReportUnopened {
             key_id: key_id.to_string(),
             added_at_ms: added_at.millis(),
@@ -66,6 +72,10 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             region: format.region(&m.region)?,
             sealing_public_key: m.sealing_public_key,
             signing_public_key: m.signing_public_key,
+        },
+        Body::WithdrawDestruction(m) => RecoveryBody::WithdrawDestruction {
+            key_id: format.key_id(&m.key_id)?,
+            reported_at: Timestamp::from_millis(m.reported_at_ms),
         },
         Body::ReportUnopened(m) => RecoveryBody::ReportUnopened {
             key_id: format.key_id(&m.key_id)?,

@@ -1,6 +1,6 @@
 //! Samples and random values for the recovery of a Region that lost its disk.
 
-use crate::samples::{at, initial, ireland, material, multi, sealed, virginia};
+use crate::samples::{at, initial, ireland, material, multi, sealed, single, virginia};
 use crate::strategies;
 use kms_core::control::{
     ControlBody, ControlChange, Holder, HolderStatus, KeptProperties, RecoveryBody, RegionEntry, RegionRecovery,
@@ -29,6 +29,7 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
             "reseal-material",
             RecoveryBody::ResealMaterial(ResealMaterial { key_id, region: ireland(), registered_at: at(3), boxes }),
         ),
+        ("withdraw-destruction", RecoveryBody::WithdrawDestruction { key_id: single(), reported_at: at(3) }),
         ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()

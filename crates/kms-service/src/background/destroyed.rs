@@ -4,10 +4,39 @@ use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
 use kms_core::control::{ControlBody, DESTROYED_REPORT_MAX, FormatLevel, ReportDestroyed};
 use kms_core::regional::RegionalBody;
-use kms_types::KeyId;
+use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeSet;
 
+/// What [`Service::withdraw_destructions`] has compared last. It spares the walk through a record that has not changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ComparedDestructions(Option<(FormatLevel, usize, Option<Timestamp>, usize)>);
+
 impl Service {
+    /// Removes the keys that a restore has brought back from the record of destroyed keys.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] when the control log fails. It is always correct to call again later.
+    pub async fn withdraw_destructions(&self, compared: &mut ComparedDestructions) -> Result<Progress, KmsError> {
+        if self.published().may_be_behind() {
+            return Ok(Progress::Waiting);
+        }
+        let (now, commands) = self.published().read(|regional, control| {
+            let (on_record, restored) = (control.destroyed_keys().len(), regional.restored_keys().len());
+            let newest = control.destroyed_keys().next_back().map(|key| key.at);
+            let now = ComparedDestructions(Some((control.format_level(), on_record, newest, restored)));
+            let may_differ = restored > 0 && now != *compared;
+            (now, if may_differ { control.withdrawn_destructions(self.region(), regional) } else { Vec::new() })
+        });
+        for command in commands {
+            if self.shared(&AuditDetails::default(), command).await? == Progress::Waiting {
+                return Ok(Progress::Waiting);
+            }
+            tracing::info!("a key that a restore has brought back no longer counts as destroyed");
+        }
+        *compared = now;
+        Ok(Progress::Quiet)
+    }
+
     /// Reports the destroyed keys that the control log does not have on record yet, at most 1,000. Returns
     /// [`Progress::Waiting`] if there are more, or the control log could not be reached.
     ///

@@ -122,6 +122,14 @@ impl World {
         self.ledger().withdrawals = withdrawals;
     }
 
+    /// Ends the policies of replicas that their sites have never created, when the whole control log is lost. No folder
+    /// has them.
+    pub(super) fn forget_uncreated_replicas(&mut self) {
+        for (at, key_id) in std::mem::take(&mut self.ledger().uncreated) {
+            self.allow(at, key_id, |what| matches!(what, Withdrawal::Policy(_)));
+        }
+    }
+
     /// Makes the suspended withdrawals of a site binding again, after a restore from its backup folder.
     pub(super) fn resume_withdrawals(&mut self, at: usize) {
         let here = self.ledger().withdrawals.iter_mut().filter(|((site, _), _)| *site == at);

@@ -130,6 +130,7 @@ impl World {
                     {
                         self.allow(at, key_id, |_| true);
                         self.withdraw(at, key_id, Withdrawal::Policy(vec![initial.policy.clone()]));
+                        self.ledger().uncreated.insert((at, key_id));
                     }
                     _ => {}
                 }

@@ -36,6 +36,8 @@ pub(crate) struct Ledger {
     pub(super) lost: BTreeSet<Version>,
     /// When the command of a restore last brought a version back into the cluster.
     pub(super) returned: BTreeMap<Version, Timestamp>,
+    /// Replicas that were added to a site, and that it has not created yet.
+    pub(super) uncreated: BTreeSet<(usize, KeyId)>,
     /// Keys whose loss an operator has agreed to by name.
     pub(super) given_up: BTreeSet<KeyId>,
     /// Nodes that an operator gave up although they could not list their single-Region keys.

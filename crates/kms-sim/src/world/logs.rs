@@ -52,6 +52,9 @@ impl World {
         if !applied.changes.is_empty() {
             self.trace(|world| format!("{} applies {:?}", world.sites[at].region, command.body));
             self.note_waiting_for_import(at, &command.body);
+            if let RegionalBody::CreateReplica(body) = &command.body {
+                self.ledger().uncreated.remove(&(at, body.key_id));
+            }
             self.record(at, &command.body, &applied.changes);
             if let Err(why) = self.check_destruction(at, &command.body, &before, &applied.changes) {
                 self.fail(format!("loss: {}: {why}", self.sites[at].region));

@@ -311,6 +311,7 @@ impl<'a> Print<'a> {
                 self.flag(body.joins.is_some());
                 body.versions.iter().for_each(|version| self.material(version.material_id));
             }
+            RecoveryBody::WithdrawDestruction { .. } => unreachable!("an exploration has no single-Region keys"),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.put(25);
                 self.key(key_id);

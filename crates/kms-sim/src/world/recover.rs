@@ -104,6 +104,7 @@ impl World {
     fn found_again(&mut self) {
         let all: Vec<usize> = (0..self.sites.len()).collect();
         self.in_flight.clear();
+        self.forget_uncreated_replicas();
         self.damage(&all, |world| {
             for at in all.iter().copied() {
                 world.sites[at].root = world.draw();

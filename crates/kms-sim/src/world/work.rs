@@ -91,8 +91,12 @@ impl World {
     fn report_destroyed(&mut self, at: usize) -> bool {
         let site = &self.sites[at];
         let keys: BTreeSet<KeyId> = site.disk.regional.unreported().copied().collect();
-        if keys.is_empty() || self.knowledge(at) == Knowledge::MayBeBehind {
+        if self.knowledge(at) == Knowledge::MayBeBehind {
             return false;
+        }
+        if keys.is_empty() {
+            let withdrawal = site.view.state.withdrawn_destructions(&site.region, &site.disk.regional).pop();
+            return withdrawal.is_some_and(|body| self.propose(at, body));
         }
         if keys.iter().all(|key_id| site.view.state.destroyed_keys().any(|it| it.key_id == *key_id)) {
             return self.submit(at, RegionalBody::ForgetDestroyed(keys));

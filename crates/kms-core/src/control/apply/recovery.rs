@@ -2,8 +2,8 @@
 
 use super::{Step, put, signing_keys};
 use crate::control::{
-    ControlChange, ControlState, FormatLevel, KeptProperties, RecoveryBody, Refusal, RegionEntry, RegionRole,
-    RegisterRegion, ResealMaterial, UnconfirmedKeys,
+    ControlChange, ControlState, DestroyedKey, FormatLevel, KeptProperties, RecoveryBody, Refusal, RegionEntry,
+    RegionRole, RegisterRegion, ResealMaterial, UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -22,6 +22,11 @@ impl ControlState {
             }
             RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key } => {
                 self.trust_keys(region, at, sealing_public_key, signing_public_key)
+            }
+            RecoveryBody::WithdrawDestruction { key_id, reported_at } => {
+                let known =
+                    self.destroyed.get(&DestroyedKey { at: *reported_at, key_id: *key_id, region: region.clone() });
+                Ok((known.cloned().map(ControlChange::DeleteDestroyedKey).into_iter().collect(), Vec::new()))
             }
             RecoveryBody::ReportUnopened { key_id, added_at, materials } => {
                 self.report_unopened(region, key_id, *added_at, materials)

@@ -183,7 +183,7 @@ pub struct OneReplica {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -203,7 +203,19 @@ pub mod recovery_command {
         /// Needs format level 7.
         #[prost(message, tag = "10")]
         RestoreMaterial(super::RestoreMaterial),
+        /// Needs format level 7.
+        #[prost(message, tag = "11")]
+        WithdrawDestruction(super::WithdrawDestruction),
     }
+}
+/// Removes a destruction from the record, because an operator has brought the key back to the proposing Region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WithdrawDestruction {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// The time on record.
+    #[prost(uint64, tag = "2")]
+    pub reported_at_ms: u64,
 }
 /// Adds to a key set what the proposing Region's backup has.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -77,7 +77,7 @@ pub(super) struct Folder<'a> {
     /// Whether the last generation that was read is that of the Region's present store.
     has_present_store: bool,
     keys_only: bool,
-    /// Keys that an older copy has destroyed, and that the operator has not named.
+    /// Keys that one store has destroyed and another one has kept, and that the operator has not named.
     disputed: BTreeSet<KeyId>,
 }
 

@@ -24,7 +24,7 @@ pub(in crate::cli::restore) struct FolderReport {
     enabled: BTreeSet<String>,
     other_policy: BTreeSet<String>,
     pending_deletion: BTreeSet<String>,
-    /// Keys that an older copy has destroyed.
+    /// Keys that one store has destroyed and another one has kept.
     disputed: BTreeSet<String>,
     aliases: usize,
     grants: usize,
@@ -83,7 +83,10 @@ impl FolderReport {
             (&self.enabled, "of them are enabled again"),
             (&self.other_policy, "of them get another key policy"),
             (&self.pending_deletion, "keys are pending deletion again; a waiting period that has ended starts again"),
-            (&self.disputed, "keys that an older copy has destroyed are skipped, unless --destroyed names them"),
+            (
+                &self.disputed,
+                "keys that only some of the stores have destroyed are skipped, unless --destroyed names them",
+            ),
         ];
         for (keys, text) in lists.into_iter().filter(|(keys, _)| !keys.is_empty()) {
             let named: Vec<&str> = keys.iter().take(NAMED_MAX).map(String::as_str).collect();
@@ -121,7 +124,7 @@ impl FolderReport {
             "enabled_keys": self.enabled,
             "keys_with_other_policy": self.other_policy,
             "keys_pending_deletion": self.pending_deletion,
-            "keys_destroyed_by_an_older_copy": self.disputed,
+            "keys_destroyed_by_one_store": self.disputed,
             "amended_aliases": self.aliases,
             "revoked_grants": self.grants,
         })
