@@ -197,6 +197,7 @@ async fn a_lost_disk_takes_no_acknowledged_change_with_it() {
     for number in 0..WRITERS {
         writers.push(Writer::new(&cluster, number, random.split()).await);
     }
+    cluster.until_keys_are_kept(EU).await;
     let (data, older) = (cluster.data_dir(EU), cluster.directory().join("older"));
     let (rounds, mut total) = (rounds(4), 0);
     for round in 0..rounds {

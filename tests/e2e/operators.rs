@@ -144,6 +144,7 @@ async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
     follower.wait().unwrap();
     assert!(!has(&after));
 
+    cluster.until_keys_are_kept(AP).await;
     REGIONS.iter().for_each(|region| cluster.kill(region));
     cluster.start_without_waiting(US);
     refuse_revoked(&cluster, "viewer", &[US]).await;

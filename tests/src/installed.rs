@@ -7,7 +7,7 @@ use crate::cluster::{GUARDIAN, READY_DEADLINE, STOP_DEADLINE, dismiss_guardian, 
 use crate::http1::{self, RawRequest};
 use crate::random::say;
 use crate::sigv4::Signer;
-use crate::{binary, eventually_within, panics, ports};
+use crate::{binary, eventually, eventually_within, panics, ports};
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
@@ -284,6 +284,16 @@ impl Installed {
         let arguments: Vec<String> = arguments.map(str::to_owned).collect();
         let run = move || cli::run(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
         tokio::task::spawn_blocking(run).await.expect("the command was run")
+    }
+
+    /// Waits until the control log keeps a Region's own keys, which takes up to a second after the founding. A Region that
+    /// loses its disk earlier waits for `region trust`.
+    pub async fn until_keys_are_kept(&self, region: &str) {
+        eventually("the control log keeps the Region's keys", || async {
+            let answer = self.cli(&["region", "sealing-key", region, "--output", "json"]).await;
+            (answer.code == 0 && answer.json()["kept"] == true).then_some(())
+        })
+        .await;
     }
 
     /// Kills a Region's node as `kill -9` does.
