@@ -62,16 +62,8 @@ impl Restorer {
             version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
         });
         let rows = (holder.is_some() || joins).then(|| self.plan_rows(offer, record, existing, present, report));
-        if let Some(mut body) = addition {
-            report.obstacle = self.obstacle_to(&body, set, record, control);
-            if report.obstacle == Some(Obstacle::NotHeld) {
-                // The known versions return first. Without them, no holder may be able to replicate the key as advised.
-                body.versions.retain(|version| set.material(&version.material_id).is_some());
-                if !body.versions.is_empty() {
-                    report.obstacle = self.obstacle_to(&body, set, record, control);
-                }
-            }
-            return report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))));
+        if let Some(body) = addition {
+            return self.plan_addition(body, set, record, control, report);
         }
         let Some(holder) = holder else {
             let is_only_here = |version: &MaterialVersion| self.was_only_here(set, &version.material_id, control);
@@ -96,6 +88,26 @@ impl Restorer {
             wanted.is_empty() && set.materials.iter().all(is_known)
         };
         if existing.is_some_and(is_settled) { rows.flatten() } else { Some(Step(Draft::Reconcile)) }
+    }
+
+    /// Plans what the backup adds to a key set that exists.
+    fn plan_addition(
+        &self,
+        mut body: RestoreMaterial,
+        set: &KeySet,
+        record: &KeyRecord,
+        control: &ControlState,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        report.obstacle = self.obstacle_to(&body, set, record, control);
+        if report.obstacle == Some(Obstacle::NotHeld) {
+            // The known versions return first. Without them, no holder may be able to replicate the key as advised.
+            body.versions.retain(|version| set.material(&version.material_id).is_some());
+            if !body.versions.is_empty() {
+                report.obstacle = self.obstacle_to(&body, set, record, control);
+            }
+        }
+        report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))))
     }
 
     /// Plans a key that the control log does not have.
