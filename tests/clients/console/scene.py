@@ -97,7 +97,7 @@ def shared_keys(kms: dict[str, Any], count: int, primary: str = US) -> list[str]
             kms[primary].replicate_key(KeyId=key_id, ReplicaRegion=region)
         return key_id
 
-    with ThreadPoolExecutor(24) as pool:
+    with ThreadPoolExecutor(8) as pool:
         return list(pool.map(one, range(count)))
 
 
