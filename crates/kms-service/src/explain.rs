@@ -282,6 +282,9 @@ fn notes_on(action: Action) -> Vec<String> {
              every grant of the account."
         }
         Action::CreateKey => "A multi-Region key also needs iam:CreateServiceLinkedRole, and tags kms:TagResource.",
+        _ if action.as_str().starts_with("iam:") => {
+            "This explanation is for the resource *. Statements about single users, roles or policies are left out."
+        }
         _ => return Vec::new(),
     };
     vec![note.to_owned()]

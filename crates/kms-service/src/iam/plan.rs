@@ -175,6 +175,9 @@ impl Planner<'_> {
             self.check_free(EntityKind::User, &name, Some(&user.id.name))?;
         } else if path == user.path {
             return Ok(put(Entity::User(Arc::clone(user))));
+        } else {
+            // A user from 0.1 may have the name of a principal of the file, and must not get its path too.
+            self.directory.service.published().file_names().check_free(EntityKind::User, user.id.account, &name)?;
         }
         Ok(DirectoryEdit::Rename { user: user.id.clone(), name, path, unique_id: format!("AIDA{}", self.random) })
     }
