@@ -6,10 +6,14 @@ pub(super) use roles::hours_apart;
 
 use super::{Draw, Flaw, Proposer, Wish};
 use crate::cast;
-use kms_core::control::identity::{CreatePrincipal, IdentityBody, PrincipalChange, RecipientBox, RecipientBoxes};
+use kms_core::control::identity::{
+    CreatePrincipal, DirectoryEdit, IdentityBody, IdentityChange, PrincipalChange, PrincipalEntry, RecipientBox,
+    RecipientBoxes,
+};
 use kms_core::control::{ControlBody, ControlState, RegionEntry, RegionRole};
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, Timestamp};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Number of users, and of roles, which have the same names.
 const USERS: usize = 4;
@@ -53,7 +57,32 @@ impl Proposer {
             wish if wish.is_about_roles() => self.about_roles(state, &region, draw),
             _ => IdentityBody::CreatePrincipal(Box::new(self.create_user(user, draw))),
         };
-        (region, ControlBody::Identity(body))
+        let Some(edit) = self.as_edit(state, &body, draw).filter(|_| self.number.is_multiple_of(3)) else {
+            return (region, ControlBody::Identity(body));
+        };
+        let seen = if draw.flaw == Some(Flaw::Epoch) { 0 } else { state.journal_end() };
+        (region, ControlBody::Identity(IdentityBody::Edit { seen, edit }))
+    }
+
+    /// Returns a guarded change in place of a command about an existing user, role or access key.
+    fn as_edit(&self, state: &ControlState, body: &IdentityBody, draw: &Draw) -> Option<DirectoryEdit> {
+        Some(match body {
+            IdentityBody::DeletePrincipal { id } => DirectoryEdit::DeleteUser(id.clone()),
+            IdentityBody::DeleteRole { id } => DirectoryEdit::DeleteRole(id.clone()),
+            IdentityBody::DeleteAccessKey { id } => DirectoryEdit::DeleteAccessKey(id.clone()),
+            IdentityBody::ChangePrincipal { id, change: PrincipalChange::Enabled(enabled) } => {
+                let user =
+                    PrincipalEntry { enabled: *enabled, ..PrincipalEntry::clone(state.identities().principal(id)?) };
+                DirectoryEdit::Put(IdentityChange::PutPrincipal(Arc::new(user)))
+            }
+            IdentityBody::ChangePrincipal { id, .. } => DirectoryEdit::Rename {
+                user: id.clone(),
+                name: IamName::parse_principal(&format!("user-{}", draw.region)).unwrap(),
+                path: IamPath::default(),
+                unique_id: format!("AIDARENAMED{}", self.number),
+            },
+            _ => return None,
+        })
     }
 
     fn create_user(&mut self, id: PrincipalId, draw: &Draw) -> CreatePrincipal {

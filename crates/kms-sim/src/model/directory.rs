@@ -6,7 +6,7 @@ pub use roles::Role;
 
 use super::Model;
 use kms_core::control::RegionRole;
-use kms_core::control::identity::{IdentityBody, PrincipalChange, RecipientBoxes};
+use kms_core::control::identity::{DirectoryEdit, IdentityBody, IdentityChange, PrincipalChange, RecipientBoxes};
 use kms_types::{AccessKeyId, IamName, PrincipalId, RegionName, RoleId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,8 +81,29 @@ impl Model {
             | IdentityBody::DeleteRole { .. }
             | IdentityBody::CreateSessionKey { .. }
             | IdentityBody::ResealSessionKey { .. } => self.follow_roles(at, body)?,
+            IdentityBody::Edit { seen, edit } if *seen > 0 => self.follow_edit(me, at, edit)?,
+            // A drawn edit is current, or from before the creation of its subject. The others are never drawn.
+            IdentityBody::Edit { .. } | IdentityBody::Restore(_) | IdentityBody::Begin(_) => return None,
+        }
+        Some(())
+    }
+
+    fn follow_edit(&mut self, me: &RegionName, at: Timestamp, edit: &DirectoryEdit) -> Option<()> {
+        let DirectoryModel { users, keys, .. } = &mut self.directory;
+        match edit.clone() {
+            DirectoryEdit::DeleteUser(id) => self.follow_identity(me, at, &IdentityBody::DeletePrincipal { id })?,
+            DirectoryEdit::DeleteRole(id) => self.follow_identity(me, at, &IdentityBody::DeleteRole { id })?,
+            DirectoryEdit::DeleteAccessKey(id) => drop(keys.remove(&id)?),
+            DirectoryEdit::Put(IdentityChange::PutPrincipal(user)) => users.get_mut(&user.id)?.enabled = user.enabled,
+            DirectoryEdit::Rename { user, name, .. } => {
+                let to = PrincipalId { account: user.account, name };
+                (to == user || !users.contains_key(&to)).then_some(())?;
+                let moved = users.remove(&user)?;
+                keys.values_mut().filter(|(owner, ..)| *owner == user).for_each(|(owner, ..)| owner.clone_from(&to));
+                users.insert(to, moved);
+            }
             // Never drawn.
-            IdentityBody::Restore(_) | IdentityBody::Begin(_) | IdentityBody::Edit { .. } => return None,
+            DirectoryEdit::Put(_) | DirectoryEdit::DeletePolicy(_) => return None,
         }
         Some(())
     }
