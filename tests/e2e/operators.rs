@@ -123,6 +123,7 @@ async fn each_operator_has_its_rights_and_its_name_in_the_records() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
     let mut cluster = start(&[("viewer", "read")]).await;
+    cluster.until_keys_are_kept(AP).await;
     let tail = cluster.directory().join("tail");
     let file = std::fs::File::create(&tail).unwrap();
     let mut follower =
@@ -144,7 +145,6 @@ async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
     follower.wait().unwrap();
     assert!(!has(&after));
 
-    cluster.until_keys_are_kept(AP).await;
     REGIONS.iter().for_each(|region| cluster.kill(region));
     cluster.start_without_waiting(US);
     refuse_revoked(&cluster, "viewer", &[US]).await;

@@ -63,7 +63,7 @@ async fn all_keys_leave_a_dead_region_and_exactly_those_return() {
     assert_eq!(promote(&cluster, &["--from", US]).await["result"]["moved"], 0);
     drop(cluster.cli(&["rotation", "activate", "--all", "--without", US, "--yes"]).await.done());
     keys::material_changes(&eu, &foreign, &before).await;
-    let records = cluster.cli(&["audit", "search", "--operation", "PromotePrimaryRegion"]).await.stdout;
+    let records = cluster.cli(&["audit", "search", "--wide", "--operation", "PromotePrimaryRegion"]).await.stdout;
     assert!([&both, &chosen, &far].iter().all(|key_id| records.matches(key_id.as_str()).count() == 1), "{records}");
 
     drop(cluster.cli(&["promote", &chosen, "--to", AP, "--yes"]).await.done());

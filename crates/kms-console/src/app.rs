@@ -37,6 +37,13 @@ pub(crate) struct Connection {
     opened: Instant,
 }
 
+impl Connection {
+    fn start(client: Client) -> Arc<Self> {
+        let (watch, opened) = (Watch::start(&client), Instant::now());
+        Arc::new(Self { client, watch, memo: Memo::default(), feeds: Feeds::default(), opened })
+    }
+}
+
 impl App {
     pub(crate) fn new(host: Arc<dyn Host>, options: Options) -> Self {
         Self {
@@ -61,18 +68,38 @@ impl App {
         let mut slot = self.connection.lock();
         let connection = match slot.take() {
             Some((connection, _)) => connection,
-            None => {
-                let client = Client::new(self.host.cluster()?).map_err(|error| error.to_string())?;
-                let (watch, opened) = (Watch::start(&client), Instant::now());
-                Arc::new(Connection { client, watch, memo: Memo::default(), feeds: Feeds::default(), opened })
-            }
+            None => Connection::start(Client::new(self.host.cluster()?).map_err(|error| error.to_string())?),
         };
         *slot = Some((Arc::clone(&connection), Instant::now()));
         Ok(connection)
     }
 
-    /// Closes a connection that is idle or whose cluster has other Regions now, and drops what no page uses.
+    /// Keeps the connection up to date for as long as the console runs.
     pub(crate) async fn tidy(&self) -> Infallible {
+        tokio::select! {
+            never = self.drop_unused() => never,
+            never = self.follow_members() => never,
+        }
+    }
+
+    /// Replaces the connection when the Regions report other members than it has.
+    async fn follow_members(&self) -> Infallible {
+        loop {
+            tokio::time::sleep(TIDY_INTERVAL).await;
+            let open = self.connection.lock().as_ref().map(|(connection, _)| Arc::clone(connection));
+            // The file of a development cluster is always current.
+            let Some(asked) = open.filter(|_| !self.options.is_development) else { continue };
+            let present = asked.client.with_present_members().await;
+            if present.present_cluster().endpoints != asked.client.present_cluster().endpoints
+                && let Some((connection, _)) = self.connection.lock().as_mut().filter(|(it, _)| Arc::ptr_eq(it, &asked))
+            {
+                *connection = Connection::start(present);
+            }
+        }
+    }
+
+    /// Closes a connection that is idle or whose cluster file has other Regions now, and drops what no page uses.
+    async fn drop_unused(&self) -> Infallible {
         loop {
             tokio::time::sleep(TIDY_INTERVAL).await;
             self.connection.lock().take_if(|(connection, used)| {
