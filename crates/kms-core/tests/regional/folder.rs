@@ -229,11 +229,12 @@ fn a_destruction_on_record_removes_a_key_that_only_an_older_copy_has_brought_int
 #[test]
 fn a_key_that_an_older_copy_has_destroyed_is_disputed_in_every_later_generation() {
     let mut site = Recorded::new(Region::with_keys(2));
-    site.does(delete_at(key(1), Some(1)));
+    site.does(delete_at(key(1), Some(100)));
     let copy = site.region.state.clone();
     site.does(RegionalBody::CancelDeletion(key(1)));
     site.continue_on(copy);
     assert!(!site.fold.is_disputed(&key(1)));
+    site.region.now = 100;
     site.does(RegionalBody::DestroyKey(key(1)));
     site.continue_on(RegionalState::default());
     assert_eq!([1, 2].map(|n| site.fold.is_disputed(&key(n))), [true, false]);

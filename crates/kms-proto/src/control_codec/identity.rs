@@ -161,7 +161,7 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
         }
         IdentityChange::DeletePolicy(id) => Row { key: managed::row_key(id), value: None },
         IdentityChange::PutIamApi(enabled) => {
-            let message = pb::IamApiSwitch { format: VERSION, enabled: *enabled };
+            let message = pb::IamApiSwitch { format: VERSION, enabled: Some(*enabled) };
             Row { key: vec![IAM_API_PREFIX], value: Some(message.encode_to_vec()) }
         }
         IdentityChange::PutFormer(line) => {
@@ -180,7 +180,7 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         IAM_API_PREFIX => {
             let message: pb::IamApiSwitch = IAM_API.message(value)?;
             IAM_API.version(message.format)?;
-            Ok(IdentityChange::PutIamApi(message.enabled))
+            Ok(IdentityChange::PutIamApi(IAM_API.required(message.enabled, "position")?))
         }
         RESTORED_PREFIX => {
             let message: pb::DirectoryRestored = RESTORED.message(value)?;

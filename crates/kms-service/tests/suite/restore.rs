@@ -3,7 +3,7 @@
 use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, SharedBackup};
 use kms_core::control::identity::PrincipalChange;
-use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody};
+use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
@@ -367,6 +367,12 @@ async fn a_key_whose_current_material_is_lost_decrypts_with_the_versions_of_the_
     let materials = set.materials.iter().map(|version| version.material_id).collect();
     let report = RecoveryBody::ReportUnopened { key_id: id, added_at: set.holders[&region(HERE)].added_at, materials };
     assert!(after.propose(HERE, ControlBody::Recovery(report)));
+    let damaged = SealedBox { source: region(HERE), bytes: vec![0; 8] };
+    let boxes = set.materials.iter().map(|version| (version.material_id, damaged.clone())).collect();
+    let registered_at =
+        after.at(HERE).published().read(|_, control| control.region(&region(HERE)).unwrap().registered_at);
+    let reseal = ResealMaterial { key_id: id, region: region(HERE), registered_at, boxes };
+    assert!(after.propose(HERE, ControlBody::Recovery(RecoveryBody::ResealMaterial(reseal))));
     after.settle().await;
     after.decrypt(HERE, &old).await.unwrap_err();
 

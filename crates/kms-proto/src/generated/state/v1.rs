@@ -871,8 +871,9 @@ pub mod managed_policy_entry {
 pub struct IamApiSwitch {
     #[prost(uint32, tag = "1")]
     pub format: u32,
-    #[prost(bool, tag = "2")]
-    pub enabled: bool,
+    /// Always present, and with a number that no other row has: no other row may be read as this switch.
+    #[prost(bool, optional, tag = "15")]
+    pub enabled: ::core::option::Option<bool>,
 }
 /// A change that is refused if the directory has changed since the proposer read it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
