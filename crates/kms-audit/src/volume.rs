@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::io;
-use std::ops::Range;
 
 mod disk;
 mod memory;
@@ -93,10 +92,6 @@ pub trait VolumeFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// Any error of the system.
     fn sync(&mut self) -> io::Result<()>;
-
-    /// Starts writing a range to the disk without waiting, so that the next [`Self::sync`] takes less time. Makes nothing
-    /// durable. That sync reports any error.
-    fn start_writeback(&self, _range: Range<u64>) {}
 
     /// Locks the file until this value is dropped. Returns `false` if another process has the lock.
     ///

@@ -1,12 +1,10 @@
 //! A directory on disk.
 
 use super::{Volume, VolumeFile};
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::num::NonZeroU64;
-use std::ops::Range;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
@@ -122,14 +120,6 @@ impl VolumeFile for DiskFile {
     fn sync(&mut self) -> io::Result<()> {
         // fdatasync: the content and the metadata that reading needs, such as the length.
         self.0.sync_data()
-    }
-
-    fn start_writeback(&self, range: Range<u64>) {
-        // For this advice Linux starts writing the dirty pages, and keeps them in its cache meanwhile. A length of
-        // `None` would mean the rest of the file. If the advice is refused, the sync writes the pages.
-        if let Some(length) = NonZeroU64::new(range.end.saturating_sub(range.start)) {
-            fadvise(&self.0, range.start, Some(length), Advice::DontNeed).unwrap_or_default();
-        }
     }
 
     fn try_lock(&mut self) -> io::Result<bool> {

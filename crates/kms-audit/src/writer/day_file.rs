@@ -4,11 +4,6 @@ use super::journal::Journal;
 use crate::log_files::day_file;
 use crate::{Day, LogName, Volume, VolumeFile};
 use std::io;
-use std::ops::Range;
-
-/// The file goes to the disk in pieces of this size while it grows. Requests wait for its sync, which would otherwise
-/// have to write a whole journal's worth of records.
-const PIECE_BYTES: u64 = 128 * 1024;
 
 #[derive(Debug)]
 pub(super) struct DayFile {
@@ -57,9 +52,7 @@ impl DayFile {
         self.dirty = true;
         self.file.write_at(bytes, self.end())?;
         if journal.write(bytes, self.journaled.len())? {
-            let before = self.end();
             self.journaled.extend_from_slice(bytes);
-            self.file.start_writeback(completed_pieces(self.synced, before..self.end()));
         } else {
             self.file.sync()?;
             self.synced = self.end() + length(bytes);
@@ -94,24 +87,4 @@ impl DayFile {
 
 fn length(bytes: &[u8]) -> u64 {
     u64::try_from(bytes.len()).unwrap_or(u64::MAX)
-}
-
-/// Returns the unsynced part of the pieces that an append has completed. It is empty for most appends.
-fn completed_pieces(synced: u64, appended: Range<u64>) -> Range<u64> {
-    let piece_start = |offset: u64| (offset - offset % PIECE_BYTES).max(synced);
-    piece_start(appended.start)..piece_start(appended.end)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_unsynced_byte_of_a_complete_piece_is_written_back_once() {
-        const P: u64 = PIECE_BYTES;
-        assert!(completed_pieces(10, 10..P - 1).is_empty());
-        assert_eq!(completed_pieces(10, P - 1..P), 10..P);
-        assert!(completed_pieces(10, P..P + 1).is_empty());
-        assert_eq!(completed_pieces(10, P + 1..3 * P + 5), P..3 * P);
-    }
 }
