@@ -24,6 +24,8 @@ const SUBFIELD: [u8; 2] = *b"MA";
 const BLOCK: u64 = 1024 * 1024;
 /// Most blocks, because an extra field has at most 65,535 bytes. A longer day has longer blocks.
 const BLOCKS_MAX: u64 = 8_000;
+/// DEFLATE yields at most this many bytes for one: a match of 258 bytes takes two bits.
+const EXPANSION_MAX: u64 = 1_032;
 /// Bytes that are read and compressed at once.
 const PIECE: usize = 256 * 1024;
 
@@ -41,7 +43,7 @@ struct Index {
 impl Index {
     /// Creates the index of a day before its compression, with zeros as offsets. It has the length of the final one.
     fn new(length: u64) -> Self {
-        let block = BLOCK.max(length.div_ceil(BLOCKS_MAX));
+        let block = block_length(length);
         let places = (0..length.div_ceil(block)).map(|_| 0).collect();
         Self { length, block, places }
     }
@@ -55,13 +57,16 @@ impl Index {
         GzBuilder::new().extra(extra).write(Vec::new(), Compression::default()).finish()
     }
 
-    /// Parses an extra field; `None` if it has no list or an impossible one.
-    fn parse(extra: &[u8]) -> Option<Self> {
+    /// Parses the extra field of a file with this length; `None` if it has no list or an impossible one.
+    ///
+    /// Readers step over damaged blocks, so their time depends on the lengths that the list declares.
+    fn parse(extra: &[u8], file_length: u64) -> Option<Self> {
         let (length, numbers) = extra.strip_prefix(&SUBFIELD)?.split_first_chunk()?;
         let numbers = numbers.get(..u16::from_le_bytes(*length).into())?;
         let (numbers, rest) = numbers.as_chunks();
         let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
-        let (length, block) = (numbers.next()?, numbers.next().filter(|block| *block > 0)?);
+        let length = numbers.next().filter(|length| length / EXPANSION_MAX <= file_length)?;
+        let block = numbers.next().filter(|block| *block == block_length(length))?;
         let places: Vec<u64> = numbers.collect();
         let is_complete = rest.is_empty() && u64::try_from(places.len()).ok()? == length.div_ceil(block);
         is_complete.then_some(Self { length, block, places })
@@ -70,6 +75,11 @@ impl Index {
     fn place(&self, block: u64) -> Option<u64> {
         self.places.get(usize::try_from(block).ok()?).copied()
     }
+}
+
+/// Returns the length of the blocks of a day.
+fn block_length(day_length: u64) -> u64 {
+    BLOCK.max(day_length.div_ceil(BLOCKS_MAX))
 }
 
 /// Compresses a day into an empty file, and returns the SHA-256 of the day. Calls `may_continue` before each piece of
@@ -172,7 +182,7 @@ impl CompressedDay {
         let file: Arc<dyn VolumeFile> = Arc::from(file);
         let end = file.length()?;
         let mut first = member(&file, 0);
-        let Some(index) = first.header().and_then(|header| Index::parse(header.extra()?)) else {
+        let Some(index) = first.header().and_then(|header| Index::parse(header.extra()?, end)) else {
             let reason = format!("{name} was not compressed by Meridian, or is damaged: decompress it with gunzip");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         };

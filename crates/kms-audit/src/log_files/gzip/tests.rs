@@ -81,11 +81,29 @@ fn a_changed_missing_or_added_byte_never_changes_what_is_read() {
 }
 
 #[test]
+fn a_list_with_lengths_that_the_file_cannot_have_is_refused() {
+    let longer_blocks = Index { length: 2 * BLOCK, block: 2 * BLOCK, places: vec![0] };
+    for mut index in [Index::new(1 << 30), Index::new(1 << 40), longer_blocks] {
+        index.places[0] = length(index.member().unwrap().len());
+        let volume = MemoryVolume::new();
+        volume.put("day.gz", &[index.member().unwrap(), vec![0; 4_096]].concat());
+        let refusal = CompressedDay::open(volume.open("day.gz").unwrap(), "day.gz").unwrap_err();
+        assert_eq!(refusal.kind(), io::ErrorKind::InvalidData, "{}", index.length);
+    }
+}
+
+#[test]
+fn the_day_that_compresses_best_is_read() {
+    let day = vec![b'\n'; 3 << 20];
+    assert!(read_all(&compressed(&day)).unwrap() == day);
+}
+
+#[test]
 fn the_list_of_the_longest_day_fits_into_its_field() {
     for length in [0, 1, BLOCK, BLOCK + 1, BLOCK * BLOCKS_MAX, BLOCK * BLOCKS_MAX + 1, 1 << 40, u64::MAX] {
         let index = Index::new(length);
         let member = index.member().unwrap();
-        let read = Index::parse(GzDecoder::new(member.as_slice()).header().unwrap().extra().unwrap());
+        let read = Index::parse(GzDecoder::new(member.as_slice()).header().unwrap().extra().unwrap(), u64::MAX);
         assert_eq!(read, Some(index), "{length}");
     }
 }
