@@ -1,4 +1,4 @@
-//! Regions whose own link is broken work together through a Region that reaches both.
+//! Regions whose own link is broken work together through a Region that reaches both. A slow link is reported.
 
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, keys};
 
@@ -35,4 +35,13 @@ async fn proposals_and_rotations_are_relayed_when_no_region_reaches_all_others()
     for (region, _) in pairs {
         keys::create_primary(&cluster.direct(region)).await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_a_link_that_is_slower_than_the_heartbeat() {
+    let cluster = Cluster::start();
+    cluster.chaos(&["latency", "100", "--between", EU, AP]).await;
+    let expected = format!("The round trip between {AP} and {EU} takes");
+    let is_named = || async { cluster.cli_async(&["status"]).await.stdout.contains(&expected).then_some(()) };
+    eventually("the slow link is named", is_named).await;
 }

@@ -9,6 +9,7 @@ mod redundancy;
 mod region;
 mod root_key;
 mod settings;
+mod slow_links;
 
 pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus};
 pub use root_key::{RootKeyChange, RootKeyStage};
@@ -55,7 +56,7 @@ pub struct Status {
     pub joining_regions: Vec<String>,
     /// Sentences for operators: the verdict on control changes, those on cryptography, and then what needs attention.
     pub outlook: Vec<String>,
-    /// Further sentences, about primary Regions, backup folders and settings.
+    /// Further sentences, about primary Regions, backup folders, settings and slow links.
     #[serde(skip)]
     pub notes: Vec<String>,
     /// The sentences of `outlook` about cryptography.
@@ -109,7 +110,7 @@ impl Status {
             differing_settings: settings::differences(&answers),
             joining_regions: outlook.joining.clone(),
             outlook: outlook.sentences(),
-            notes: [primaries::sentences, backup_folder::sentences, settings::sentences]
+            notes: [primaries::sentences, backup_folder::sentences, settings::sentences, slow_links::sentences]
                 .map(|of| of(&answers))
                 .concat(),
             cryptography: outlook.redundancy.sentences(),

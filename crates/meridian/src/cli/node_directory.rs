@@ -46,7 +46,7 @@ pub(super) struct NodeSettings {
     /// Address of metrics and health, which have no authentication [default: loopback, or all with --containers].
     #[arg(long, value_name = "IP")]
     pub(super) ops_address: Option<IpAddr>,
-    /// One-way latency between Regions in milliseconds; election timeouts are multiples of it.
+    /// One-way latency between the two most distant Regions in milliseconds; it sets heartbeats and election timeouts.
     #[arg(long, value_name = "MS", default_value_t = DEFAULTS.latency, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     pub(super) latency: u64,
     /// Write for machines with systemd: a unit beside each node.toml, data in /var/lib/meridian, the root key as a
