@@ -86,8 +86,7 @@ impl Client {
                         break;
                     }
                     if is_ok {
-                        let others = (began.elapsed() * SILENT_MULTIPLE).max(SILENT_TIMEOUT).min(patience);
-                        give_up = began + others;
+                        give_up = began + wait_for_silent(began.elapsed(), patience);
                     }
                 }
                 Ok(None) => break,
@@ -110,6 +109,12 @@ impl Client {
         };
         self.regions().map(one).collect()
     }
+}
+
+/// Returns how long silent Regions are waited for, if the slowest answer took `answered`. A short `patience` keeps a
+/// quarter for the calls that follow, whose failure would blame a Region that answers.
+fn wait_for_silent(answered: Duration, patience: Duration) -> Duration {
+    (answered * SILENT_MULTIPLE).max(SILENT_TIMEOUT.min(patience * 3 / 4)).min(patience)
 }
 
 /// Asks a Region for its status again and again while it is too busy to take the connection.
@@ -136,4 +141,18 @@ fn is_passing(status: &Status) -> bool {
         cause = error.source();
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_region_does_not_use_up_a_short_timeout() {
+        let wait = |answered, patience| {
+            wait_for_silent(Duration::from_millis(answered), Duration::from_millis(patience)).as_millis()
+        };
+        assert_eq!([wait(10, 30_000), wait(2_000, 30_000)], [3_000, 8_000]);
+        assert_eq!([wait(10, 2_000), wait(900, 2_000)], [1_500, 2_000]);
+    }
 }
