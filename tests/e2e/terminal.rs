@@ -2,7 +2,7 @@
 
 use meridian_tests::cli::{self, Answer};
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, REGIONS, US, binary, eventually, ports};
+use meridian_tests::{AP, EU, REGIONS, US, authority, binary, eventually, ports};
 use serde_json::json;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -94,6 +94,12 @@ async fn an_outdated_cluster_file_reaches_the_present_members() {
     // The new node has declared the loss of its log, and the others have recorded the removal.
     eventually("the logs are reconciled", || async { (run(&outdated, "audit reconcile").code == 0).then_some(()) })
         .await;
+
+    // The authority's key may come back from offline storage with the directory as `init` wrote it.
+    std::fs::copy(&outdated, cluster.directory().join("cluster.toml")).unwrap();
+    authority::advance(&cluster, "--begin", "Step 1 of 4").await;
+    [US, EU, SA].into_iter().for_each(|region| cluster.reload(region));
+    authority::advance(&cluster, "", "Step 2 of 4").await;
 }
 
 #[tokio::test]

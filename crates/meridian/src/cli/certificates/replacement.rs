@@ -119,6 +119,7 @@ pub(super) fn run(args: &ReplacementArgs) -> anyhow::Result<()> {
         }
     }
     let (runtime, client) = (crate::cli::runtime()?, Client::new(directory.cluster().clone())?);
+    let client = runtime.block_on(client.with_present_members());
     let take_survey = || runtime.block_on(Survey::take(&client, &args.without));
     let mut survey = take_survey()?;
     let Some(step) = present else {
