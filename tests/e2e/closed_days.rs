@@ -94,6 +94,8 @@ async fn closed_days_are_compressed_read_and_archived() {
         assert!(printed.status.success() && printed.stdout == *content, "{}", file.display());
     }
     let named: Vec<PathBuf> = days.iter().map(|(file, _)| compressed(file)).collect();
+    let alone = cli::run(&["audit", "verify", named[0].to_str().unwrap()]).done();
+    assert!(alone.stdout.contains("no checkpoint covers these records"), "{alone:?}");
     let named = named.iter().map(|file| file.to_str().unwrap());
     let (code, of_files) = audit(&["verify"].into_iter().chain(named).collect::<Vec<_>>());
     // The log also records that it was opened.

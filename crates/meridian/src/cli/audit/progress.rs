@@ -1,6 +1,7 @@
 //! Shows how far the reading of remote logs is: in place on a terminal, and otherwise as a line now and then.
 
 use crate::output;
+use kms_client::text::grouped;
 use parking_lot::Mutex;
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
@@ -28,7 +29,7 @@ impl Progress {
         let Some(due) = due.as_mut().filter(|due| **due <= Instant::now()) else { return };
         *due = Instant::now() + if self.is_live { LIVE_INTERVAL } else { LINE_INTERVAL };
         let percent = (read.saturating_mul(100) / length.max(1)).min(100);
-        let text = format!("Reading {file}: {percent} % of {} MiB …", length.div_ceil(1 << 20));
+        let text = format!("Reading {file}: {percent} % of {} KiB …", grouped(length.div_ceil(1_024)));
         if self.is_live { output::live(text) } else { output::note(text) }
     }
 

@@ -67,35 +67,39 @@ fn result(report: &Report) -> String {
     }
 }
 
-/// Prints the archived days that were not read, every declared loss, and every finding with its position.
+/// Prints what no checkpoint covers, the archived days that were not read, every declared loss, and every finding
+/// with its position.
 pub(super) fn findings(logs: &Logs, reports: &[Report]) {
     for (log, report) in logs.logs.iter().zip(reports) {
+        let region = report.log.region();
         if log.end.is_some() && report.records > 0 && report.countersigned_to < report.last.map(|last| last.sequence) {
-            let region = report.log.region();
             output::line(format_args!(
                 "{region}: no checkpoint covers the end of the range; without --to, later ones do"
             ));
+        } else if report.records > 0 && report.checkpoints == 0 {
+            output::line(format_args!(
+                "{region}: no checkpoint covers these records, so only their hashes were checked"
+            ));
         }
         if let Some(end) = &report.ended_by {
-            let (region, declared) = (report.log.region(), time(end.time.millis()));
+            let declared = time(end.time.millis());
             output::line(format_args!("{region}: these files are of a former log; its end was declared {declared}"));
         }
         for unread in &report.archived {
             let moved = time(unread.time.millis());
-            output::line(format_args!("{}: {unread}; the Region signed that on {moved}", report.log.region()));
+            output::line(format_args!("{region}: {unread}; the Region signed that on {moved}"));
         }
         for loss in &report.losses {
             let countersigners: Vec<&str> = loss.countersigners.iter().map(RegionName::as_str).collect();
             let vouching =
                 if countersigners.is_empty() { "no other Region".to_owned() } else { countersigners.join(" and ") };
             output::line(format_args!(
-                "{}: {loss}; declared {}; {vouching} countersigned record {}",
-                report.log.region(),
+                "{region}: {loss}; declared {}; {vouching} countersigned record {}",
                 time(loss.declared.time.millis()),
                 loss.to
             ));
         }
-        output::lines(report.findings.iter().map(|finding| format!("{}: {finding}", report.log.region())));
+        output::lines(report.findings.iter().map(|finding| format!("{region}: {finding}")));
     }
 }
 
