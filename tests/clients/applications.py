@@ -18,7 +18,7 @@ from types import SimpleNamespace
 from harness.alone import alone
 from harness.checks import about, claim, equal, fail, holds, passed, refused, run
 from harness.cluster import COMMAND_SECONDS
-from harness.installed import API_PORT, Installed
+from harness.installed import Installed
 from harness.page import blocks
 from harness.regions import AP, EU, US, create, replicate
 
@@ -153,9 +153,7 @@ if __name__ == "__main__":
         cluster.configure(AP, 'api.forward = "all"')
         cluster.start(*HOSTS)
         create_user()
-        administrator = {
-            region: cluster.client("kms", region, f"https://{host}:{API_PORT}") for region, host in HOSTS.items()
-        }
+        administrator = {region: cluster.kms(region) for region in HOSTS}
         # The replicas follow the user in the control log, so every Region knows the user when they are enabled.
         key_id = create(administrator[US], MultiRegion=True)
         for region in (EU, AP):

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from harness.alone import MARK
 from harness.checks import equal, eventually, holds
-from harness.installed import API_PORT, Installed
+from harness.installed import Installed
 from harness.page import blocks
 from harness.regions import EU, US, material, replicate
 from packages.tools import ROOT, attempt, call
@@ -52,7 +52,7 @@ def run(binary: Path, _prefix: Path) -> None:
     lay_out_machine(binary)
     with production(binary) as cluster, server("etcd", "--data-dir=etcd", "--listen-peer-urls=http://127.0.0.1:2380"):
         PAGE.follow("Create the key and the principal")
-        kms = cluster.client("kms", US, f"https://{HOSTS[US]}:{API_PORT}")
+        kms = cluster.kms(US)
         (key,) = [key["KeyId"] for key in kms.list_keys()["Keys"]]
         os.environ |= {"KEY": key, "AWS_CONFIG_FILE": str(cluster.directory / "aws.config")}
         with api_server():
@@ -237,7 +237,7 @@ def lose_last_region(cluster: Installed) -> None:
 
 
 def change_key(cluster: Installed) -> None:
-    us, eu = (cluster.client("kms", region, f"https://{HOSTS[region]}:{API_PORT}") for region in (US, EU))
+    us, eu = cluster.kms(US), cluster.kms(EU)
     new = os.environ["NEW"] = us.create_key(MultiRegion=True)["KeyMetadata"]["KeyId"]
     replicate(us, eu, new)
     policy = Path("secrets.json").read_text().replace(os.environ["KEY"], new)

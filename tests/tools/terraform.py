@@ -56,7 +56,7 @@ def follow(page: Page, binary: Path) -> None:
         page.follow("Destroy")
         iam = cluster.client("iam", US, f"https://{HOSTS[US]}:{API_PORT}")
         equal((iam.list_users()["Users"], iam.list_roles()["Roles"], iam.list_policies()["Policies"]), ([], [], []))
-        kms = cluster.client("kms", EU, f"https://{HOSTS[EU]}:{API_PORT}")
+        kms = cluster.kms(EU)
         states = [kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"]["KeyState"] for key in kms.list_keys()["Keys"]]
         equal(states, ["PendingDeletion"], "no key was replaced, and none is left")
     page.check_complete()

@@ -6,6 +6,7 @@ The claims run in order: first on a development cluster, then on a cluster from 
 import json
 import os
 import re
+import shutil
 import signal
 import subprocess
 import sys
@@ -18,9 +19,10 @@ from urllib.parse import urlencode
 
 from harness.alone import alone
 from harness.checks import about, claim, equal, eventually, holds, refused, run
-from harness.cluster import COMMAND_SECONDS, Cluster
-from harness.installed import API_PORT, Installed
-from harness.regions import AP, EU, REGIONS, US, clients, create, material, primary
+from harness.cluster import COMMAND_SECONDS, Cluster, output_of
+from harness.importing import import_material
+from harness.installed import Installed
+from harness.regions import AP, EU, REGIONS, US, clients, create, material, primary, replicate
 
 from . import scene
 from .browser import ENTER, TAB, Browser
@@ -28,7 +30,7 @@ from .browser import ENTER, TAB, Browser
 KEYS = int(os.environ.get("MERIDIAN_CONSOLE_KEYS", "1000"))
 MARKED_SECONDS = 5
 MARKUP = '"><img src=x id=injected onerror=alert(1)></script>'
-HOSTS = {US: "127.0.0.11", EU: "127.0.0.12", AP: "127.0.0.13"}
+WITNESS = "eu-north-1"
 
 # What the claims share.
 it = SimpleNamespace(secrets=[], orders="alias/orders")
@@ -54,6 +56,11 @@ def every_page() -> None:
             equal([secret for secret in it.secrets if secret in source], [], "secrets")
             equal(browser.log(), [], "the browser's log")
     browser.resize(1280, 860)
+
+
+def matrix_becomes(query: str, *cells: str) -> None:
+    visit(f"keys?{query}")
+    eventually(f"the matrix has {cells}", lambda: tuple(browser.texts("tbody td")) == cells)
 
 
 def fault(name: str, region: str) -> None:
@@ -297,12 +304,11 @@ def a_page_says_when_its_console_has_ended() -> None:
 
 @claim
 def a_read_only_console_changes_nothing() -> None:
-    it.installed = stack.enter_context(Installed(BINARY, HOSTS))
+    it.installed = stack.enter_context(Installed(BINARY, scene.HOSTS))
+    for region in REGIONS:
+        it.installed.configure(region, 'backup.recipients = ["any"]')
     it.installed.start(*REGIONS)
-    it.file = str(it.installed.directory / "cluster.toml")
-    it.kms = {
-        region: it.installed.client("kms", region, f"https://{host}:{API_PORT}") for region, host in HOSTS.items()
-    }
+    it.file, it.kms = it.installed.file, {region: it.installed.kms(region) for region in REGIONS}
     it.orders = scene.orders(it.kms)
     it.secrets = [it.installed.credentials()[1]]
     with scene.started(BINARY, "--cluster", it.file, "--listen", f"127.0.0.1:{scene.BASE_PORT}") as it.console:
@@ -319,8 +325,7 @@ def a_read_only_console_changes_nothing() -> None:
 
 def operator(right: str) -> str:
     """Creates an operator, and returns its cluster file."""
-    command = [BINARY, "operator", "create", right, "--rights", right, "--out", right, "--cluster", it.file]
-    subprocess.run(command, check=True, capture_output=True, timeout=COMMAND_SECONDS)
+    it.installed.run("operator", "create", right, "--rights", right, "--out", right)
     return f"{right}/cluster.toml"
 
 
@@ -341,9 +346,7 @@ def a_silent_region_delays_no_page() -> None:
     it.installed.nodes[US].send_signal(signal.SIGSTOP)
     visit("", f"#region-{US}", "no answer")
     # Readings have a deadline of five seconds, so a page that waited for the Region would have no key.
-    expected = ["unknown", "replica", "replica"]
-    visit("keys")
-    eventually("the matrix", lambda: browser.texts("tbody td") == expected)
+    matrix_becomes("", "unknown", "replica", "replica")
     every_page()
 
 
@@ -357,6 +360,48 @@ def a_console_that_cannot_work_does_not_start() -> None:
     ]:
         done = subprocess.run([BINARY, "console", *arguments], capture_output=True, text=True, timeout=COMMAND_SECONDS)
         holds(done.returncode == code and re.search(text, done.stderr), f"{done.returncode}: {done.stderr}")
+
+
+@claim
+def the_matrix_shows_imported_material_residency_and_missing_backups() -> None:
+    tags = [{"TagKey": "data", "TagValue": "western"}]
+    imported = create(it.kms[US], MultiRegion=True, Origin="EXTERNAL", Tags=tags)
+    import_material(it.kms[US], imported, "SYMMETRIC_DEFAULT", os.urandom(32))
+    replicate(it.kms[US], it.kms[EU], imported, "PendingImport", Tags=tags)
+    rule = f'[[rule]]\nname = "west"\ntag = {{ key = "data", value = "western" }}\nallow = ["{US}", "{EU}"]\n'
+    Path("rules.toml").write_text(rule)
+    it.installed.run("residency", "put", "rules.toml", "--yes")
+    matrix_becomes("tag=data", "primary", "pending import", "forbidden by west")
+    create(it.kms[AP])
+    matrix_becomes(f"unsaved=1&primary={AP}", "–", "–", "only here")
+    output_of(BINARY, "backup", "keygen", "--out", "backup-keys")
+    it.installed.run("backup", AP, "--to", "first.backup", "--recipient", "backup-keys/recipient.pub")
+    browser.shows(".empty", "No key matches")
+
+
+@claim
+def a_region_returns_after_a_lost_disk() -> None:
+    it.installed.stop(AP, signal.SIGKILL)
+    matrix_becomes("tag=team", "primary", "replica", "unknown")
+    shutil.rmtree(it.installed.directory / AP / "data")
+    it.installed.start(AP)
+    matrix_becomes("tag=team", "primary", "replica", "replica")
+    visit("", "#changes", "Can lose 1 Region")
+    every_page()
+
+
+@claim
+def a_console_with_an_outdated_file_follows_the_members() -> None:
+    visit("")
+    it.installed.add(WITNESS, "127.0.0.14", "--witness")
+    browser.shows(f"#region-{WITNESS}.good", "witness")
+    matrix_becomes("tag=team", "primary", "replica", "replica")
+    visit(f"region?name={WITNESS}", "#impact", "A majority remains")
+    every_page()
+    it.installed.stop(AP)
+    it.installed.run("region", "remove", AP, "--yes", "--lose-keys")
+    matrix_becomes("tag=team", "primary", "replica")
+    every_page()
 
 
 if __name__ == "__main__":

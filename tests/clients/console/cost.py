@@ -12,8 +12,8 @@ from pathlib import Path
 
 from harness.alone import alone
 from harness.checks import eventually, holds
-from harness.cluster import Cluster
-from harness.regions import EU, US, clients
+from harness.installed import Installed
+from harness.regions import EU, REGIONS, US
 
 from . import scene
 
@@ -23,14 +23,13 @@ RELOADS = 21
 PAUSE_SECONDS = 0.5
 
 
-def node_seconds(cluster: Cluster) -> list[float]:
+def node_seconds(cluster: Installed) -> list[float]:
     """Returns the CPU time of each node."""
-    regions = json.loads(cluster.run("chaos", "status", "--output", "json"))["regions"]
-    fields = (Path(f"/proc/{region['pid']}/stat").read_text().rsplit(")", 1)[1].split() for region in regions)
+    fields = (Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split() for node in cluster.nodes.values())
     return [(int(field[11]) + int(field[12])) / os.sysconf("SC_CLK_TCK") for field in fields]
 
 
-def watch(cluster: Cluster, console: scene.Console, pages: list[str | None]) -> tuple[list[float], list[float]]:
+def watch(cluster: Installed, console: scene.Console, pages: list[str | None]) -> tuple[list[float], list[float]]:
     """Keeps each page open for a while. Returns its median time in ms, and the nodes' load in % of a core."""
     medians, before, began = [], node_seconds(cluster), time.monotonic()
     for page in pages:
@@ -46,7 +45,7 @@ def watch(cluster: Cluster, console: scene.Console, pages: list[str | None]) -> 
     return medians, [(after - was) / length * 100 for was, after in zip(before, node_seconds(cluster), strict=True)]
 
 
-def measure(cluster: Cluster, pages: list[str], keys: int) -> list[float]:
+def measure(cluster: Installed, pages: list[str], keys: int) -> list[float]:
     eventually(
         "the Regions are idle",
         lambda: all(
@@ -54,7 +53,7 @@ def measure(cluster: Cluster, pages: list[str], keys: int) -> list[float]:
         ),
         600,
     )
-    with scene.started(cluster.binary, "--port", str(cluster.base)) as console:
+    with scene.started(cluster.binary, "--cluster", cluster.file) as console:
         cookie = console.request(console.link.removeprefix(console.base)).headers["Set-Cookie"]
         console.cookie = cookie.split(";")[0]
         _, idle = watch(cluster, console, [None] * 3)
@@ -68,8 +67,11 @@ def measure(cluster: Cluster, pages: list[str], keys: int) -> list[float]:
 if __name__ == "__main__":
     alone("console.cost")
     many, costs = int(sys.argv[2]) if len(sys.argv) > 2 else 100_000, []
-    with Cluster(sys.argv[1], "--quota", f"keys_per_account={many}", base=scene.BASE_PORT) as cluster:
-        kms = {region: client for region, client in clients(cluster.endpoint).items() if region in (US, EU)}
+    with Installed(sys.argv[1], scene.HOSTS) as cluster:
+        for region in REGIONS:
+            cluster.configure(region, f"quotas.keys_per_account = {many}")
+        cluster.start(*REGIONS)
+        kms = {region: cluster.kms(region) for region in (US, EU)}
         key = scene.shared_keys(kms, FEW)[0]
         pages = [
             "",

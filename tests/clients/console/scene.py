@@ -19,6 +19,8 @@ from harness.regions import ACCOUNT, AP, EU, US, client, create, replicate
 from .browser import Browser
 
 BASE_PORT = 21000
+# The addresses of an installed cluster.
+HOSTS = {US: "127.0.0.11", EU: "127.0.0.12", AP: "127.0.0.13"}
 ALICE = f"arn:aws:iam::{ACCOUNT}:user/alice"
 POLICY = {
     "Version": "2012-10-17",
@@ -97,7 +99,7 @@ def shared_keys(kms: dict[str, Any], count: int, primary: str = US) -> list[str]
             kms[primary].replicate_key(KeyId=key_id, ReplicaRegion=region)
         return key_id
 
-    with ThreadPoolExecutor(8) as pool:
+    with ThreadPoolExecutor(32) as pool:
         return list(pool.map(one, range(count)))
 
 

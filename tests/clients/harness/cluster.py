@@ -60,11 +60,15 @@ class Cluster:
 
     def run(self, *arguments):
         """Returns the output of a `meridian` command that must succeed."""
-        command = [self.binary, *arguments, "--port", str(self.base)]
-        done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_SECONDS)
-        if done.returncode != 0:
-            fail(f"meridian {' '.join(arguments)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
-        return done.stdout
+        return output_of(self.binary, *arguments, "--port", str(self.base))
+
+
+def output_of(binary: str, *arguments: str) -> str:
+    """Runs a command that must succeed."""
+    done = subprocess.run([binary, *arguments], capture_output=True, text=True, timeout=COMMAND_SECONDS)
+    if done.returncode != 0:
+        fail(f"meridian {' '.join(arguments)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout
 
 
 def _section(principal):

@@ -12,7 +12,7 @@ from typing import Any, Self
 from botocore.config import Config
 
 from .checks import eventually
-from .cluster import COMMAND_SECONDS, die_with_parent
+from .cluster import COMMAND_SECONDS, die_with_parent, output_of
 from .regions import ACCOUNT, session
 
 # The defaults of `meridian init`. A script with such a cluster needs a network of its own: see `alone`.
@@ -23,17 +23,17 @@ class Installed:
     """The files of a cluster, and the nodes that were started."""
 
     def __init__(self, binary: str, hosts: dict[str, str], cluster_id: str = "clients") -> None:
-        self.binary, self.hosts = binary, hosts
+        self.binary, self.hosts = binary, dict(hosts)
         self.work = tempfile.TemporaryDirectory(prefix="meridian-clients-", ignore_cleanup_errors=True)
         self.directory = Path(self.work.name) / "cluster"
         self.authority = self.directory / "ca" / "ca.pem"
+        self.file = str(self.directory / "cluster.toml")
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
         command = [binary, "init", "--out", str(self.directory), "--cluster-id", cluster_id, "--account", ACCOUNT]
         command += [word for region, host in hosts.items() for word in ("--region", f"{region}={host}")]
         subprocess.run(command, check=True, capture_output=True, timeout=COMMAND_SECONDS)
-        for region, host in hosts.items():
-            file = self.directory / region / "node.toml"
-            file.write_text(file.read_text().replace("0.0.0.0:", f"{host}:").replace("127.0.0.1:", f"{host}:"))
+        for region in hosts:
+            self._bind_to_its_address(region)
 
     def __enter__(self) -> Self:
         return self
@@ -42,6 +42,23 @@ class Installed:
         for region in list(self.nodes):
             self.stop(region, signal.SIGKILL)
         self.work.cleanup()
+
+    def _bind_to_its_address(self, region: str) -> None:
+        file, host = self.directory / region / "node.toml", self.hosts[region]
+        file.write_text(file.read_text().replace("0.0.0.0:", f"{host}:").replace("127.0.0.1:", f"{host}:"))
+
+    def run(self, *arguments: str) -> str:
+        """Returns the output of an operator's command that must succeed."""
+        return output_of(self.binary, *arguments, "--cluster", self.file)
+
+    def add(self, region: str, host: str, *options: str) -> None:
+        """Adds a member, starts its node, and waits until it votes."""
+        command = ["region", "add", f"{region}={host}", *options]
+        self.run(*command, "--no-wait")
+        self.hosts[region] = host
+        self._bind_to_its_address(region)
+        self.start(region)
+        self.run(*command)
 
     def configure(self, region: str, settings: str) -> None:
         """Adds the keys of a TOML text to a Region's node.toml. Keys that it has already stay."""
@@ -86,7 +103,11 @@ class Installed:
 
     def client(self, service: str, region: str, endpoint: str) -> Any:
         """Returns a client of the administrator that does not retry."""
-        config = Config(retries={"max_attempts": 0}, read_timeout=30)
+        config = Config(retries={"max_attempts": 0}, max_pool_connections=32, read_timeout=30)
         return session(region, *self.credentials()).client(
             service, endpoint_url=endpoint, verify=str(self.authority), config=config
         )
+
+    def kms(self, region: str) -> Any:
+        """Returns such a client of a Region's own endpoint."""
+        return self.client("kms", region, f"https://{self.hosts[region]}:{API_PORT}")
