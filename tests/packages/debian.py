@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from harness.checks import about, claim, equal, eventually, holds, run
+from harness.page import blocks
 from harness.regions import AP, EU, US
 
 from .machines import CONFIRM, Machines, Reactions
@@ -24,6 +25,7 @@ from .tools import ROOT, call
 PAGES = ("install.md", "operations.md", "security.md")
 ADMIN = "admin"
 SA = "sa-east-1"
+PLUGIN = "meridian-kubernetes-plugin"
 CLUSTER = "--cluster prod/cluster.toml"
 # The first line of a block, with whether it is for the Regions' machines, and the user.
 PLACES = {
@@ -266,6 +268,18 @@ def a_lost_cluster_is_restored_on_new_machines() -> None:
 
 
 @claim
+def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
+    create_key, create_principal, unpack, start = blocks(ROOT / "docs/kubernetes.md", "sh")[:4]
+    admin(f"{create_key}{create_principal}echo $KEY >plugin.key")
+    machines.run(ADMIN, f"KEY=$(cat plugin.key)\n{unpack}{start}")
+    equal(machines.run(ADMIN, "stat --format '%U %a' /run/meridian-kubernetes/kms.sock"), "root 600")
+    machines.run(ADMIN, "grep --file plugin.key /var/lib/meridian-kubernetes/state")
+    machines.run(ADMIN, f"systemctl reload {PLUGIN}")
+    reloaded = f"journalctl --unit {PLUGIN} --grep 'certificate was read again'"
+    eventually("the plugin has read its certificate again", lambda: machines.succeeds(ADMIN, reloaded))
+
+
+@claim
 def a_region_joins_on_a_machine_without_the_package() -> None:
     hosts[SA] = "kms-sae1"
     machines.create(hosts[SA])
@@ -336,6 +350,7 @@ def a_purge_deletes_no_keys() -> None:
     decrypts(AP, secrets[AP])
     machines.run(ADMIN, "dpkg --purge meridian; ls /var/lib/meridian-backup/*.backup /etc/meridian-backup/cluster.toml")
     holds(not machines.succeeds(ADMIN, f"systemctl is-active meridian-backup@{US}.timer"), "the timer has stopped")
+    holds(not machines.succeeds(ADMIN, f"systemctl is-active {PLUGIN}"), "the plugin has stopped")
 
 
 @claim
