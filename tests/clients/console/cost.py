@@ -8,16 +8,19 @@ import os
 import statistics
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness.alone import alone
 from harness.checks import eventually, holds
 from harness.installed import Installed
-from harness.regions import EU, REGIONS, US
+from harness.regions import EU, REGIONS, US, create
 
 from . import scene
 
 FEW = 100
+# One of this many further keys is a multi-Region key. Those take far longer to create.
+SHARED_EVERY = 4
 RELOADS = 21
 # The pause of console.js.
 PAUSE_SECONDS = 0.5
@@ -84,7 +87,9 @@ if __name__ == "__main__":
             "audit",
         ]
         few = measure(cluster, pages, FEW)
-        scene.shared_keys(kms, many - FEW)
+        shared = scene.shared_keys(kms, (many - FEW) // SHARED_EVERY)
+        with ThreadPoolExecutor(32) as pool:
+            list(pool.map(lambda _: create(kms[US]), range(many - FEW - len(shared))))
         times = list(zip(pages, few, measure(cluster, pages, many), strict=True))
     for page, short, long in times:
         print(f"/{page[:24]:24} {short:6.1f} ms {long:6.1f} ms {long / short:5.1f} times")
