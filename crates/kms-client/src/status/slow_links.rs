@@ -1,7 +1,7 @@
 //! Links whose round trip is longer than a heartbeat.
 //!
-//! A leader takes a late answer for none. The cluster works while a faster link gives it a majority, so the fault would
-//! otherwise appear only with the loss of a Region.
+//! The leader ignores an answer that arrives after the next heartbeat is due. A faster link can hide this until the
+//! Region at its other end fails.
 
 use super::{RegionStatus, StatusAnswer, answered};
 
@@ -19,7 +19,7 @@ fn sentence(one: &RegionStatus, other: &RegionStatus) -> Option<String> {
     (round_trip >= heartbeat).then(|| {
         format!(
             "The round trip between {} and {} takes {round_trip} ms, and raft.heartbeat_ms is {heartbeat}. Control \
-             changes fail when a majority needs both: raise the heartbeat and the election timeouts in every Region.",
+             changes can fail when a majority needs both. Raise the heartbeat and election timeouts in every Region.",
             one.region, other.region
         )
     })
