@@ -30,8 +30,10 @@ impl FormatLevel {
     pub const MEMBERS: Self = Self(6);
     /// Adds restores of single material versions, and removals that lose only the keys that an operator named.
     pub const COPIES: Self = Self(7);
+    /// Adds stamps on the properties of keys, and stricter guards on what a member may propose.
+    pub const STAMPS: Self = Self(8);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::COPIES;
+    pub const LATEST: Self = Self::STAMPS;
 }
 
 impl FormatLevel {
@@ -71,6 +73,10 @@ impl FormatLevel {
                 "A restore adds missing key material to existing keys, and keys that were lost with a removed Region can \
                  be restored. Operators have names, certificates can be revoked, and all keys leave a Region at once. \
                  Policies can be managed ones, and the IAM API can be switched on."
+            }
+            Self::STAMPS => {
+                "Every change of a key records when it was made, so that backups merge in any order. A Region can \
+                 restore itself from its backup folder."
             }
             _ => "",
         }
