@@ -63,6 +63,7 @@ mod restored;
 mod roles;
 mod scheduled_rotation;
 mod secrets;
+mod shares;
 mod small_disk;
 mod staged_rotation;
 mod store_trouble;

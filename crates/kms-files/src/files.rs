@@ -1,7 +1,8 @@
 //! Writing small files so that they survive a crash, and secrets so that only their owner can read them.
 
 use std::fs::{DirBuilder, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -25,9 +26,9 @@ pub fn replace(path: &Path, contents: &[u8], mode: u32) -> io::Result<()> {
     name.push(format!(".new-{}", std::process::id()));
     let temporary = path.with_file_name(name);
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
-    file.write_all(contents)?;
-    file.sync_all()?;
-    std::fs::rename(&temporary, path)?;
+    let written = file.write_all(contents).and_then(|()| file.sync_all());
+    let renamed = written.and_then(|()| std::fs::rename(&temporary, path));
+    renamed.inspect_err(|_| drop(std::fs::remove_file(&temporary)))?;
     sync_parent(path)
 }
 
@@ -40,15 +41,19 @@ pub struct NewFile {
 }
 
 impl NewFile {
-    /// Begins a file with mode 0600. Fails if the path exists.
+    /// Begins a file with mode 0600, and removes what killed writers of the same path have left. Fails if the path exists.
     pub fn create(path: &Path) -> io::Result<Self> {
         if path.try_exists()? {
-            return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the file exists already"));
+            return Err(io::Error::new(ErrorKind::AlreadyExists, "the file exists already"));
         }
         let mut name = path.file_name().unwrap_or_default().to_owned();
-        name.push(format!(".part-{}", std::process::id()));
+        remove_abandoned(parent_of(path), |other| name == other);
+        // Random, because every run in a container has the same process ID.
+        name.push(format!(".part-{:012x}", RandomState::new().hash_one(()) >> 16));
         let temporary = path.with_file_name(name);
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+        // The lock shows other writers that this one lives. On a volume without locks they remove nothing.
+        drop(file.try_lock());
         Ok(Self { file, temporary, path: path.to_owned() })
     }
 
@@ -57,11 +62,13 @@ impl NewFile {
         self.file.write_all(bytes)
     }
 
-    /// Syncs the file and gives it its name.
+    /// Syncs the file and gives it its name. A failure leaves no file, so that retries do not fill the directory.
     pub fn finish(self) -> io::Result<()> {
         self.file.sync_all()?;
         std::fs::rename(&self.temporary, &self.path)?;
-        sync_parent(&self.path)
+        // Where directories cannot be synced, syncing the file under its new name is the only request to store that name.
+        let synced = sync_parent(&self.path).and_then(|()| self.file.sync_all());
+        synced.inspect_err(|_| drop(std::fs::remove_file(&self.path)))
     }
 }
 
@@ -69,6 +76,22 @@ impl Drop for NewFile {
     fn drop(&mut self) {
         // Absent once the file has its name.
         drop(std::fs::remove_file(&self.temporary));
+    }
+}
+
+/// Removes the unfinished files of killed [`NewFile`] writers, for the final names that `is_own` accepts.
+pub fn remove_abandoned(directory: &Path, is_own: impl Fn(&str) -> bool) {
+    let is_suffix = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+        if let Some((name, suffix)) = entry.file_name().to_str().and_then(|name| name.rsplit_once(".part-"))
+            && is_own(name)
+            && is_suffix(suffix)
+            && entry.file_type().is_ok_and(|kind| kind.is_file())
+            && OpenOptions::new().write(true).open(entry.path()).is_ok_and(|file| file.try_lock().is_ok())
+        {
+            // A file that stays only takes up space.
+            drop(std::fs::remove_file(entry.path()));
+        }
     }
 }
 
@@ -86,9 +109,52 @@ pub fn too_open(mode: u32) -> String {
     )
 }
 
-fn sync_parent(path: &Path) -> io::Result<()> {
-    match path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-        Some(parent) => File::open(parent)?.sync_all(),
-        None => File::open(".")?.sync_all(),
+/// Syncs the directory of a file, so that its name survives a crash. Succeeds on a volume that has no such operation, as
+/// some SMB and FUSE mounts.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    const EBADF: i32 = 9;
+    let directory = parent_of(path);
+    match File::open(directory).and_then(|directory| directory.sync_all()) {
+        Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::Unsupported) => Ok(()),
+        // Some file systems sync only what is open for writing, which a directory never is.
+        Err(error) if error.raw_os_error() == Some(EBADF) => Ok(()),
+        Err(error) => {
+            Err(io::Error::new(error.kind(), format!("cannot sync the directory {}: {error}", directory.display())))
+        }
+        Ok(()) => Ok(()),
+    }
+}
+
+fn parent_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_file_removes_the_leftovers_of_killed_writers_only() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = |name: &str| directory.path().join(name);
+        let killed = [format!("a.part-{}", std::process::id()), "a.part-00ff00ff00ff".to_owned()];
+        let foreign = ["a.part-", "a.part-notes", "b.part-1"];
+        killed.iter().map(String::as_str).chain(foreign).for_each(|name| std::fs::write(at(name), "").unwrap());
+
+        let mut running = NewFile::create(&at("a")).unwrap();
+        drop(NewFile::create(&at("a")).unwrap());
+        running.write(b"whole").unwrap();
+        running.finish().unwrap();
+        assert_eq!(std::fs::read(at("a")).unwrap(), b"whole");
+        assert!(foreign.iter().all(|name| at(name).exists()));
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), foreign.len() + 1);
+    }
+
+    #[test]
+    fn a_failed_replacement_leaves_no_file() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("taken")).unwrap();
+        replace(&directory.path().join("taken"), b"text", 0o600).unwrap_err();
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

@@ -18,8 +18,9 @@ pub(super) fn new_name(region: &RegionName) -> String {
 }
 
 /// Deletes all but the newest backups of a Region, and returns them. The newest one of each store stays too: after the
-/// loss of a disk, later backups lack what was not restored yet. Other files stay.
+/// loss of a disk, later backups lack what was not restored yet. Also deletes what killed jobs have left.
 pub(super) fn delete_older(directory: &Path, region: &RegionName, keep: usize) -> io::Result<Vec<PathBuf>> {
+    kms_files::files::remove_abandoned(directory, |name| is_backup_of(region, name));
     let mut backups = Vec::new();
     for entry in std::fs::read_dir(directory)? {
         let entry = entry?;
@@ -94,7 +95,7 @@ mod tests {
         assert!(is_backup_of(&region, &new_name(&region)));
         let others = ["us-east-1-notes.backup", "us-east-10-20260101T000000Z.backup", "us-east-1.backup", "other"];
         let damaged = "us-east-1-20250101T000000Z.backup";
-        for name in others.iter().chain([&damaged]) {
+        for name in others.iter().chain([&damaged, &"us-east-1-20250102T000000Z.backup.part-1"]) {
             std::fs::write(directory.path().join(name), name).unwrap();
         }
         assert_eq!(delete_older(directory.path(), &region, 2).unwrap(), [path(1), path(3), path(4)]);

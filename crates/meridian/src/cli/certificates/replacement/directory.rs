@@ -213,8 +213,7 @@ fn write(file: &Path, text: &str) -> anyhow::Result<()> {
 
 /// Renames durably.
 fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let synced = |()| std::fs::File::open(to.parent().unwrap_or(to))?.sync_all();
     std::fs::rename(from, to)
-        .and_then(synced)
+        .and_then(|()| files::sync_parent(to))
         .with_context(|| format!("cannot move {} to {}", from.display(), to.display()))
 }
