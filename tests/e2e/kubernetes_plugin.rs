@@ -172,11 +172,34 @@ async fn a_principal_of_an_installed_cluster_changes_its_key_and_outlasts_an_out
     assert!(!plugin.socket().exists());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_former_key_gets_a_new_key_id_and_a_plugin_without_its_socket_ends() {
+    let cluster = Cluster::start();
+    let (kms, port) = (cluster.direct(US), cluster.base().to_string());
+    let (a, b) = (keys::create(&kms).await, keys::create(&kms).await);
+    let with = |key, other| ["--port", &port, "--region", US, "--key", key, "--decrypt-key", other];
+    let mut plugin = Plugin::start(&with(&a, &b)).await;
+    let first = plugin.encrypt(SEED).await.unwrap();
+    plugin.restart(&with(&b, &a)).await;
+    assert!(plugin.status().await.unwrap().starts_with(&b));
+    plugin.restart(&with(&a, &b)).await;
+    let again = plugin.encrypt(SEED).await.unwrap();
+    assert_eq!([&again.key_id, &plugin.status().await.unwrap()], [&format!("{}/1", first.key_id); 2]);
+
+    std::fs::remove_file(plugin.socket()).unwrap();
+    assert_eq!(plugin.ended().code(), Some(1));
+    assert!(plugin.log().contains("was removed or replaced"));
+    plugin.restart(&with(&a, &b)).await;
+    assert_eq!(plugin.status().await.unwrap(), again.key_id);
+    assert_eq!([plugin.decrypt(&first).await.unwrap(), plugin.decrypt(&again).await.unwrap()], [SEED; 2]);
+}
+
 fn check_refused_starts(running: &Plugin, access: &[&str], key: &str) {
     let (socket, file) = (running.socket().display().to_string(), access[1]);
     for (arguments, code, text) in [
         ([access, &["--socket", &socket, "--key", key]].concat(), 1, "another process listens there"),
         ([access, &["--socket", file, "--key", key]].concat(), 1, "is not a socket"),
+        ([access, &["--socket", "@kms", "--key", key]].concat(), 2, "abstract socket"),
         ([access, &["--socket", &socket, "--key", "alias/a"]].concat(), 2, "an alias can mean another key"),
         ([access, &["--socket", &socket, "--key", key, "--region", EU]].concat(), 2, "has no Region eu-west-1"),
         (vec!["--cluster", file, "--socket", &socket, "--key", key], 64, "is not that of a principal"),

@@ -41,7 +41,7 @@ impl Plugin {
         let log = File::options().create(true).append(true).open(self.work.join("log")).expect("a file can be made");
         let mut command = Command::new("/bin/sh");
         command.args(["-c", GUARDIAN, "sh"]).arg(&self.work).arg(binary::meridian()).arg("kubernetes-plugin");
-        command.args(["--timeout", TIMEOUT, "--ops-listen", &self.operations, "--socket"]).arg(self.socket());
+        command.args(["--timeout", TIMEOUT, "--ops-listen", &self.operations, "--socket", &self.endpoint()]);
         command.args(arguments).stdin(Stdio::piped()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
         self.process = Some(command.spawn().expect("a shell can be run"));
         // The plugin opens this port after its socket.
@@ -55,6 +55,13 @@ impl Plugin {
         dismiss_guardian(&mut process);
         kill_process(pid_of(&process), signal).expect("the process is ours");
         Some(wait(&mut process, STOP_DEADLINE).expect("the plugin ends"))
+    }
+
+    /// Waits until the process has ended without a request, and returns its exit status.
+    pub fn ended(&mut self) -> ExitStatus {
+        let mut process = self.process.take().expect("the plugin was started");
+        dismiss_guardian(&mut process);
+        wait(&mut process, STOP_DEADLINE).expect("the plugin ends")
     }
 
     /// Sends SIGHUP.
@@ -109,8 +116,13 @@ impl Plugin {
         Ok(self.client().decrypt(request).await?.into_inner().plaintext)
     }
 
+    /// Returns the socket as the API server's configuration names it.
+    fn endpoint(&self) -> String {
+        format!("unix://{}", self.socket().display())
+    }
+
     fn client(&self) -> KeyManagementServiceClient {
-        let endpoint = Endpoint::from_shared(format!("unix://{}", self.socket().display())).expect("a socket's path");
+        let endpoint = Endpoint::from_shared(self.endpoint()).expect("a socket's path");
         KeyManagementServiceClient::new(endpoint.timeout(CALL_DEADLINE).connect_lazy())
     }
 }

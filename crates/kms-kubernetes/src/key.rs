@@ -50,23 +50,43 @@ impl Key {
     }
 }
 
-/// Kubernetes' `key_id`, written as `KEY-ID/KEY-MATERIAL-ID`. etcd stores it with each Secret, so its form is permanent.
+/// A key material, written as `KEY-ID/KEY-MATERIAL-ID`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MaterialName {
     pub(crate) key: KeyId,
     pub(crate) material: KeyMaterialId,
 }
 
-impl MaterialName {
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (key, material) = text.split_once('/')?;
-        Some(Self { key: KeyId::parse(key).ok()?, material: KeyMaterialId::parse(material).ok()? })
-    }
-}
-
 impl fmt::Display for MaterialName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.key, self.material)
+    }
+}
+
+/// Kubernetes' `key_id`: `KEY-ID/KEY-MATERIAL-ID`, followed by `/RETURNS` unless that is 0. etcd stores it with each
+/// Secret, so its form is permanent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ReportedId {
+    pub(crate) name: MaterialName,
+    /// How often the plugin has returned to this material from another key. Kubernetes forbids a repeated `key_id`.
+    pub(crate) returns: u32,
+}
+
+impl ReportedId {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let mut parts = text.splitn(3, '/');
+        let (key, material) = (KeyId::parse(parts.next()?).ok()?, KeyMaterialId::parse(parts.next()?).ok()?);
+        let returns = parts.next().map_or(Some(0), |returns| returns.parse().ok())?;
+        Some(Self { name: MaterialName { key, material }, returns })
+    }
+}
+
+impl fmt::Display for ReportedId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.returns {
+            0 => self.name.fmt(f),
+            returns => write!(f, "{}/{returns}", self.name),
+        }
     }
 }
 
@@ -89,7 +109,9 @@ mod tests {
     #[test]
     fn a_key_id_reads_back_and_no_part_of_it_does() {
         let text = format!("{KEY}/{}", "5a".repeat(32));
-        assert_eq!(MaterialName::parse(&text).unwrap().to_string(), text);
-        assert!((0..text.len()).all(|end| MaterialName::parse(&text[..end]).is_none()));
+        for text in [text.clone(), format!("{text}/12")] {
+            assert_eq!(ReportedId::parse(&text).unwrap().to_string(), text);
+        }
+        assert!((0..text.len()).all(|end| ReportedId::parse(&text[..end]).is_none()));
     }
 }

@@ -12,6 +12,7 @@ mod socket;
 mod state_file;
 
 pub use key::{Key, KeyError};
+pub use socket::socket_path;
 
 use certificate::Certificate;
 use kms_proto::kubernetes::v2::key_management_service_server;
@@ -20,6 +21,7 @@ use kms_types::{ClusterId, RegionName, with_causes};
 use plugin::Plugin;
 use region::Region;
 use socket::SocketFile;
+use state_file::StateFile;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -75,30 +77,38 @@ pub enum PluginError {
 /// no Region answers.
 ///
 /// # Errors
-/// [`PluginError`] names the file or the address that cannot be used.
+/// [`PluginError`] names the file or the address that cannot be used. The loss of the socket is an error too, so that a
+/// supervisor starts the plugin again.
 pub async fn run(config: Config, reloads: mpsc::Receiver<()>, shutdown: CancellationToken) -> Result<(), PluginError> {
     let certificate = Certificate::load(config.tls.clone(), config.cluster_id.clone())?;
     let connect = |(name, address): &(RegionName, String)| Region::new(name, address, certificate.calls());
     let regions = config.regions.iter().map(connect).collect::<Result<_, _>>()?;
     // The socket comes before the state file, so that a second plugin ends before it touches that file.
-    let (_socket_file, listener) = SocketFile::listen(&config.socket).await?;
-    let plugin = Plugin::new(&config, regions, state_file::read(&config.state, &config.key)?);
+    let (listener, socket_file) = SocketFile::listen(&config.socket).await?;
+    let plugin = Plugin::new(&config, regions, StateFile::open(&config.state, config.key.id())?);
     let operations = operations::listen(config.operations).await?;
     tracing::info!(socket = %config.socket.display(), key = %config.key.id(), "the plugin is listening");
 
+    let stopping = CancellationToken::new();
     let service = key_management_service_server::serve(Arc::new(plugin.clone())).message_bytes_max(MESSAGE_BYTES_MAX);
     let serving = tonic::transport::Server::builder().max_concurrent_streams(STREAMS_MAX).serve_with_incoming_shutdown(
         service,
         UnixListenerStream::new(listener),
-        shutdown.cancelled(),
+        stopping.cancelled(),
     );
     let drained = async {
-        shutdown.cancelled().await;
+        if let Some(error) = shutdown.run_until_cancelled(socket_file.lost()).await {
+            return Err(error);
+        }
+        // A successor may create its socket while the last calls finish.
+        drop(socket_file);
+        stopping.cancel();
         tokio::time::sleep(config.timeout).await;
+        Ok(())
     };
     tokio::select! {
         served = Box::pin(serving) => served.map_err(|error| PluginError::Listener(with_causes(&error))),
-        () = drained => Ok(()),
+        outcome = drained => outcome,
         never = plugin.watch() => match never {},
         never = operations::serve(operations, &plugin, &certificate) => match never {},
         never = reload(&certificate, reloads) => match never {},

@@ -1,11 +1,12 @@
 //! Status, Encrypt and Decrypt, as the API server calls them.
 
+use crate::Config;
 use crate::choice::{Age, Choice, Material};
 use crate::failover::{self, Attempt};
-use crate::key::{Key, MaterialName};
+use crate::key::{Key, MaterialName, ReportedId};
 use crate::metrics::Metrics;
 use crate::region::Region;
-use crate::{Config, state_file};
+use crate::state_file::StateFile;
 use futures::FutureExt as _;
 use kms_proto::kubernetes::v2 as pb;
 use kms_proto::kubernetes::v2::key_management_service_server::KeyManagementService;
@@ -42,6 +43,7 @@ struct Shared {
     config: Config,
     regions: Vec<Region>,
     choice: Mutex<Choice>,
+    state: StateFile,
     /// Held while the state file is written.
     writing: Arc<tokio::sync::Mutex<()>>,
     places: Arc<Semaphore>,
@@ -56,10 +58,11 @@ struct Call {
 }
 
 impl Plugin {
-    pub(crate) fn new(config: &Config, regions: Vec<Region>, newest: Option<Material>) -> Self {
+    pub(crate) fn new(config: &Config, regions: Vec<Region>, state: StateFile) -> Self {
         Self(Arc::new(Shared {
             config: config.clone(),
-            choice: Mutex::new(Choice::new(regions.len(), newest)),
+            choice: Mutex::new(Choice::new(regions.len(), state.newest())),
+            state,
             regions,
             writing: Arc::default(),
             places: Arc::new(Semaphore::new(CALLS_MAX)),
@@ -175,7 +178,7 @@ impl Plugin {
         let write = move || {
             let _writing = writing;
             if shared.choice.lock().age_of(material) == Age::Newer {
-                state_file::write(&shared.config.state, material)?;
+                shared.state.write(material)?;
                 shared.choice.lock().advance(material);
                 tracing::info!(key_id = %material.name, version = material.version, "the plugin has a new key_id");
             }
@@ -209,7 +212,7 @@ impl Plugin {
 impl KeyManagementService for Plugin {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let work = async {
-            let key_id = self.probe(self.admit()?).await?.name.to_string();
+            let key_id = self.0.state.key_id(self.probe(self.admit()?).await?.name).to_string();
             Ok(pb::StatusResponse { version: "v2".to_owned(), healthz: "ok".to_owned(), key_id })
         };
         self.observed("Status", "", work.boxed()).await
@@ -223,7 +226,7 @@ impl KeyManagementService for Plugin {
             let call = self.admit()?;
             let (ciphertext, material) =
                 self.in_any_region(&call, |region| self.encrypt_in(region, &plaintext).boxed()).await?;
-            Ok(pb::EncryptResponse { ciphertext, key_id: material.name.to_string() })
+            Ok(pb::EncryptResponse { ciphertext, key_id: self.0.state.key_id(material.name).to_string() })
         };
         self.observed("Encrypt", &uid, work.boxed()).await
     }
@@ -232,7 +235,7 @@ impl KeyManagementService for Plugin {
         let pb::DecryptRequest { ciphertext, uid, key_id } = request.into_inner();
         let work = async {
             check_length("ciphertext", &ciphertext, CIPHERTEXT_BYTES_MAX)?;
-            let named = MaterialName::parse(&key_id)
+            let ReportedId { name: named, .. } = ReportedId::parse(&key_id)
                 .ok_or_else(|| Status::invalid_argument("key_id does not have the form KEY-ID/KEY-MATERIAL-ID"))?;
             let (key, call) = (self.key_of(named)?, self.admit()?);
             let (mut plaintext, used) =

@@ -7,8 +7,9 @@ use crate::dev::ports::DEFAULT_BASE;
 use crate::dev::runtime_file;
 use crate::exit::Failure;
 use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser as _};
 use kms_client::Cluster;
-use kms_kubernetes::{Config, Key, PluginError};
+use kms_kubernetes::{Config, Key, PluginError, socket_path};
 use kms_node::config::{LogConfig, LogFormat};
 use kms_node::hardening;
 use kms_node::logging::Log;
@@ -31,8 +32,8 @@ Examples:
 The principal needs kms:Encrypt and kms:Decrypt in each Region. docs/kubernetes.md has the whole
 set-up.")]
 pub(crate) struct PluginArgs {
-    /// Unix socket for the API server. Only its owner can connect.
-    #[arg(long, value_name = "PATH")]
+    /// Unix socket for the API server, as a path or as unix:///PATH. Only its owner can connect.
+    #[arg(long, value_name = "PATH", value_parser = PathBufValueParser::new().try_map(socket_path))]
     socket: PathBuf,
     /// ID or ARN of the symmetric key that encrypts.
     #[arg(long, value_name = "KEY")]
