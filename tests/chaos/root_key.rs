@@ -2,7 +2,7 @@
 
 use crate::alone;
 use meridian_tests::installed::Installed;
-use meridian_tests::{REGIONS, US, eventually, keys};
+use meridian_tests::{REGIONS, US, cli, eventually, keys};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
@@ -110,6 +110,89 @@ async fn recovers(cluster: &Installed, ciphertext: &[u8]) {
     assert_eq!(eventually("the Region has its key again", decrypt).await.plaintext.unwrap().as_ref(), b"kept");
 }
 
+/// The token `meridian` with the key `root`, in the directory `tokens` of a cluster.
+struct SoftHsm {
+    settings: PathBuf,
+}
+
+impl SoftHsm {
+    fn create(cluster: &Installed) -> Self {
+        let tokens = cluster.directory().join("tokens");
+        std::fs::create_dir(&tokens).unwrap();
+        let settings =
+            write_secret(cluster, "softhsm2.conf", &format!("directories.tokendir = {}\n", tokens.display()));
+        let hsm = Self { settings };
+        hsm.run("softhsm2-util --init-token --free --label meridian --pin 123456 --so-pin 654321");
+        hsm.logged_in("--keygen --key-type GENERIC:32 --label root --usage-sign --sensitive --private");
+        hsm
+    }
+
+    fn environment(&self) -> [(&str, &str); 1] {
+        [("SOFTHSM2_CONF", self.settings.to_str().unwrap())]
+    }
+
+    fn logged_in(&self, options: &str) {
+        self.run(&format!("pkcs11-tool --module {SOFTHSM} --token-label meridian --login --pin 123456 {options}"));
+    }
+
+    fn run(&self, line: &str) {
+        let mut words = line.split(' ');
+        let done = Command::new(words.next().unwrap()).args(words).envs(self.environment()).output();
+        let done = done.expect("softhsm2 and opensc");
+        assert!(done.status.success(), "{line}: {done:?}");
+    }
+}
+
+fn token_section() -> String {
+    format!("pkcs11_module = '{SOFTHSM}'\npkcs11_token = 'meridian'\npkcs11_key = 'root'\npkcs11_pin_file = 'pin'")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_opens_the_token_and_lists_all_mistakes() {
+    let _alone = alone().await;
+    let mut cluster = Installed::make(&[US], &[]);
+    let (hsm, token, files) = (SoftHsm::create(&cluster), token_section(), cluster.directory().join(US));
+    hsm.logged_in("--keygen --key-type AES:32 --label aes --sensitive --private");
+    cluster.set_environment(US, &hsm.environment());
+    let check = |texts: &[&str]| {
+        let file = files.join("node.toml");
+        let answer = cli::run_in(&hsm.environment(), &["node", "--check", "--config", file.to_str().unwrap()]);
+        assert_eq!(answer.code, if texts.is_empty() { 0 } else { 64 }, "{answer:?}");
+        assert!(texts.iter().all(|text| answer.stderr.matches(text).count() == 1), "{texts:?}: {answer:?}");
+    };
+    let faults = [
+        (SOFTHSM, "/nonexistent.so", "cannot be loaded"),
+        ("'meridian'", "'other'", "has no token with this label"),
+        ("'root'", "'other'", "0 secret keys"),
+        ("'root'", "'aes'", "does not sign"),
+    ];
+
+    std::fs::rename(files.join("principals.toml"), files.join("away")).unwrap();
+    configure(&cluster, &token.replace(SOFTHSM, "/nonexistent.so"), Some("file = 'former.key'"));
+    check(&["principals.toml", "/pin:", "cannot be loaded", "former.key"]);
+    std::fs::rename(files.join("away"), files.join("principals.toml")).unwrap();
+    configure(&cluster, &token, None);
+    write_secret(&cluster, "pin", "111111\n");
+    check(&["has refused the PIN"]);
+    write_secret(&cluster, "pin", "123456\n");
+    check(&[]);
+    for (right, wrong, text) in faults {
+        configure(&cluster, &token.replace(right, wrong), None);
+        check(&[text]);
+    }
+    refusal(&mut cluster, 64, "does not sign");
+
+    // Before a change of the root key, although the previous key would start the node.
+    configure(&cluster, "file = 'root.key'", None);
+    cluster.start_again(US).await;
+    for (right, wrong, text) in faults {
+        configure(&cluster, &token.replace(right, wrong), Some("file = 'root.key'"));
+        check(&[text]);
+    }
+    configure(&cluster, &token, Some("file = 'root.key'"));
+    check(&[]);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_is_needed_at_the_start_and_a_wrong_pin_is_tried_once() {
     let _alone = alone().await;
@@ -117,23 +200,11 @@ async fn a_token_is_needed_at_the_start_and_a_wrong_pin_is_tried_once() {
     let kms = cluster.kms(US);
     let kept = keys::encrypt(&kms, &keys::create_primary(&kms).await, b"kept").await;
     let (tokens, away) = (cluster.directory().join("tokens"), cluster.directory().join("away"));
-    std::fs::create_dir(&tokens).unwrap();
-    let settings = write_secret(&cluster, "softhsm2.conf", &format!("directories.tokendir = {}\n", tokens.display()));
-    let environment = [("SOFTHSM2_CONF", settings.to_str().unwrap())];
-    let tool = |line: &str| {
-        let mut words = line.split(' ');
-        let done =
-            Command::new(words.next().unwrap()).args(words).envs(environment).output().expect("softhsm2 and opensc");
-        assert!(done.status.success(), "{line}: {done:?}");
-    };
-    tool("softhsm2-util --init-token --free --label meridian --pin 123456 --so-pin 654321");
-    let login = format!("pkcs11-tool --module {SOFTHSM} --token-label meridian --login --pin 123456");
-    tool(&format!("{login} --keygen --key-type GENERIC:32 --label root --usage-sign --sensitive --private"));
+    let hsm = SoftHsm::create(&cluster);
     write_secret(&cluster, "pin", "\u{feff}123456\r\n");
-    let token =
-        format!("pkcs11_module = '{SOFTHSM}'\npkcs11_token = 'meridian'\npkcs11_key = 'root'\npkcs11_pin_file = 'pin'");
+    let token = token_section();
     cluster.kill(US);
-    cluster.set_environment(US, &environment);
+    cluster.set_environment(US, &hsm.environment());
     configure(&cluster, &token, Some("file = 'root.key'"));
     cluster.start_again(US).await;
     stage_becomes(&cluster, Some("done")).await;
@@ -162,8 +233,8 @@ async fn a_token_is_needed_at_the_start_and_a_wrong_pin_is_tried_once() {
     // The documented derivation, by another program.
     let (text, derived) =
         (write_secret(&cluster, "text", "meridian/v1/root-key/pkcs11"), cluster.directory().join("mac"));
-    tool(&format!(
-        "{login} --sign --mechanism SHA256-HMAC --label root -i {} -o {}",
+    hsm.logged_in(&format!(
+        "--sign --mechanism SHA256-HMAC --label root -i {} -o {}",
         text.display(),
         derived.display()
     ));

@@ -6,13 +6,15 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{US, eventually, http1};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-/// A provider's HTTPS server on loopback, with a certificate of the cluster's authority.
+/// A provider's HTTPS server on loopback.
 struct Server {
     url: String,
     keys: Mutex<String>,
@@ -20,8 +22,13 @@ struct Server {
 }
 
 impl Server {
+    /// Starts a server with a certificate of the cluster's authority.
     async fn start(cluster: &Installed) -> Arc<Self> {
-        let files = cluster.directory().join(US);
+        Self::start_with(&cluster.directory().join(US), true).await
+    }
+
+    /// Starts a server with `node.pem` of a directory. An untidy one sends neither a length nor TLS's closing alert.
+    async fn start_with(files: &Path, is_tidy: bool) -> Arc<Self> {
         let chain = vec![CertificateDer::from_pem_file(files.join("node.pem")).unwrap()];
         let key = PrivateKeyDer::from_pem_file(files.join("node-key.pem")).unwrap();
         let builder = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
@@ -37,9 +44,9 @@ impl Server {
                 let (mut stream, mut head) = (BufReader::new(stream), String::new());
                 while stream.read_line(&mut head).await.is_ok_and(|bytes| bytes > 2) {}
                 let body = serving.answer(&head);
-                let answer = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
-                drop(stream.write_all(answer.as_bytes()).await);
-                drop(stream.shutdown().await);
+                let length = if is_tidy { format!("content-length: {}\r\n", body.len()) } else { String::new() };
+                drop(stream.write_all(format!("HTTP/1.1 200 OK\r\n{length}\r\n{body}").as_bytes()).await);
+                drop(if is_tidy { stream.shutdown().await } else { stream.flush().await });
             }
         });
         server
@@ -79,6 +86,11 @@ impl Key {
     }
 }
 
+async fn status_says(cluster: &Installed, text: &str) {
+    let says = || async { cluster.cli(&["status"]).await.stdout.contains(text).then_some(()) };
+    eventually(&format!("status says: {text}"), says).await;
+}
+
 async fn metric(cluster: &Installed, name: &str, issuer: &str) -> f64 {
     let text = String::from_utf8(http1::get(&cluster.operations(US), "/metrics").await.body).unwrap();
     let series = format!("{name}{{issuer=\"{issuer}\"}} ");
@@ -114,6 +126,11 @@ async fn an_unusable_file_affects_its_own_issuer_only() {
     assert_eq!(metric(&cluster, "meridian_token_issuer_keys", b).await, 0.0);
     let status = cluster.cli(&["status"]).await.stdout;
     assert!(status.contains("b.json"), "{status}");
+
+    write("a.json", r#"{"keys":[]}"#.to_owned());
+    cluster.reload(US);
+    status_says(&cluster, &format!("{US} refuses the tokens of {a}")).await;
+    assert!(!new.is_verified(&cluster).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,10 +155,44 @@ async fn a_node_fetches_rotated_keys_at_a_bounded_rate_and_keeps_the_last_good_o
     assert!(fetches <= started.elapsed().as_secs() / 5 + 1, "{fetches} fetches in {:?}", started.elapsed());
     let failures = "meridian_token_key_fetch_failures_total";
     assert!(metric(&cluster, failures, &untrusted.url).await > 0.0 && untrusted.fetches.load(Ordering::Relaxed) == 0);
+    status_says(&cluster, &format!("cannot fetch the keys of {}, and refuses its tokens", untrusted.url)).await;
 
     assert!(cluster.stop(US).0.success());
     server.publish(old.set() + &" ".repeat(600_000));
     cluster.start_again(US).await;
     eventually("a fetch fails", || async { (metric(&cluster, failures, &server.url).await > 0.0).then_some(()) }).await;
     assert!(new.is_verified(&cluster).await && !old.is_verified(&cluster).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_small_server_with_a_self_signed_certificate_publishes_and_withdraws_its_key() {
+    let mut cluster = Installed::make(&[US], &[]);
+    cluster.serve_http();
+    let files = cluster.directory();
+    let request = "req -x509 -newkey rsa:2048 -nodes -keyout node-key.pem -out node.pem -subj /CN=id \
+                   -addext subjectAltName=IP:127.0.0.1";
+    let made = Command::new("openssl").args(request.split(' ')).current_dir(&files).output().unwrap();
+    assert!(made.status.success(), "{made:?}");
+    let server = Server::start_with(&files, false).await;
+    let (url, key) = (&server.url, Key::new(&server.url, "only"));
+    std::fs::write(files.join(US).join("first.json"), key.set()).unwrap();
+    let source = "fetch = true\nca = '../node.pem'\nkeys = 'first.json'";
+    cluster.configure(US, &format!("\n[[sts.oidc_issuers]]\nurl = '{url}'\n{source}\n"));
+    server.publish(r#"{"keys":["#.to_owned());
+    cluster.start_all().await;
+    status_says(&cluster, &format!("cannot fetch the keys of {url}, and uses earlier ones")).await;
+    assert!(key.is_verified(&cluster).await, "a truncated answer withdraws nothing");
+
+    server.publish(r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AA"}]}"#.to_owned());
+    cluster.reload(US);
+    status_says(&cluster, &format!("refuses the tokens of {url}")).await;
+    assert!(!key.is_verified(&cluster).await);
+
+    // Neither the file nor an older copy brings the key back while the provider fails.
+    assert!(cluster.stop(US).0.success());
+    server.publish(String::new());
+    cluster.start_again(US).await;
+    assert!(!key.is_verified(&cluster).await);
+    server.publish(key.set());
+    eventually("the key is fetched again", || async { key.is_verified(&cluster).await.then_some(()) }).await;
 }

@@ -9,6 +9,7 @@ mod credentials;
 mod dial;
 mod identity;
 mod revocation;
+mod web;
 
 use pem_file::PemError;
 use pki::chain::ChainFault;
@@ -26,6 +27,7 @@ pub use credentials::{Credentials, TlsFiles};
 pub use dial::first_to_answer;
 pub use identity::{IdentityError, PeerIdentity, Presented};
 pub use revocation::{Revocable, Revocations};
+pub use web::web_client_config;
 
 /// Why TLS could not be set up from its files.
 #[derive(Debug, thiserror::Error)]
@@ -125,20 +127,6 @@ pub fn api_client_config(authority: &Path) -> Result<ClientConfig, TlsError> {
         .map_err(TlsError::Unusable)?
         .with_root_certificates(roots(&certificates(authority)?)?)
         .with_no_client_auth())
-}
-
-/// Creates the configuration of a client of other organisations' servers, such as identity providers. It trusts the
-/// authorities in a file; a system's bundle may have some that cannot be parsed.
-///
-/// # Errors
-/// [`TlsError`] names the file that cannot be used.
-pub fn web_client_config(authorities: &Path) -> Result<ClientConfig, TlsError> {
-    let mut roots = RootCertStore::empty();
-    if roots.add_parsable_certificates(pem_file::certificates(authorities)?.der).0 == 0 {
-        return Err(TlsError::NoCertificate(authorities.to_owned()));
-    }
-    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-    Ok(builder.map_err(TlsError::Unusable)?.with_root_certificates(roots).with_no_client_auth())
 }
 
 fn roots(certificates: &[CertificateDer<'static>]) -> Result<RootCertStore, TlsError> {

@@ -128,12 +128,13 @@ impl Outlook {
     }
 }
 
-/// Describes each file that the Region could not use at its last reload, and a change of its root key.
+/// Describes each file that the Region could not use at its last reload, issuers without keys, and a root key change.
 fn reload_faults(status: &RegionStatus) -> impl Iterator<Item = String> {
     let region = &status.region;
     let faults = status.reload_faults.iter();
     faults
         .map(move |fault| format!("{region} cannot use a file, and keeps its former contents if it had any: {fault}."))
+        .chain(status.issuer_faults.iter().map(move |fault| format!("{region} {fault}.")))
         .chain(status.root_key_change.iter().map(|change| change.sentence(region.as_str())))
 }
 

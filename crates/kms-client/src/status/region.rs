@@ -89,6 +89,8 @@ pub struct RegionStatus {
     pub held_date_count: u64,
     /// Why files could not be used at the last reload.
     pub reload_faults: Vec<String>,
+    /// The identity providers whose keys it cannot fetch or use, with the reasons.
+    pub issuer_faults: Vec<String>,
     /// The change of its root key; `None` unless its `node.toml` names a previous one.
     pub root_key_change: Option<RootKeyChange>,
     /// The settings that should be the same in every Region, by their keys in `node.toml`.
@@ -234,6 +236,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             accounts: status.accounts,
             held_date_count: status.held_date_count,
             reload_faults: status.reload_faults,
+            issuer_faults: status.issuer_faults,
             root_key_change: RootKeyChange::of(status.root_key_change, status.root_key_fault),
             settings: status.settings.into_iter().collect(),
             store_lost_at_ms: status.store_lost_at_ms,

@@ -59,6 +59,14 @@ impl RootKeyProvider {
         }
     }
 
+    /// Returns all that keeps the provider from giving a key. Unlike [`Self::check`], it logs in to a token.
+    pub(crate) fn mistakes(&self) -> Vec<RootKeyError> {
+        match self {
+            Self::Token(key) => token::mistakes(key),
+            Self::File(_) | Self::Passphrase { .. } => self.check().err().into_iter().collect(),
+        }
+    }
+
     /// Loads the key for data that was wrapped with this salt, or without one. Returns `None` if the data belongs to
     /// another kind of provider.
     pub(crate) fn load(&self, salt: Option<&[u8; 16]>) -> Result<Option<RootKey>, RootKeyError> {

@@ -139,6 +139,7 @@ impl ClusterService {
             accounts: handles.identity.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
             settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
+            issuer_faults: handles.issuers.faults(),
             reload_faults: handles.reload_faults.lock().clone(),
             backup_folder: handles.backup_folder.as_ref().map(|folder| folder.status()),
             keys_without_backup: Some(count(counts.without_backup)),

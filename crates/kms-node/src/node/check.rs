@@ -1,13 +1,15 @@
-//! `meridian node --check`: finds what would stop a start, or make others refuse the node. It leaves no trace, because a
-//! node may be running with the same files.
+//! `meridian node --check`: finds what would stop a start, or make others refuse the node. It writes nothing but
+//! the record of a refused PIN, because a node may be running with the same files.
 
 use super::configured_files::ConfiguredFiles;
 use super::region_keys::{self, RootKeyCheck};
 use super::{audit, issuers, removal};
-use crate::config::{NodeConfig, Principal};
+use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider, load_principals};
 use crate::error::NodeError;
+use crate::tls::{NodeName, NodeTls};
 use kms_types::with_causes;
 use rustix::fs::{Access, access};
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -27,27 +29,43 @@ pub struct Checked {
 /// Names each mistake.
 pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
     let (mut checked, mut mistakes) = (Checked { warnings: Vec::new(), unchecked: None }, Vec::new());
-    match ConfiguredFiles::read(config) {
-        Ok(files) => {
-            mistakes.extend(files.tls.faults());
-            checked.warnings.extend(files.tls.warning().map(str::to_owned));
-            checked.warnings.extend(files.principals.iter().flat_map(Principal::warnings));
-            match region_keys::check_root_key(config) {
-                Ok(RootKeyCheck::Fits) => {}
-                Ok(RootKeyCheck::SaltUnknown) => {
-                    checked.unchecked =
-                        Some("the passphrase was not compared with the store: that needs one start of this version");
-                }
-                Err(error) => mistakes.push(with_causes(error.as_ref())),
-            }
-        }
-        Err(wrong) => mistakes.extend(wrong),
+    mistakes.extend(ConfiguredFiles::read(config).err().into_iter().flatten());
+    let name = NodeName { cluster_id: config.cluster_id.clone(), region: config.region.clone() };
+    if let Ok(tls) = NodeTls::load(&config.tls, config.api_tls.as_ref(), name) {
+        mistakes.extend(tls.faults());
+        checked.warnings.extend(tls.warning().map(str::to_owned));
     }
-    let of_issuers = config.oidc_issuers.iter().flat_map(|issuer| issuers::read_files(issuer).1);
+    let principals = load_principals(&config.principals_file, Some(config.partition));
+    checked.warnings.extend(principals.iter().flatten().flat_map(Principal::warnings));
+    mistakes.extend(root_key_mistakes(config, &mut checked));
+    let of_issuers = config.oidc_issuers.iter().flat_map(issuers::mistakes);
     mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(error.as_ref())));
     mistakes.extend(unwritable(&config.data_dir));
     mistakes.extend(unusable_addresses(config));
+    // Several checks read the same file.
+    let mut seen = BTreeSet::new();
+    mistakes.retain(|mistake| seen.insert(mistake.clone()));
     if mistakes.is_empty() { Ok(checked) } else { Err(NodeError::configuration(mistakes.join("\n"))) }
+}
+
+/// Opens each configured root key, also one that a start could do without, and compares them with the data.
+fn root_key_mistakes(config: &NodeConfig, checked: &mut Checked) -> Vec<String> {
+    let providers = [&config.root_key].into_iter().chain(&config.previous_root_key);
+    let errors: Vec<_> = providers.flat_map(RootKeyProvider::mistakes).collect();
+    let mut mistakes: Vec<_> = errors.iter().map(|error| with_causes(error)).collect();
+    // The comparison would repeat the failed login, or the wait for the token.
+    if errors.iter().any(|error| matches!(error, RootKeyError::Token { .. })) {
+        return mistakes;
+    }
+    match region_keys::check_root_key(config) {
+        Ok(RootKeyCheck::Fits) => {}
+        Ok(RootKeyCheck::SaltUnknown) => {
+            checked.unchecked =
+                Some("the passphrase was not compared with the store: that needs one start of this version");
+        }
+        Err(error) => mistakes.push(with_causes(error.as_ref())),
+    }
+    mistakes
 }
 
 /// Names the first part of the data directory that this user cannot write, such as after a start as root.

@@ -1,15 +1,15 @@
 //! Keeps the keys of identity providers in force: from files, and fetched over HTTPS for issuers that ask for it.
 //!
 //! Each issuer stands alone. A file or an answer that cannot be used leaves its last good keys in force, and never stops
-//! the node.
+//! the node. A valid key set always replaces them, also if it has no usable key: the provider has withdrawn the others.
 
 mod fetch;
 
-use crate::config::{KeyFetch, OidcIssuer};
+use crate::config::{ConfigError, KeyFetch, OidcIssuer};
 use crate::metric;
 use kms_aws::{IssuerKeys, Principals};
 use kms_files::{files, text_file};
-use kms_service::{PortFuture, TokenIssuer, TokenIssuers, TokenKey};
+use kms_service::{IssuerError, PortFuture, TokenIssuer, TokenIssuers, TokenKey};
 use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounterVec};
 use sha2::{Digest as _, Sha256};
@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 /// Time between fetches, which bounds how long a key that its provider has withdrawn stays in force.
 const FETCH_INTERVAL: Duration = Duration::from_mins(10);
-/// Time until a failed fetch is repeated.
+/// Time until a fetch is repeated that has failed, or has found no usable key.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// Shortest pause between fetches. Callers without credentials can cause them.
 const PAUSE_MIN: Duration = Duration::from_secs(5);
@@ -70,10 +70,31 @@ struct Issuer {
     logged: Mutex<Option<Instant>>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Fetched {
     next_from: Instant,
-    has_failed: bool,
+    /// Why the last fetch has failed.
+    fault: Option<String>,
+}
+
+impl Issuer {
+    /// Returns the keys in force; `None` if neither its file nor a fetch has given a key set.
+    fn in_force(&self) -> Option<TokenIssuer> {
+        let keys = self.fetched_keys.lock().clone().or_else(|| self.file_keys.clone())?;
+        with_keys(&self.config, &keys).ok()
+    }
+
+    /// Describes a failed fetch, or a key set without a usable key.
+    fn fault(&self) -> Option<String> {
+        let (url, count) = (&self.config.url, self.in_force().map(|issuer| issuer.key_count()));
+        let fault = self.config.fetch.as_ref().and_then(|_| self.fetched.borrow().fault.clone());
+        match (fault, count) {
+            (Some(fault), Some(1..)) => Some(format!("cannot fetch the keys of {url}, and uses earlier ones: {fault}")),
+            (Some(fault), _) => Some(format!("cannot fetch the keys of {url}, and refuses its tokens: {fault}")),
+            (None, Some(0)) => Some(format!("refuses the tokens of {url}, whose key set {}", IssuerError::NoKey)),
+            (None, _) => None,
+        }
+    }
 }
 
 impl Issuers {
@@ -95,20 +116,25 @@ impl Issuers {
         let former = self.list.borrow().clone();
         let (mut list, mut faults) = (Vec::new(), Vec::new());
         for config in configured {
-            let (of_file, more) = read_files(config);
-            faults.extend(more);
+            faults.extend(unusable_authorities(config));
+            let of_file = read_key_set(config).map_err(|error| faults.push(error.into())).unwrap_or_default();
             let former = former.iter().find(|issuer| issuer.config.url == config.url);
             let file_keys = config.keys.as_ref().and_then(|_| of_file.or_else(|| former?.file_keys.clone()));
             let in_memory = former.and_then(|issuer| issuer.fetched_keys.lock().clone());
             let fetched_keys = config.fetch.as_ref().and_then(|_| in_memory.or_else(|| self.last_fetched(config)));
-            let unfetched = Fetched { next_from: Instant::now(), has_failed: false };
-            let fetched = watch::Sender::new(former.map_or(unfetched, |issuer| *issuer.fetched.borrow()));
+            let unfetched = Fetched { next_from: Instant::now(), fault: None };
+            let fetched = watch::Sender::new(former.map_or(unfetched, |issuer| issuer.fetched.borrow().clone()));
             let (config, fetched_keys, logged) = (config.clone(), Mutex::new(fetched_keys), Mutex::default());
             list.push(Arc::new(Issuer { config, file_keys, fetched_keys, wanted: Notify::new(), fetched, logged }));
         }
         self.list.send_replace(list);
         self.publish();
         faults
+    }
+
+    /// Returns a clause for each issuer that needs attention, to follow the Region's name.
+    pub(crate) fn faults(&self) -> Vec<String> {
+        self.list.borrow().iter().filter_map(|issuer| issuer.fault()).collect()
     }
 
     /// Fetches keys until shutdown.
@@ -132,34 +158,27 @@ impl Issuers {
         let Some(source) = &issuer.config.fetch else { return };
         let url = issuer.config.url.as_str();
         loop {
-            let Fetched { next_from, has_failed: had_failed } = *issuer.fetched.borrow();
-            sleep_until(next_from).await;
+            let previous = issuer.fetched.borrow().clone();
+            sleep_until(previous.next_from).await;
             let outcome = self.fetch(issuer, source).await;
-            match &outcome {
-                Ok(()) if had_failed => tracing::info!(issuer = url, "the keys of an issuer can be fetched again"),
-                Ok(()) => {}
-                Err(error) => {
-                    FAILURES.with_label_values(&[url]).inc();
-                    let fault = format!("{error:#}");
-                    tracing::warn!(
-                        issuer = url,
-                        fault,
-                        "the keys of an issuer cannot be fetched; its last good ones stay"
-                    );
-                }
+            // The text may quote the provider, and reaches operators' terminals.
+            let fault = outcome.as_ref().err().map(|error| format!("{error:#}").replace(char::is_control, " "));
+            if let Some(fault) = &fault {
+                FAILURES.with_label_values(&[url]).inc();
+                tracing::warn!(issuer = url, fault, "the keys of an issuer cannot be fetched; its last good ones stay");
+            } else if previous.fault.is_some() {
+                tracing::info!(issuer = url, "the keys of an issuer can be fetched again");
             }
-            issuer
-                .fetched
-                .send_replace(Fetched { next_from: Instant::now() + PAUSE_MIN, has_failed: outcome.is_err() });
+            issuer.fetched.send_replace(Fetched { next_from: Instant::now() + PAUSE_MIN, fault });
             tokio::select! {
-                () = sleep(if outcome.is_ok() { FETCH_INTERVAL } else { RETRY_INTERVAL }) => {}
+                () = sleep(if matches!(outcome, Ok(1..)) { FETCH_INTERVAL } else { RETRY_INTERVAL }) => {}
                 () = issuer.wanted.notified() => {}
             }
         }
     }
 
-    /// Fetches the keys of an issuer, puts them in force, and stores them for the next start.
-    async fn fetch(&self, issuer: &Issuer, source: &KeyFetch) -> anyhow::Result<()> {
+    /// Fetches the keys of an issuer, puts them in force, and stores them for the next start. Returns their number.
+    async fn fetch(&self, issuer: &Issuer, source: &KeyFetch) -> anyhow::Result<usize> {
         let url = issuer.config.url.as_str();
         let keys = fetch::key_set(url, source).await?;
         let count =
@@ -178,7 +197,7 @@ impl Issuers {
         if let Err(error) = spawn_blocking(store).await? {
             tracing::warn!(issuer = url, %error, "the fetched keys of an issuer cannot be stored for the next start");
         }
-        Ok(())
+        Ok(count)
     }
 
     /// Returns the file for the last fetched keys of an issuer.
@@ -197,9 +216,7 @@ impl Issuers {
         KEYS.reset();
         // node.toml has been checked: URLs are valid and unique.
         let usable = list.iter().filter_map(|issuer| {
-            let keys = issuer.fetched_keys.lock().clone().or_else(|| issuer.file_keys.clone());
-            let keys = keys.and_then(|keys| with_keys(&issuer.config, &keys).ok());
-            let usable = keys.or_else(|| issuer.config.without_keys().ok())?;
+            let usable = issuer.in_force().or_else(|| issuer.config.without_keys().ok())?;
             let label = [issuer.config.url.as_str()];
             KEYS.with_label_values(&label).set(usable.key_count() as f64);
             // A series that begins at zero shows its first increase.
@@ -229,9 +246,9 @@ impl IssuerKeys for Issuers {
         Box::pin(async move {
             let Some(issuer) = self.find(issuer).filter(|issuer| issuer.config.fetch.is_some()) else { return false };
             let mut fetched = issuer.fetched.subscribe();
-            let Fetched { next_from, has_failed } = *fetched.borrow_and_update();
+            let Fetched { next_from, fault } = fetched.borrow_and_update().clone();
             issuer.wanted.notify_one();
-            if has_failed || Instant::now() < next_from {
+            if fault.is_some() || Instant::now() < next_from {
                 return false;
             }
             let Ok(_place) = self.waiting.try_acquire() else { return false };
@@ -240,14 +257,28 @@ impl IssuerKeys for Issuers {
     }
 }
 
-fn with_keys(config: &OidcIssuer, keys: &str) -> Result<TokenIssuer, kms_service::IssuerError> {
-    config.without_keys()?.with_keys(keys)
+/// Returns the issuer with the usable keys of a JWK set, which may be none.
+fn with_keys(config: &OidcIssuer, keys: &str) -> Result<TokenIssuer, IssuerError> {
+    let issuer = config.without_keys()?;
+    match issuer.with_keys(keys) {
+        Err(IssuerError::NoKey) => Ok(issuer),
+        outcome => outcome,
+    }
 }
 
-/// Reads the files of an issuer. Returns the JWK set in its file of keys, and the files that cannot be used.
-pub(super) fn read_files(config: &OidcIssuer) -> (Option<String>, Vec<anyhow::Error>) {
-    let authorities = config.fetch.as_ref().and_then(|source| kms_tls::web_client_config(&source.authorities).err());
-    let mut faults = Vec::from_iter(authorities.map(anyhow::Error::from));
-    let keys = config.read_keys().map_err(|error| faults.push(error.into()));
-    (keys.unwrap_or_default(), faults)
+/// Returns the JWK set in an issuer's file of keys, also one without a usable key.
+fn read_key_set(config: &OidcIssuer) -> Result<Option<String>, ConfigError> {
+    config.read_keys().or_else(|error| {
+        let text = config.keys.as_ref().and_then(|path| text_file::read(path).ok());
+        text.filter(|text| with_keys(config, text).is_ok()).map(Some).ok_or(error)
+    })
+}
+
+fn unusable_authorities(config: &OidcIssuer) -> Option<anyhow::Error> {
+    kms_tls::web_client_config(&config.fetch.as_ref()?.authorities).err().map(anyhow::Error::from)
+}
+
+/// Returns the files of an issuer with which no token can be verified.
+pub(super) fn mistakes(config: &OidcIssuer) -> impl Iterator<Item = anyhow::Error> {
+    unusable_authorities(config).into_iter().chain(config.read_keys().err().map(anyhow::Error::from))
 }

@@ -16,7 +16,9 @@ use cryptoki::types::AuthPin;
 use kms_crypto::RootKey;
 use kms_files::files;
 use parking_lot::Mutex;
+use rustix::process::geteuid;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -36,10 +38,9 @@ pub(super) fn read_pin(key: &TokenKey) -> Result<AuthPin, RootKeyError> {
     pin.map(AuthPin::from).ok_or_else(|| file_error(&key.pin_file, "has no PIN in its first line".to_owned()))
 }
 
-/// Asks the token for the root key. A call of a module cannot be cancelled, so it runs in a thread that may be abandoned.
+/// Asks the token for the root key.
 pub(super) fn derive(key: &TokenKey) -> Result<RootKey, RootKeyError> {
-    let silent = || transient(key, format!("has not answered within {} s", TIMEOUT.as_secs()));
-    let mut refused = REFUSED.try_lock_for(TIMEOUT).ok_or_else(silent)?;
+    let mut refused = REFUSED.try_lock_for(TIMEOUT).ok_or_else(|| silent(key))?;
     let attempt = attempt_of(key)?;
     let recorded = std::fs::read_to_string(&key.refusals).unwrap_or_default();
     refused.extend(recorded.lines().filter(|line| *line == attempt).map(str::to_owned).take(1));
@@ -48,10 +49,30 @@ pub(super) fn derive(key: &TokenKey) -> Result<RootKey, RootKeyError> {
         return Err(wrong_pin(key));
     }
     drop(refused);
+    in_thread(key, |key| log_in_once(key, attempt))
+}
+
+/// Returns what keeps the token from giving the root key. A wrong PIN does not hide a wrong module or label.
+pub(super) fn mistakes(key: &TokenKey) -> Vec<RootKeyError> {
+    let found = in_thread(key, |key| {
+        let _alone = REFUSED.lock();
+        with_token(key, |_, _| Ok(()))
+    });
+    match (found, read_pin(key)) {
+        (Ok(()), Ok(_)) => derive(key).err().into_iter().collect(),
+        (found, pin) => found.err().into_iter().chain(pin.err()).collect(),
+    }
+}
+
+/// Runs calls of a module in a thread that may be abandoned, because they cannot be cancelled.
+fn in_thread<T: Send + 'static>(
+    key: &TokenKey,
+    work: impl FnOnce(&TokenKey) -> Result<T, RootKeyError> + Send + 'static,
+) -> Result<T, RootKeyError> {
     let (owned, (answer, answered)) = (key.clone(), std::sync::mpsc::sync_channel(1));
     let thread = std::thread::Builder::new().name("pkcs11".into());
-    thread.spawn(move || drop(answer.send(with_module(&owned, attempt)))).map_err(|error| transient(key, error))?;
-    answered.recv_timeout(TIMEOUT).map_err(|_elapsed| silent())?
+    thread.spawn(move || drop(answer.send(work(&owned)))).map_err(|error| transient(key, error))?;
+    answered.recv_timeout(TIMEOUT).map_err(|_elapsed| silent(key))?
 }
 
 /// Identifies a login by its token and the version of the PIN's file. A hash of a short PIN would reveal it.
@@ -60,27 +81,36 @@ fn attempt_of(key: &TokenKey) -> Result<String, RootKeyError> {
     Ok(format!("{:?} {} {}.{:09}", key.token, file.ino(), file.mtime(), file.mtime_nsec()))
 }
 
-fn with_module(key: &TokenKey, attempt: String) -> Result<RootKey, RootKeyError> {
+/// Derives the root key, unless the token has refused this attempt before.
+fn log_in_once(key: &TokenKey, attempt: String) -> Result<RootKey, RootKeyError> {
     let (pin, mut refused) = (read_pin(key)?, REFUSED.lock());
     if refused.contains(&attempt) {
         return Err(wrong_pin(key));
     }
-    let unloadable = |error| permanent(key, format!("its module {} cannot be loaded: {error}", key.module.display()));
-    let module = Pkcs11::new(&key.module).map_err(unloadable)?;
-    let started = module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK));
-    started.map_err(|error| transient(key, format!("its module does not start: {error}")))?;
-    let derived = slot_of(&module, key).and_then(|slot| in_session(&module, slot, key, &pin));
-    // The key is derived or not, whatever the module says now.
-    drop(module.finalize());
-    derived?.ok_or_else(|| {
+    with_token(key, |module, slot| in_session(module, slot, key, &pin))?.ok_or_else(|| {
         refused.push(attempt);
         record(key, &refused);
         wrong_pin(key)
     })
 }
 
+/// Loads the module and finds the token. The caller holds the lock of [`REFUSED`].
+fn with_token<T>(
+    key: &TokenKey,
+    work: impl FnOnce(&Pkcs11, Slot) -> Result<T, RootKeyError>,
+) -> Result<T, RootKeyError> {
+    let unloadable = |error| permanent(key, format!("its module {} cannot be loaded: {error}", key.module.display()));
+    let module = Pkcs11::new(&key.module).map_err(unloadable)?;
+    let started = module.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK));
+    started.map_err(|error| failed(key, "its module does not start", &error))?;
+    let outcome = slot_of(&module, key).and_then(|slot| work(&module, slot));
+    // The work is done or not, whatever the module says now.
+    drop(module.finalize());
+    outcome
+}
+
 fn slot_of(module: &Pkcs11, key: &TokenKey) -> Result<Slot, RootKeyError> {
-    let slots = module.get_slots_with_token().map_err(|error| transient(key, error))?;
+    let slots = module.get_slots_with_token().map_err(|error| failed(key, "its module lists no tokens", &error))?;
     let tokens = slots.into_iter().filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
     let named: Vec<_> = tokens.filter(|(_, token)| token.label() == key.token).collect();
     match named.as_slice() {
@@ -96,27 +126,33 @@ fn slot_of(module: &Pkcs11, key: &TokenKey) -> Result<Slot, RootKeyError> {
 
 /// Returns `None` if the token refuses the PIN.
 fn in_session(module: &Pkcs11, slot: Slot, key: &TokenKey, pin: &AuthPin) -> Result<Option<RootKey>, RootKeyError> {
-    let session = module.open_ro_session(slot).map_err(|error| transient(key, error))?;
+    let session = module.open_ro_session(slot).map_err(|error| failed(key, "it opens no session", &error))?;
     match session.login(UserType::User, Some(pin)) {
         Ok(()) => {}
         Err(Error::Pkcs11(RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange, _)) => return Ok(None),
-        Err(error) => return Err(transient(key, error)),
+        Err(error) => return Err(failed(key, "the login fails", &error)),
     }
     let wanted = [Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Label(key.key.clone().into_bytes())];
-    let found = session.find_objects(&wanted).map_err(|error| transient(key, error))?;
+    let found = session.find_objects(&wanted).map_err(|error| failed(key, "it does not list its keys", &error))?;
     let [handle] = found.as_slice() else {
         return Err(permanent(
             key,
             format!("it has {} secret keys with the label {}, and one is needed", found.len(), key.key),
         ));
     };
-    let unfit = |error| transient(key, format!("the key {} does not sign with CKM_SHA256_HMAC: {error}", key.key));
+    let unfit = |error| failed(key, &format!("the key {} does not sign with CKM_SHA256_HMAC", key.key), &error);
     let derived = Zeroizing::new(session.sign(&Mechanism::Sha256Hmac, *handle, LABEL).map_err(unfit)?);
-    Ok(Some(RootKey::from_bytes(&derived)?))
+    let wrong_length = |_invalid| permanent(key, format!("its HMAC has {} bytes instead of 32", derived.len()));
+    RootKey::from_bytes(&derived).map(Some).map_err(wrong_length)
 }
 
 /// Records refusals for later starts: a container is restarted whatever its exit code.
 fn record(key: &TokenKey, refused: &[String]) {
+    // A data directory that root creates in `meridian node --check` would lock the node's user out.
+    let is_for_other_user = geteuid().is_root() && std::fs::metadata(&key.pin_file).is_ok_and(|file| file.uid() != 0);
+    if is_for_other_user && !key.refusals.parent().is_some_and(Path::exists) {
+        return;
+    }
     let directory = key.refusals.parent().map_or(Ok(()), files::create_private_directory);
     // Readable by all, because root may have run `meridian node --check` for the node's user.
     if let Err(error) = directory.and_then(|()| files::replace(&key.refusals, refused.join("\n").as_bytes(), 0o644)) {
@@ -132,10 +168,47 @@ fn wrong_pin(key: &TokenKey) -> RootKeyError {
     )
 }
 
+fn silent(key: &TokenKey) -> RootKeyError {
+    transient(key, format!("has not answered within {} s", TIMEOUT.as_secs()))
+}
+
+/// Describes a failed call of the module.
+fn failed(key: &TokenKey, what: &str, error: &Error) -> RootKeyError {
+    let message = format!("{what}: {error}");
+    if may_pass(error) { transient(key, message) } else { permanent(key, message) }
+}
+
+/// Returns whether an error can end without an operator: a fault of the device, its connection or its resources.
+fn may_pass(error: &Error) -> bool {
+    use RvError as E;
+    let Error::Pkcs11(code, _) = error else { return false };
+    let of_device = matches!(code, E::DeviceError | E::DeviceRemoved | E::TokenNotPresent | E::SlotIdInvalid);
+    let of_resources = matches!(code, E::HostMemory | E::DeviceMemory | E::SessionCount | E::UserTooManyTypes);
+    let of_session = matches!(code, E::SessionClosed | E::SessionHandleInvalid | E::SessionReadWriteSoExists)
+        || matches!(code, E::UserAnotherAlreadyLoggedIn | E::FunctionCanceled | E::Cancel)
+        || matches!(code, E::ObjectHandleInvalid | E::KeyHandleInvalid);
+    // Modules of network HSMs report a lost connection with these.
+    let is_unspecific = matches!(code, E::GeneralError | E::FunctionFailed | E::VendorDefined(_));
+    of_device || of_resources || of_session || is_unspecific
+}
+
 fn permanent(key: &TokenKey, message: impl ToString) -> RootKeyError {
     RootKeyError::Token { token: key.token.clone(), message: message.to_string(), is_permanent: true }
 }
 
 fn transient(key: &TokenKey, message: impl ToString) -> RootKeyError {
     RootKeyError::Token { token: key.token.clone(), message: message.to_string(), is_permanent: false }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cryptoki::context::Function;
+
+    #[test]
+    fn a_login_that_needs_an_operator_is_not_repeated() {
+        let passes = |code| may_pass(&Error::Pkcs11(code, Function::Login));
+        assert_eq!([RvError::PinExpired, RvError::PinLocked, RvError::UserPinNotInitialized].map(passes), [false; 3]);
+        assert_eq!([RvError::DeviceError, RvError::SessionCount, RvError::VendorDefined(7)].map(passes), [true; 3]);
+    }
 }

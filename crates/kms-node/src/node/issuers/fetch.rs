@@ -4,7 +4,7 @@
 use crate::config::KeyFetch;
 use anyhow::{Context as _, anyhow, ensure};
 use bytes::Bytes;
-use http::header::{ACCEPT, HOST, USER_AGENT};
+use http::header::{ACCEPT, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, USER_AGENT};
 use http::{Request, StatusCode, Uri};
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
@@ -41,10 +41,7 @@ pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<S
             Some(url) => url.clone(),
             None => discover(&tls, issuer).await?,
         };
-        let body = get(&tls, &url).await.with_context(|| url.clone())?;
-        let mut text = String::new();
-        kms_files::text_file::decode(&body, &mut text).with_context(|| url)?;
-        Ok(text)
+        get(&tls, &url).await.with_context(|| url.clone())
     };
     tokio::time::timeout(DEADLINE, fetching).await.with_context(|| format!("no answer within {DEADLINE:?}"))?
 }
@@ -52,8 +49,8 @@ pub(super) async fn key_set(issuer: &str, source: &KeyFetch) -> anyhow::Result<S
 async fn discover(tls: &TlsConnector, issuer: &str) -> anyhow::Result<String> {
     let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
     let body = get(tls, &url).await.with_context(|| url.clone())?;
-    let found: Discovery = serde_json::from_slice(&body)
-        .map_err(|_quoting| anyhow!("{url} has no JSON object with issuer and jwks_uri"))?;
+    let found: Discovery =
+        serde_json::from_str(&body).map_err(|_quoting| anyhow!("{url} has no JSON object with issuer and jwks_uri"))?;
     ensure!(found.issuer == issuer, "{url} describes another issuer");
     ensure!(
         found.jwks_uri.len() <= 2_048,
@@ -63,7 +60,7 @@ async fn discover(tls: &TlsConnector, issuer: &str) -> anyhow::Result<String> {
     Ok(found.jwks_uri)
 }
 
-async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<Vec<u8>> {
+async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<String> {
     let url: Uri = url.parse()?;
     let authority = url.authority().filter(|_| url.scheme_str() == Some("https")).context("only https is allowed")?;
     let host = authority.host().trim_start_matches('[').trim_end_matches(']');
@@ -79,13 +76,20 @@ async fn get(tls: &TlsConnector, url: &str) -> anyhow::Result<Vec<u8>> {
     let exchange = async {
         let response = sender.send_request(request).await?;
         ensure!(response.status() == StatusCode::OK, "the answer has the status {}", response.status());
+        let has_length = [CONTENT_LENGTH, TRANSFER_ENCODING].iter().any(|name| response.headers().contains_key(name));
         let (mut body, mut bytes) = (response.into_body(), Vec::new());
         while let Some(frame) = body.frame().await {
+            // Small servers end such an answer without TLS's closing alert. A truncated one is not valid JSON.
+            if frame.is_err() && !has_length {
+                break;
+            }
             bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
             let size = bytes.len();
             ensure!(size <= BODY_BYTES_MAX, "the answer has {size} bytes or more, and the limit is {BODY_BYTES_MAX}");
         }
-        Ok(bytes)
+        let mut text = String::new();
+        kms_files::text_file::decode(&bytes, &mut text)?;
+        Ok(text)
     };
     // The exchange reports an error of the connection too.
     let driving = async {

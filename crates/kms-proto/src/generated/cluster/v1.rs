@@ -264,6 +264,9 @@ pub struct StatusResponse {
     /// in force.
     #[prost(string, repeated, tag = "100")]
     pub reload_faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// One clause for each identity provider whose keys cannot be fetched or used. It follows the Region's name.
+    #[prost(string, repeated, tag = "85")]
+    pub issuer_faults: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// How far a change of the root key has come; empty unless node.toml has \[previous_root_key\]. "checking". "failed": the
     /// store still needs the previous key. "rewrapping": the new key opens the store, and the previous one is still needed
     /// after the loss of the disk. "done".
