@@ -10,7 +10,7 @@ import sys
 
 from . import bases, sources
 
-PARTS = ["image", "compose", "chart", "debian"]
+PARTS = ["image", "compose", "chart_templates", "chart", "debian"]
 
 
 def main(parts: list[str]) -> int:

@@ -34,6 +34,7 @@ NETWORK = f"{PREFIX}-chart"
 API_PORTS = {US: PORT + 5, EU: PORT + 6, AP: PORT + 7}
 REQUIRED = {"image": {"repository": IMAGE, "tag": "latest"}, "existingSecret": "region"}
 ISSUER = {"url": "https://idp.example", "keys": "idp.json", "audiences": ["$(HOME)"]}
+BALANCED = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["10.0.0.0/8"]}
 VALUES = {
     US: {"settings": {"limits": {"store_cache_bytes": 134_217_728}, "audit": {"compress_closed_days": False}}},
     EU: {
@@ -49,7 +50,11 @@ VALUES = {
         "serviceMonitor": {"enabled": True},
         "prometheusRule": {"enabled": True},
     },
-    AP: {"tls": {"existingSecret": "own"}, "api": {"existingSecret": "own"}},
+    AP: {
+        "tls": {"existingSecret": "own"},
+        "api": {"existingSecret": "own", "service": BALANCED},
+        "peer": {"service": BALANCED | {"nodePort": 30720}},
+    },
 }
 
 cleanup = ExitStack()
@@ -181,6 +186,14 @@ def the_namespace_refuses_a_pod_with_a_capability() -> None:
         it["value"] for it in pod["spec"]["containers"][0]["env"] if it["name"] == "MERIDIAN__STS__OIDC_ISSUERS"
     ]
     equal(tomllib.loads(f"it = {issuers}")["it"], [ISSUER | {"audiences": ["$$(HOME)"]}], "tables become TOML")
+
+
+@claim
+def an_upgrade_does_not_rename_a_region_away_from_its_volumes() -> None:
+    renamed = json.dumps(REQUIRED | {"nameOverride": "east"})
+    refused = server.attempt("helm", "upgrade", "other", CHART, "--values=-", input=renamed)
+    holds("set fullnameOverride" in refused.stderr, refused.stderr)
+    helm("upgrade", "other", values={"nameOverride": "east", "fullnameOverride": "other"})
 
 
 @claim

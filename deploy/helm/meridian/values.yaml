@@ -1,5 +1,10 @@
 # One release runs one Region. docs/containers.md has the steps.
 
+# The resources have the release's name, followed by nameOverride or by the alias of a dependency. fullnameOverride
+# replaces the whole name. The volumes belong to the name, so never change it for a running Region.
+nameOverride: ""
+fullnameOverride: ""
+
 image:
   # Required: where you have pushed the image of deploy/Dockerfile.
   repository: ""
@@ -38,17 +43,28 @@ api:
     type: ClusterIP
     port: 8710
     annotations: {}
+    labels: {}
+    # The clients' networks. The network policy admits them too.
+    loadBalancerSourceRanges: []
+    # Local keeps the clients' addresses, which the network policy, aws:SourceIp and the audit log need.
+    externalTrafficPolicy: ""
+    # Also accepted, as in a Service: nodePort, loadBalancerClass, loadBalancerIP, allocateLoadBalancerNodePorts,
+    # healthCheckNodePort, clusterIP, externalIPs, ipFamilies and ipFamilyPolicy.
 
 # The gRPC services, which other Regions and operators must reach under this Region's address in node.toml.
 peer:
   service:
     type: ClusterIP
     port: 8720
+    # These and the further fields are as in api.service. networkPolicy.peerFrom does not follow the ranges.
     annotations: {}
+    labels: {}
+    loadBalancerSourceRanges: []
+    externalTrafficPolicy: ""
 
 data:
   size: 10Gi
-  # Default: that of the Kubernetes cluster.
+  # Default: that of the Kubernetes cluster. "-" binds a volume without a class.
   storageClass: ""
 
 # The backup folder. It needs backup.recipient, which `meridian init --backup-recipient` sets.
@@ -86,6 +102,14 @@ prometheusRule:
 # Adds CAP_IPC_LOCK, which keeps keys out of swap. The pod security levels restricted and baseline forbid it.
 lockMemory: false
 
+# Additions to the pod in Kubernetes' own form, for example for an HSM's module, its settings and its client daemon.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+extraInitContainers: []
+extraContainers: []
+
 resources:
   requests: {cpu: 250m, memory: 256Mi}
 # Must exceed limits.shutdown_drain_ms, which the chart sets to 5 s, by 20 s.
@@ -95,6 +119,7 @@ podSecurityContext:
   runAsUser: 65532
   runAsGroup: 65532
   fsGroup: 65532
+  supplementalGroups: []
 podAnnotations: {}
 podLabels: {}
 priorityClassName: ""

@@ -1,6 +1,28 @@
+{{/* The name of the resources. Under an alias, Helm gives the chart that name. */}}
+{{- define "meridian.name" -}}
+{{- $part := .Values.nameOverride | default (ternary "" .Chart.Name (eq .Chart.Name "meridian")) }}
+{{- $name := .Values.fullnameOverride | default (list .Release.Name $part | compact | join "-" | lower | replace "_" "-") }}
+{{- if gt (len $name) 52 }}
+{{- fail (printf "the name %s has more than the 52 characters of a StatefulSet; set fullnameOverride" $name) }}
+{{- end }}
+{{- $name }}
+{{- end }}
+
+{{/* Refuses to rename a Region that runs under the release's name, because the new name would get empty volumes. */}}
+{{- define "meridian.keepName" -}}
+{{- if and .Release.IsUpgrade (ne (include "meridian.name" .) .Release.Name) }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- range dig "spec" "template" "spec" "volumes" list $running }}
+{{- if and (eq .name "region") (eq (dig "secret" "secretName" "" .) $.Values.existingSecret) }}
+{{- fail (printf "this Region runs as %s; set fullnameOverride to that name, so that it keeps its volumes" $.Release.Name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{- define "meridian.selector" -}}
 app.kubernetes.io/name: meridian
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+app.kubernetes.io/instance: {{ include "meridian.name" . | quote }}
 {{- end }}
 
 {{- define "meridian.labels" -}}
@@ -13,7 +35,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "meridian.tlsSecret" -}}
 {{- if .Values.tls.certManager.enabled }}
 {{- if .Values.tls.existingSecret }}{{ fail "set only one of tls.existingSecret and tls.certManager.enabled" }}{{ end }}
-{{- .Release.Name }}-tls
+{{- include "meridian.name" . }}-tls
 {{- else }}
 {{- .Values.tls.existingSecret }}
 {{- end }}
@@ -67,6 +89,6 @@ resources:
   requests:
     storage: {{ .size }}
 {{- with .storageClass }}
-storageClassName: {{ quote . }}
+storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end }}
 {{- end }}

@@ -3,7 +3,8 @@
 apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "meridian.name" . | quote }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "meridian.labels" . | nindent 4 }}
 spec:
   secretName: {{ include "meridian.tlsSecret" . }}
@@ -15,9 +16,9 @@ spec:
   uris: ["spiffe://{{ $wanted.clusterId }}/region/{{ $wanted.region }}"]
   dnsNames:
     - {{ $wanted.region }}.meridian.internal
-    - {{ .Release.Name | quote }}
-    - {{ .Release.Name }}.{{ .Release.Namespace }}
-    - {{ .Release.Name }}.{{ .Release.Namespace }}.svc
+    - {{ include "meridian.name" . | quote }}
+    - {{ include "meridian.name" . }}.{{ .Release.Namespace }}
+    - {{ include "meridian.name" . }}.{{ .Release.Namespace }}.svc
     {{- range $wanted.dnsNames }}
     - {{ quote . }}
     {{- end }}

@@ -3,7 +3,8 @@
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "meridian.name" . | quote }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "meridian.labels" . | nindent 4 }}
 spec:
   podSelector:
@@ -12,6 +13,13 @@ spec:
   ingress:
     - ports: [{port: 8710}]
       from: {{ toJson $policy.apiFrom }}
+    {{- with .Values.api.service.loadBalancerSourceRanges }}
+    - ports: [{port: 8710}]
+      from:
+        {{- range . }}
+        - ipBlock: {cidr: {{ quote . }}}
+        {{- end }}
+    {{- end }}
     - ports: [{port: 8720}]
       from: {{ toJson $policy.peerFrom }}
     - ports: [{port: 8730}]

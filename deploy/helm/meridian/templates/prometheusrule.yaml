@@ -2,7 +2,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "meridian.name" . | quote }}
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "meridian.labels" . | nindent 4 }}
     {{- with .Values.prometheusRule.labels }}{{ toYaml . | nindent 4 }}{{ end }}

@@ -2,7 +2,8 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "meridian.name" . | quote }}
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "meridian.labels" . | nindent 4 }}
     {{- with .Values.serviceMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
@@ -17,5 +18,5 @@ spec:
       # The alert rules select this job. They and the dashboard name a Region by its instance.
       relabelings:
         - {action: replace, targetLabel: job, replacement: meridian}
-        - {action: replace, targetLabel: instance, replacement: {{ .Release.Name | quote }}}
+        - {action: replace, targetLabel: instance, replacement: {{ include "meridian.name" . | quote }}}
 {{- end }}

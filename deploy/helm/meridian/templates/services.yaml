@@ -1,34 +1,40 @@
+{{- range $port, $suffix := dict "api" "" "peer" "-peer" }}
+{{- $service := (get $.Values $port).service }}
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "meridian.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.api.service.annotations | nindent 4 }}
+  name: {{ print (include "meridian.name" $) $suffix | quote }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels:
+    {{- include "meridian.labels" $ | nindent 4 }}
+    {{- with $service.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+  annotations: {{- toYaml $service.annotations | nindent 4 }}
 spec:
-  type: {{ .Values.api.service.type }}
-  selector: {{- include "meridian.selector" . | nindent 4 }}
-  ports:
-    - {name: api, port: {{ .Values.api.service.port }}, targetPort: api}
----
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ .Release.Name }}-peer
-  labels: {{- include "meridian.labels" . | nindent 4 }}
-  annotations: {{- toYaml .Values.peer.service.annotations | nindent 4 }}
-spec:
-  type: {{ .Values.peer.service.type }}
+  {{- range $field, $value := omit $service "annotations" "labels" "nodePort" "port" }}
+  {{- if or $value (kindIs "bool" $value) }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  {{- if eq $port "peer" }}
   # A new Region becomes ready only after the others have reached it.
   publishNotReadyAddresses: true
-  selector: {{- include "meridian.selector" . | nindent 4 }}
+  {{- end }}
+  selector: {{- include "meridian.selector" $ | nindent 4 }}
   ports:
-    - {name: peer, port: {{ .Values.peer.service.port }}, targetPort: peer}
+    - name: {{ $port }}
+      port: {{ $service.port }}
+      targetPort: {{ $port }}
+      {{- with $service.nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
 ---
+{{- end }}
 # Names the pod, and keeps its metrics off the Services that may have a load balancer.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-pod
+  name: {{ include "meridian.name" . }}-pod
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "meridian.labels" . | nindent 4 }}
     app.kubernetes.io/component: metrics

@@ -1,13 +1,15 @@
+{{- include "meridian.keepName" . }}
 {{- $tlsSecret := include "meridian.tlsSecret" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "meridian.name" . | quote }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "meridian.labels" . | nindent 4 }}
 spec:
   # A Region is one node.
   replicas: 1
-  serviceName: {{ .Release.Name }}-pod
+  serviceName: {{ include "meridian.name" . }}-pod
   # An update also replaces a pod that is not ready.
   podManagementPolicy: Parallel
   selector:
@@ -38,6 +40,9 @@ spec:
       {{ $name }}: {{- toYaml . | nindent 8 }}
       {{- end }}
       {{- end }}
+      {{- with .Values.extraInitContainers }}
+      initContainers: {{- toYaml . | nindent 8 }}
+      {{- end }}
       containers:
         - name: meridian
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -50,6 +55,10 @@ spec:
               value: /var/lib/meridian
             {{- end }}
             {{- include "meridian.environment" . | trim | nindent 12 }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with .Values.extraEnvFrom }}
+          envFrom: {{- toYaml . | nindent 12 }}
+          {{- end }}
           ports:
             - {name: api, containerPort: 8710}
             - {name: peer, containerPort: 8720}
@@ -91,6 +100,8 @@ spec:
             {{- if .Values.api.existingSecret }}
             - {name: api, mountPath: /run/meridian/api, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
         {{- range $name, $secret := dict "region" .Values.existingSecret "tls" $tlsSecret "api" .Values.api.existingSecret }}
         {{- if $secret }}
@@ -101,6 +112,7 @@ spec:
             defaultMode: 288
         {{- end }}
         {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec: {{- include "meridian.claim" .Values.data | nindent 8 }}
