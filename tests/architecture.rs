@@ -4,6 +4,8 @@
 //! here, and to ARCHITECTURE.md with its reason.
 #![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
+mod links;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
