@@ -92,7 +92,8 @@ impl Fold {
                         sum.absorb(&RegionalChange::PutAlias(Arc::clone(alias)));
                     }
                 }
-                let grants = self.store.grants_of(&record.key_id, None);
+                // The grants of a destroyed key have ended, and the copy may have revoked ones.
+                let grants = self.store.grants_of(&record.key_id, None).filter(|_| destroyed.is_none());
                 grants.for_each(|grant| sum.absorb(&RegionalChange::PutGrant(Arc::clone(grant))));
             }
         }

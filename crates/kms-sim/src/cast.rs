@@ -1,7 +1,6 @@
 //! Fixed names: Regions, the account, key IDs, material IDs and fake sealed boxes.
 
-use crate::steps::Boxes;
-use kms_core::control::{InitialProperties, RegionEntry, SealedBox};
+use kms_core::control::{InitialProperties, SealedBox};
 use kms_types::{AccessKeyId, AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
@@ -14,12 +13,6 @@ pub fn region(n: usize) -> RegionName {
 
 /// Number of Regions that may hold keys.
 pub const HOLDING_REGIONS: usize = 3;
-
-/// Returns the n-th Region that may hold keys, starting again after the last.
-#[must_use]
-pub fn holding_region(n: usize) -> RegionName {
-    region(n % HOLDING_REGIONS)
-}
 
 /// Returns the only account.
 #[must_use]
@@ -59,24 +52,6 @@ pub fn open(destination: &RegionName, sealed: &SealedBox) -> Option<KeyMaterialI
     let text = str::from_utf8(&sealed.bytes).ok()?;
     let id = text.strip_prefix(&format!("to {destination}: "))?;
     KeyMaterialId::parse(id).ok()
-}
-
-/// A Region that opens every box with its name on it.
-#[derive(Clone, Copy, Debug)]
-pub struct Addressee<'a>(pub &'a RegionName);
-
-impl Boxes for Addressee<'_> {
-    fn is_named_by(&self, entry: &RegionEntry) -> bool {
-        entry.region == *self.0
-    }
-
-    fn open(&self, sealed: &SealedBox) -> Option<KeyMaterialId> {
-        open(self.0, sealed)
-    }
-
-    fn seal(&self, to: &RegionEntry, material_id: &KeyMaterialId) -> SealedBox {
-        sealed(self.0, &to.region, material_id)
-    }
 }
 
 /// Creates a fake box with a secret of the directory of principals.

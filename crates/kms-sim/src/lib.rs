@@ -8,7 +8,6 @@
 
 pub mod cast;
 pub mod claims;
-pub mod cluster;
 pub mod draw;
 pub mod explore;
 pub mod model;

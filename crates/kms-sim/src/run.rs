@@ -11,7 +11,7 @@ mod log;
 mod operator;
 
 use crate::random::Random;
-use crate::world::{Kind, Sent, View, World};
+use crate::world::{Excused, Kind, Sent, View, World};
 use clocks::Clock;
 use faults::Fault;
 use kms_core::control::ProposalId;
@@ -76,14 +76,14 @@ enum Next {
     Follow(usize, View),
 }
 
-/// Runs the cluster of a seed.
+/// Runs the cluster of a seed. Returns what happened, and what the checks excused.
 ///
 /// # Errors
 /// The check that fails.
-pub fn run(seed: u64) -> Result<Counts, String> {
+pub fn run(seed: u64) -> Result<(Counts, Excused), String> {
     let mut run = Run::new(seed, None);
     run.finish()?;
-    Ok(run.counts)
+    Ok((run.counts, run.world.excused.take()))
 }
 
 /// Runs the cluster of a seed and describes everything that happens.
@@ -203,6 +203,9 @@ impl Run {
             self.world.advance_removal();
         }
         self.catch_up(at);
+        if self.random.percent(15) && self.world.cancel_at_the_last_moment(at) {
+            self.note(at, "deletion cancelled at the last moment");
+        }
         self.world.work(at);
     }
 

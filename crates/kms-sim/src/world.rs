@@ -11,6 +11,7 @@ mod client;
 mod converge;
 mod departure;
 mod event;
+mod excuse;
 mod failover;
 mod faults;
 mod ledger;
@@ -25,10 +26,12 @@ mod requests;
 mod restore;
 mod review;
 mod start;
+mod stored;
 mod work;
 
 pub(crate) use departure::Departing;
 pub use event::Event;
+pub use excuse::{Excuse, Excused};
 pub(crate) use faults::Damage;
 pub(crate) use recover::Recovery;
 pub use requests::{Kind, Request};
@@ -36,6 +39,7 @@ pub(crate) use restore::Restoring;
 pub(crate) use review::DECIDED_AFTER;
 pub use start::Start;
 
+use crate::rows::Rows;
 use crate::steps::Boxes;
 use backup::{Backup, Folder};
 use kms_core::backup::StoreHistory;
@@ -45,6 +49,7 @@ use kms_core::regional::RegionalState;
 use kms_core::survivors::can_elect;
 use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use ledger::Ledger;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +81,8 @@ pub struct World {
     /// The backup files of all Regions, oldest first.
     pub(crate) backups: Vec<Arc<Backup>>,
     ledger: Arc<Ledger>,
+    /// The checks only read the cluster, and count their excuses here.
+    pub(crate) excused: RefCell<Excused>,
     /// Keys that have changed since the last check.
     touched: BTreeSet<KeyId>,
     /// The first failed check that has not been returned yet.
@@ -144,6 +151,8 @@ pub(crate) struct Site {
 pub(crate) struct Disk {
     pub(crate) view: View,
     pub(crate) regional: Arc<RegionalState>,
+    /// The rows that the commands of this state have written, with the wrapped material.
+    rows: Arc<Rows>,
     pub(crate) sealing: SealingKey,
     /// The applied index at the first start that has not been followed by a review.
     unreviewed: Option<u64>,

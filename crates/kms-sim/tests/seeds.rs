@@ -7,6 +7,7 @@
 #![expect(clippy::expect_used, clippy::panic, reason = "a failed step of a test is its result")]
 
 use kms_sim::run::{Counts, run, traced};
+use kms_sim::world::{Excuse, Excused};
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -51,13 +52,16 @@ fn clusters_keep_their_promises_through_all_faults() {
     }
     let seeds = variable("MERIDIAN_SEEDS").map_or_else(|| (1..=SEEDS).collect(), |text| seeds_in(&text));
     let next = AtomicUsize::new(0);
-    let results = Mutex::new((Counts::new(), BTreeMap::new()));
+    let results = Mutex::new((Counts::new(), Vec::new(), BTreeMap::new()));
     let work = || {
         for seed in std::iter::from_fn(|| seeds.get(next.fetch_add(1, Ordering::Relaxed)).copied()) {
             let result = run(seed);
-            let (counts, failures) = &mut *results.lock().expect("no seed has panicked");
+            let (counts, excuses, failures) = &mut *results.lock().expect("no seed has panicked");
             match result {
-                Ok(counted) => counted.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count),
+                Ok((counted, excused)) => {
+                    counted.into_iter().for_each(|(what, count)| *counts.entry(what).or_default() += count);
+                    excuses.push(excused);
+                }
                 Err(broken) => {
                     say(&format!("seed {seed}: {broken}"));
                     failures.insert(seed, broken);
@@ -67,15 +71,25 @@ fn clusters_keep_their_promises_through_all_faults() {
     };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| (0..threads).for_each(|_| drop(scope.spawn(work))));
-    let (counts, failures) = results.into_inner().expect("no seed has panicked");
+    let (counts, excuses, failures) = results.into_inner().expect("no seed has panicked");
     if let Some((seed, broken)) = failures.first_key_value() {
         say(&format!("failed seeds: {}", failures.keys().map(u64::to_string).collect::<Vec<_>>().join(",")));
         fail(*seed, broken);
     }
     let seeds = seeds.len() as u64;
     say(&format!("{seeds} seeds: {counts:?}"));
+    say_excuses(&excuses);
     let rare: Vec<_> = NOTABLE.iter().filter(|what| counts.get(*what).is_none_or(|count| *count < 5)).collect();
     assert!(rare.is_empty() || seeds < SEEDS, "hardly any of {rare:?}");
+}
+
+/// Prints in how many runs each excuse has applied, and how often in all.
+fn say_excuses(runs: &[Excused]) {
+    say(&format!("{:<30} {:>7} {:>9}", "excuse", "seeds", "times"));
+    for excuse in Excuse::ALL {
+        let counts: Vec<usize> = runs.iter().filter_map(|run| run.get(excuse)).copied().collect();
+        say(&format!("{:<30} {:>7} {:>9}", format!("{excuse:?}"), counts.len(), counts.iter().sum::<usize>()));
+    }
 }
 
 /// Everything that must happen, because a run without faults or changes proves nothing.
@@ -87,29 +101,37 @@ const NOTABLE: &[&str] = &[
     "DeleteKeySet",
     "RemoveReplica",
     "UpdatePrimary",
+    "alias changed",
     "answer lost",
+    "automatic rotation",
     "backup made",
     "clock leap",
     "cluster lost",
     "command interrupted",
     "command repeated",
     "crash",
+    "deletion cancelled at the last moment",
     "disk lost",
     "folder away",
     "held dates resolved",
     "import deleted",
+    "imported material activated",
     "keys moved away",
     "keys moved back",
     "leader elected",
     "machine lost",
     "majority lost",
+    "material activated without others",
     "material imported",
+    "material withdrawn",
     "message repeated",
     "new keys trusted",
     "older disk",
     "operators changed",
     "outcome unknown",
     "partition",
+    "refused",
+    "replica added again",
     "restore of a file",
     "restore of a folder",
     "root key lost",

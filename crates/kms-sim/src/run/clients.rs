@@ -35,6 +35,7 @@ impl Run {
             match request {
                 Request::Import { .. } => self.count("material imported"),
                 Request::DeleteImport => self.count("import deleted"),
+                Request::ChangeAlias => self.count("alias changed"),
                 Request::TakeOver => self.count("keys moved away"),
                 Request::TakeBack => self.count("keys moved back"),
                 Request::ChangeOperators => self.count("operators changed"),
@@ -45,7 +46,7 @@ impl Run {
 
     fn choose(&mut self, is_imported: bool) -> Request {
         let exists = |key_id: &&KeyId| self.world.sites.iter().any(|site| site.disk.regional.key(key_id).is_some());
-        match self.random.below(if is_imported { 56 } else { 40 }) {
+        match self.random.below(if is_imported { 61 } else { 45 }) {
             0..=3 if self.world.keys.iter().filter(exists).count() < KEYS_MAX => {
                 Request::Create(self.random.pick(&self.kinds).unwrap())
             }
@@ -60,8 +61,10 @@ impl Run {
             25..=32 => Request::Enable,
             33..=35 => Request::PutPolicy,
             36..=39 => Request::ChangeGrant,
-            40..=43 => Request::ImportNew,
-            44..=53 => Request::Import { expires: self.random.percent(20) },
+            40..=43 => Request::ChangeAlias,
+            44 => Request::ScheduleRotation,
+            45..=48 => Request::ImportNew,
+            49..=58 => Request::Import { expires: self.random.percent(20) },
             _ => Request::DeleteImport,
         }
     }

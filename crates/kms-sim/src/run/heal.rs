@@ -30,7 +30,8 @@ impl Run {
             self.world.now = self.world.now.plus(World::day().days(8));
             self.world.settle()?;
         }
-        self.world.converge()
+        self.world.converge()?;
+        self.world.check_deletions_ended()
     }
 
     /// Commits some of the proposals that are on their way, in any order.

@@ -3,7 +3,8 @@
 
 use super::{Next, Run};
 use crate::world::Sent;
-use kms_core::control::{ControlOutcome, SharedChange};
+use kms_core::control::{ControlBody, ControlOutcome, SharedChange};
+use kms_types::{KeyId, RotationType};
 use std::time::Duration;
 
 /// How long a Region repeats a proposal.
@@ -93,6 +94,7 @@ impl Run {
         match outcome {
             Some(ControlOutcome::Done) => {
                 self.count(SharedChange::of(&sent.command.body).map_or("report committed", SharedChange::as_str));
+                self.count_variants(&sent.command.body);
             }
             Some(ControlOutcome::Refused(_)) => self.count("refused"),
             None => self.count("not accepted"),
@@ -100,6 +102,27 @@ impl Run {
         self.log.push(self.world.latest.clone());
         self.members_changed();
         self.world.check_changes()
+    }
+
+    /// Counts the rarer kinds of a committed command.
+    fn count_variants(&mut self, body: &ControlBody) {
+        let state = &self.world.latest.state;
+        let is_imported = |key_id: &KeyId| state.key_set(key_id).is_some_and(|set| set.is_external());
+        let what = match body {
+            ControlBody::ActivateMaterial(body) if is_imported(&body.key_id) => "imported material activated",
+            ControlBody::ActivateMaterial(body) if !body.without.is_empty() => "material activated without others",
+            ControlBody::StageMaterial(body) if body.rotation_type == RotationType::Automatic => "automatic rotation",
+            ControlBody::WithdrawImportedMaterial { .. } => "material withdrawn",
+            ControlBody::AddReplica(body) => {
+                let mut holdings = state.history(&body.key_id).into_iter().flat_map(|history| &history.holdings);
+                if !holdings.any(|it| it.region == body.replica && it.ended.is_some()) {
+                    return;
+                }
+                "replica added again"
+            }
+            _ => return,
+        };
+        self.count(what);
     }
 
     /// The leader sends a Region what it lacks, or the first part of that.

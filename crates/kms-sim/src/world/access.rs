@@ -3,10 +3,11 @@
 //! A withdrawal that only a lost disk had cannot bind a Region. It is suspended then. All others must hold as soon as
 //! the Region has compared its store with the control log.
 
-use super::{Disk, World};
+use super::stored::Addition;
+use super::{Disk, Excuse, World};
 use kms_core::control::{HolderStatus, HoldingEnd};
 use kms_core::regional::{KeyRecord, Lifecycle, RegionalBody};
-use kms_types::{GrantId, KeyId, KeyMaterialId, KeyState};
+use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
 
 /// A change that makes a key less accessible.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub(super) enum Withdrawal {
     Policy(Vec<String>),
     /// A grant was revoked.
     Grant(GrantId),
+    /// An alias was deleted, or names another key now.
+    Alias(AliasName),
     /// Imported material was deleted.
     Import(KeyMaterialId),
     /// The key was destroyed in this Region.
@@ -46,10 +49,21 @@ impl World {
     /// That does not bind a later replica, which has its own policy.
     pub(super) fn withdraw_from_resource(&mut self, at: usize, key_id: KeyId, what: Withdrawal) {
         let is_held = self.latest.state.key_set(&key_id).is_some_and(|set| set.is_held_by(&self.sites[at].region));
-        if !is_held || self.resource(at, &key_id).is_some() {
+        if !self.excuse(Excuse::AcknowledgedForFormerReplica, is_held && self.resource(at, &key_id).is_none()) {
             self.withdraw(at, key_id, what);
         } else if let Withdrawal::Policy(policies) = what {
             policies.iter().for_each(|policy| self.allow_policy(at, key_id, policy, None));
+        }
+    }
+
+    /// Withdraws an alias from every key that it has ever named at a site, except its new target.
+    pub(super) fn move_alias(&mut self, at: usize, name: &AliasName, target: Option<KeyId>) {
+        for key_id in self.keys.clone() {
+            if target == Some(key_id) {
+                self.allow(at, key_id, |it| *it == Withdrawal::Alias(name.clone()));
+            } else if self.ledger.added.contains(&(at, key_id, Addition::Alias(name.clone()))) {
+                self.withdraw(at, key_id, Withdrawal::Alias(name.clone()));
+            }
         }
     }
 
@@ -126,6 +140,7 @@ impl World {
     /// has them.
     pub(super) fn forget_uncreated_replicas(&mut self) {
         for (at, key_id) in std::mem::take(&mut self.ledger().uncreated) {
+            self.excuse(Excuse::UncreatedReplica, true);
             self.allow(at, key_id, |what| matches!(what, Withdrawal::Policy(_)));
         }
     }
@@ -171,23 +186,27 @@ impl World {
     /// Checks that a key which a Region serves has every withdrawal that binds it.
     pub(super) fn check_access(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         let site = &self.sites[at];
-        if site.baseline.is_some() || record.state_at(self.latest_time(at)) != KeyState::Enabled {
+        if record.state_at(self.latest_time(at)) != KeyState::Enabled {
             return Ok(());
         }
         let is_undone = |what: &Withdrawal| match what {
             Withdrawal::Disabled | Withdrawal::Destroyed => true,
             Withdrawal::Policy(policies) => policies.iter().all(|policy| **policy != *record.policy),
             Withdrawal::Grant(grant_id) => site.disk.regional.grant(&record.key_id, grant_id).is_some(),
+            Withdrawal::Alias(name) => site.disk.regional.aliases_of(&record.key_id).any(|it| it == name),
             Withdrawal::Import(id) => {
                 record.material(id).is_some_and(|it| it.is_present() && !it.is_pending() && it.expires_at().is_none())
             }
         };
-        // A Region that has yet to learn of its removal from the key set serves the earlier resource.
-        let is_former = self.resource(at, &record.key_id).is_none();
+        let is_excused = |withdrawn: &Withdrawn| {
+            self.excuse(Excuse::NotReviewed, site.baseline.is_some())
+                || self.excuse(Excuse::FormerReplica, self.resource(at, &record.key_id).is_none())
+                || self.excuse(Excuse::WithdrawalOnLostDisk, withdrawn.is_suspended)
+        };
         let mut all = self.ledger.withdrawals.get(&(at, record.key_id)).into_iter().flatten();
-        match all.find(|it| !it.is_suspended && is_undone(&it.what)) {
-            Some(undone) if !is_former => Err(format!("access: the key is usable despite {:?}", undone.what)),
-            _ => Ok(()),
+        match all.find(|it| is_undone(&it.what) && !is_excused(it)) {
+            Some(undone) => Err(format!("access: the key is usable despite {:?}", undone.what)),
+            None => Ok(()),
         }
     }
 }

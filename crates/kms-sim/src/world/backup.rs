@@ -134,6 +134,12 @@ impl World {
                 }
                 (RegionalChange::PutKey(record), true) => drop(folder.unwritten.insert(record.key_id)),
                 (RegionalChange::DeleteGrant(key_id, _), true) => drop(folder.unwritten.insert(*key_id)),
+                (RegionalChange::PutAlias(_) | RegionalChange::DeleteAlias(..), true) => {
+                    folder.unwritten.extend(&self.keys)
+                }
+                (RegionalChange::DeleteKey(key_id), true) if folder.unwritten.contains(key_id) => {
+                    folder.missed.insert(*key_id);
+                }
                 (_, true) => {}
                 (RegionalChange::PutKey(record), false) if body.is_correction() => {
                     folder.fold.absorb_correction(record)
@@ -141,6 +147,8 @@ impl World {
                 (
                     RegionalChange::PutKey(_)
                     | RegionalChange::DeleteKey(_)
+                    | RegionalChange::PutAlias(_)
+                    | RegionalChange::DeleteAlias(..)
                     | RegionalChange::PutGrant(_)
                     | RegionalChange::DeleteGrant(..),
                     false,

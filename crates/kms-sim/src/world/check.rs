@@ -1,9 +1,10 @@
 //! What must hold after every event.
 
 use super::access::Withdrawal;
-use super::{SealingKey, Sent, World};
+use super::{Excuse, SealingKey, Sent, World};
+use crate::claims;
 use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet};
-use kms_core::regional::KeyRecord;
+use kms_core::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, Origin};
 
 impl World {
@@ -12,7 +13,7 @@ impl World {
     /// # Errors
     /// The check that fails.
     pub fn check(&mut self) -> Result<(), String> {
-        self.latest.state.check_invariants().map_err(|(key_id, broken)| format!("{key_id}: {broken}"))?;
+        claims::invariants(&self.latest.state)?;
         self.sites.iter().try_for_each(|site| site.disk.regional.check_invariants())?;
         self.touched.extend(self.keys.iter().copied());
         self.check_changes()
@@ -48,7 +49,8 @@ impl World {
             }
             let is_left = self.is_left(set, material_id);
             let version = (set.key_id, *material_id);
-            if !is_left && self.ledger.ciphertexts.contains(&version) && !self.ledger.lost.contains(&version) {
+            let is_missed = !is_left && self.ledger.ciphertexts.contains(&version);
+            if is_missed && !self.excuse(Excuse::VersionLost, self.ledger.lost.contains(&version)) {
                 return Err(format!("loss: no Region has the material {material_id} or can open it"));
             }
         }
@@ -57,6 +59,7 @@ impl World {
 
     fn check_resource(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         self.check_access(at, record)?;
+        self.check_additions(at, record)?;
         if self.sites[at].witness {
             return Err("a witness has a key".to_owned());
         }
@@ -77,17 +80,22 @@ impl World {
     fn check_encryption(&self, at: usize, key_id: &KeyId) -> Result<(), String> {
         let Some(material_id) = self.encrypts_with(at, key_id) else { return Ok(()) };
         let Some(set) = self.latest.state.key_set(key_id) else { return Ok(()) };
-        if self.resource(at, key_id).is_none() || self.ledger.lost.iter().any(|(lost, _)| lost == key_id) {
+        if self.resource(at, key_id).is_none() {
             return Ok(());
         }
         let activation = set.material(&material_id).and_then(|version| version.activation.as_ref());
         let activation = activation.ok_or_else(|| format!("encrypts with {material_id}, which is not activated"))?;
         for (region, holder) in &set.holders {
             let Some(other) = self.site(region).map(|other| &self.sites[other]) else { continue };
-            let recovers = other.hurt || holder.status != HolderStatus::Ready || holder.unopened.contains(&material_id);
-            let excused = recovers || activation.without.contains(region);
-            let record = other.disk.regional.key(key_id);
-            if !excused && !record.is_some_and(|record| record.has_material(&material_id)) {
+            let has_it = other.disk.regional.key(key_id).is_some_and(|record| record.has_material(&material_id));
+            // A replica that is being created serves no request.
+            if has_it || holder.status != HolderStatus::Ready {
+                continue;
+            }
+            let is_excused = self.excuse(Excuse::ActivatedWithout, activation.without.contains(region))
+                || self.excuse(Excuse::HolderRecovers, other.hurt || holder.unopened.contains(&material_id))
+                || self.excuse(Excuse::VersionLost, self.ledger.lost.contains(&(*key_id, material_id)));
+            if !is_excused {
                 return Err(format!("encrypts with {material_id}, which {region} does not have"));
             }
         }
@@ -98,6 +106,14 @@ impl World {
     /// after it.
     pub(super) fn check_command(&mut self, before: &ControlState, sent: &Sent) -> Result<(), String> {
         let (body, after) = (&sent.command.body, self.latest.state.clone());
+        if let ControlBody::ReplicaReady { key_id, .. } = body
+            && !self.is_orphan(sent)
+        {
+            let record = self.site(&sent.command.region).and_then(|at| self.resource(at, key_id));
+            if record.is_none_or(|record| record.lifecycle == Lifecycle::Creating) {
+                return Err(format!("{key_id}: {} is ready without its replica", sent.command.region));
+            }
+        }
         for key_id in self.touched.clone() {
             let (old, new) = (before.key_set(&key_id), after.key_set(&key_id));
             if let (Some(old), Some(new)) = (old, new)

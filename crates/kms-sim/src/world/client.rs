@@ -6,15 +6,18 @@ use crate::steps::Boxes as _;
 use kms_core::control::{ControlBody, CreateKeySet, InitialProperties, OfferImportedMaterial};
 use kms_core::regional::{
     CreateKey, GrantConstraints, GrantPrincipal, ImportMaterial, KeyRecord, NewGrant, NewMaterial, RegionalBody,
-    RotateMaterial,
+    RotateMaterial, SetAlias,
 };
 use kms_types::{
-    GrantId, GrantOperation, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RotationType, limits,
+    AliasName, GrantId, GrantOperation, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RotationType,
+    limits,
 };
 use std::collections::BTreeSet;
 
 /// Validity of imported material that expires, in days.
 const VALID_DAYS: u32 = 5;
+/// Names of aliases in a Region. With few, they move between keys often.
+const ALIASES: u64 = 2;
 
 /// Wraps material for a store. The material is its ID.
 pub(super) fn wrapped(material_id: KeyMaterialId) -> NewMaterial {
@@ -114,6 +117,19 @@ impl World {
     pub(super) fn put_policy(&mut self, at: usize, key_id: KeyId) -> bool {
         let InitialProperties { policy, policy_names, .. } = self.new_properties();
         self.acknowledge(at, key_id, RegionalBody::PutKeyPolicy(key_id, policy, policy_names))
+    }
+
+    /// Points an alias at a key, or deletes it if it names that key.
+    pub(super) fn change_alias(&mut self, at: usize, key_id: KeyId) -> bool {
+        let (account, name) = (cast::account(), AliasName::parse(&format!("alias/{}", self.draw() % ALIASES)).unwrap());
+        let former = self.sites[at].disk.regional.alias(&account, &name).map(|alias| alias.target);
+        let alias = SetAlias { account, name, target: key_id, alias_limit: usize::MAX };
+        let body = match former {
+            None => RegionalBody::CreateAlias(alias),
+            Some(former) if former == key_id => RegionalBody::DeleteAlias(account, alias.name),
+            Some(_) => RegionalBody::UpdateAlias(alias),
+        };
+        self.acknowledge(at, key_id, body)
     }
 
     /// Revokes the key's grant, or creates one if it has none.

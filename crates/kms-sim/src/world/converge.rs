@@ -1,6 +1,6 @@
 //! The end of all faults: the Regions work until nothing is left to do, and then agree.
 
-use super::World;
+use super::{Excuse, World};
 use kms_core::control::{ControlOutcome, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, RegionName};
@@ -17,8 +17,19 @@ impl World {
         self.connect_all();
         self.settle()?;
         self.check()?;
+        (0..self.sites.len()).try_for_each(|at| self.check_rows(at))?;
+        self.check_snapshot()?;
         self.check_agreement().map_err(|why| format!("way back: {why}"))?;
         self.check_ciphertexts()
+    }
+
+    /// Checks that no key outlives its waiting period.
+    pub(crate) fn check_deletions_ended(&self) -> Result<(), String> {
+        let mut records = self.members().flat_map(|at| self.sites[at].disk.regional.keys_after(None));
+        match records.find(|it| matches!(it.lifecycle, Lifecycle::PendingDeletion { .. })) {
+            Some(record) => Err(format!("way back: {} is never deleted", record.key_id)),
+            None => Ok(()),
+        }
     }
 
     /// Starts and connects all nodes that belong to the cluster and have a machine.
@@ -119,8 +130,8 @@ impl World {
 
     fn agree(&self, region: &RegionName, set: &KeySet, record: &KeyRecord) -> Result<(), &'static str> {
         let holder = set.holders.get(region).ok_or("not held")?;
-        if !set.is_external() && !self.is_whole(set) {
-            // The key cannot become whole. `check_ciphertexts` checks the versions that are left.
+        if self.excuse(Excuse::KeyNotWhole, !set.is_external() && !self.is_whole(set)) {
+            // `check_ciphertexts` checks the versions that are left.
             return Ok(());
         }
         let alone = set.replicas().next().is_none();
@@ -135,7 +146,9 @@ impl World {
         if !holder.unopened.is_empty() || !set.materials.iter().all(is_as_shared) {
             return Err("a material is missing");
         }
-        if set.staged().is_some() && !set.is_external() {
+        if set.is_external() {
+            agree_on_imports(region, set, record)?;
+        } else if set.staged().is_some() {
             return Err("a rotation is unfinished");
         }
         if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record)) {
@@ -153,4 +166,21 @@ impl World {
             | Lifecycle::Deleting { .. } => Ok(()),
         }
     }
+}
+
+/// Checks that a key with imported material has the versions of its key set, and waits for an import exactly if it lacks
+/// one that was activated.
+fn agree_on_imports(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Result<(), &'static str> {
+    let is_as_shared = |version: &MaterialVersion| {
+        record.material(&version.material_id).is_some_and(|local| local.is_pending() == version.activation.is_none())
+    };
+    if record.materials.len() != set.materials.len() || !set.materials.iter().all(is_as_shared) {
+        return Err("other versions than the key set has");
+    }
+    let mut activated = set.materials.iter().filter(|version| version.activation.is_some());
+    let is_complete = set.current().is_some() && activated.all(|version| version.imported_by.contains(region));
+    if is_complete == record.lacks_import() && !record.state().is_pending_deletion() {
+        return Err("its state does not match its material");
+    }
+    Ok(())
 }

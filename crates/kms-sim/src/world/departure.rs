@@ -2,6 +2,7 @@
 //! are those of `kms_core::copies` and `kms_core::orders`.
 
 use super::World;
+use super::ledger::Consent;
 use kms_core::control::{
     ControlBody, ControlOutcome, MemberEntry, MemberStanding, MembershipBody, ProposalId, UpdatePrimary,
 };
@@ -33,7 +34,7 @@ enum Stage {
     /// The operator has agreed to this loss.
     Agreed(Loss),
     /// The node has checked the consent, and waits for a proposal. The remaining commands follow.
-    Proposed(Loss, ProposalId, Vec<MembershipBody>),
+    Proposed(Consent, ProposalId, Vec<MembershipBody>),
 }
 
 impl World {
@@ -62,15 +63,15 @@ impl World {
         let next = match command.stage.clone() {
             Stage::Plan => self.show_plan(through, command),
             Stage::Agreed(agreed) => self.act(through, command, agreed),
-            Stage::Proposed(agreed, id, rest) => match self.latest.state.recent().find(&id) {
-                Some(ControlOutcome::Done) => self.propose_first(through, agreed, rest),
+            Stage::Proposed(consent, id, rest) => match self.latest.state.recent().find(&id) {
+                Some(ControlOutcome::Done) => self.propose_first(through, consent, rest),
                 Some(ControlOutcome::Refused(_)) => {
                     self.set_closed(through, command, false);
-                    Some(Stage::Agreed(agreed))
+                    Some(Stage::Agreed(consent.loss))
                 }
                 None => {
                     let is_awaited = self.in_flight.iter().any(|sent| sent.command.proposal_id == id);
-                    is_awaited.then_some(Stage::Proposed(agreed, id, rest))
+                    is_awaited.then_some(Stage::Proposed(consent, id, rest))
                 }
             },
         };
@@ -119,11 +120,7 @@ impl World {
             vec![MembershipBody::Replace { node_id, by, relies_on: copies.relied_on(&region) }]
         };
         self.set_closed(through, command, true);
-        let (now, ledger) = (self.now, self.ledger());
-        ledger.given_up.extend(agreed.multi_region.keys().chain(&agreed.single_region));
-        ledger.unlisted.extend(agreed.has_unlisted.then_some(node_id));
-        ledger.decided.entry(node_id).or_insert(now);
-        self.propose_first(through, agreed, commands)
+        self.propose_first(through, Consent { loss: agreed, checked_at: self.now }, commands)
     }
 
     /// Returns whether any primary can move.
@@ -141,10 +138,12 @@ impl World {
         moves
     }
 
-    fn propose_first(&mut self, through: usize, agreed: Loss, mut commands: Vec<MembershipBody>) -> Option<Stage> {
+    fn propose_first(&mut self, through: usize, consent: Consent, mut commands: Vec<MembershipBody>) -> Option<Stage> {
         let first = (!commands.is_empty()).then(|| commands.remove(0))?;
-        let is_sent = self.propose(through, ControlBody::Membership(first));
-        is_sent.then(|| Stage::Proposed(agreed, self.last_proposal(), commands))
+        self.propose(through, ControlBody::Membership(first)).then_some(())?;
+        let id = self.last_proposal();
+        self.ledger().consents.insert(id, consent.clone());
+        Some(Stage::Proposed(consent, id, commands))
     }
 
     fn set_closed(&mut self, through: usize, command: &Departing, closed: bool) {

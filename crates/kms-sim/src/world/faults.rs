@@ -23,6 +23,9 @@ impl World {
         self.sites[at].view = self.sites[at].disk.view.clone();
         self.sites[at].disk.history.started(self.now);
         self.sites[at].restores += 1;
+        if let Err(why) = self.check_rows(at) {
+            self.fail(why);
+        }
         self.begin_review(at);
         self.open_folder(at);
     }
@@ -58,6 +61,7 @@ impl World {
     pub(super) fn replace_disk(&mut self, at: usize, disk: Disk) {
         self.suspend_unknown_withdrawals(at, Some(&disk));
         self.lose_unwritten_changes(at);
+        self.ledger().stored.retain(|(site, ..)| *site != at);
         let last = self.last_proposal();
         let site = &mut self.sites[at];
         (site.disk, site.disk_replaced, site.hurt, site.votes) = (disk, last, true, false);

@@ -3,6 +3,9 @@
 
 use super::World;
 use super::access::{Withdrawal, Withdrawn};
+use super::stored::Addition;
+use kms_core::control::ProposalId;
+use kms_core::copies::Loss;
 use kms_core::regional::RegionalBody;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +15,14 @@ use std::sync::Arc;
 pub(crate) type Version = (KeyId, KeyMaterialId);
 /// A key at one site, with its time of creation there.
 pub(super) type Resource = (usize, KeyId, Timestamp);
+
+/// What an operator has agreed to lose in one run of `region remove` or `region replace`.
+#[derive(Clone, Debug)]
+pub(super) struct Consent {
+    pub(super) loss: Loss,
+    /// When the node checked it against the stores of the Regions.
+    pub(super) checked_at: Timestamp,
+}
 
 /// See the module. All times are true times.
 #[derive(Clone, Debug, Default)]
@@ -38,12 +49,16 @@ pub(crate) struct Ledger {
     pub(super) returned: BTreeMap<Version, Timestamp>,
     /// Replicas that were added to a site, and that it has not created yet.
     pub(super) uncreated: BTreeSet<(usize, KeyId)>,
-    /// Keys whose loss an operator has agreed to by name.
+    /// The consent with which an operator's command has sent each of its proposals.
+    pub(super) consents: BTreeMap<ProposalId, Consent>,
+    /// The consent of the last committed step of each node's departure. The leader completes a removal under it.
+    pub(super) decided: BTreeMap<u64, Consent>,
+    /// Keys that such a consent names.
     pub(super) given_up: BTreeSet<KeyId>,
-    /// Nodes that an operator gave up although they could not list their single-Region keys.
-    pub(super) unlisted: BTreeSet<u64>,
-    /// When the departure of a node was first checked against an operator's consent.
-    pub(super) decided: BTreeMap<u64, Timestamp>,
+    /// Everything that clients have ever added to a key at a site.
+    pub(super) added: BTreeSet<(usize, KeyId, Addition)>,
+    /// The part of it that the site's present store has acknowledged, and that no client has removed.
+    pub(super) stored: BTreeSet<(usize, KeyId, Addition)>,
     /// The access that clients have withdrawn, by site and key.
     pub(super) withdrawals: BTreeMap<(usize, KeyId), Vec<Withdrawn>>,
 }
@@ -72,7 +87,12 @@ impl World {
             return false;
         }
         let now = self.now;
+        self.note_additions(at, key_id, &body);
         match body {
+            RegionalBody::CreateAlias(alias) | RegionalBody::UpdateAlias(alias) => {
+                self.move_alias(at, &alias.name, Some(key_id));
+            }
+            RegionalBody::DeleteAlias(_, name) => self.move_alias(at, &name, None),
             RegionalBody::CreateKey(body) => {
                 self.withdraw_from_resource(at, key_id, Withdrawal::Policy(vec![body.policy]))
             }

@@ -2,6 +2,7 @@
 
 use super::losses::is_restore;
 use super::{Sent, World};
+use crate::rows;
 use kms_core::LogPosition;
 use kms_core::behind::Property;
 use kms_core::control::{
@@ -46,8 +47,9 @@ impl World {
         if site.baseline.is_some() && applied.outcome == RegionalOutcome::Done {
             site.disk.set_by_callers.extend(Property::set_by(&command.body));
         }
-        if let Err(error) = regional_codec::readable_rows(&applied.changes) {
-            self.fail(format!("codec: the rows of {:?} cannot be read: {error}", command.body));
+        match regional_codec::readable_rows(&applied.changes) {
+            Ok(written) => written.into_iter().for_each(|row| rows::write(Arc::make_mut(&mut site.disk.rows), row)),
+            Err(error) => self.fail(format!("codec: the rows of {:?} cannot be read: {error}", command.body)),
         }
         if !applied.changes.is_empty() {
             self.trace(|world| format!("{} applies {:?}", world.sites[at].region, command.body));
@@ -60,11 +62,17 @@ impl World {
                 self.fail(format!("loss: {}: {why}", self.sites[at].region));
             }
         }
-        self.touched.extend(applied.changes.iter().filter_map(|change| match change {
-            RegionalChange::PutKey(record) => Some(record.key_id),
-            RegionalChange::PutGrant(grant) => Some(grant.key_id),
-            _ => None,
-        }));
+        for change in &applied.changes {
+            match change {
+                RegionalChange::PutKey(record) => self.touched.extend([record.key_id]),
+                RegionalChange::PutGrant(grant) => self.touched.extend([grant.key_id]),
+                RegionalChange::DeleteGrant(key_id, _) => self.touched.extend([*key_id]),
+                // The alias may have left any key.
+                RegionalChange::PutAlias(_) | RegionalChange::DeleteAlias(..) => self.touched.extend(&self.keys),
+                RegionalChange::DeleteKey(key_id) => self.ledger().stored.retain(|it| (it.0, it.1) != (at, *key_id)),
+                _ => {}
+            }
+        }
         !matches!(applied.outcome, RegionalOutcome::Refused(_))
     }
 
@@ -139,7 +147,7 @@ impl World {
             self.start_and_end_nodes(&before, change);
         }
         if let Some(material) = material {
-            self.check_consent(&material, body)?;
+            self.check_consent(&material, &before, &sent.command)?;
         }
         if let Some(at) = self.site(&sent.command.region).filter(|_| self.is_orphan(sent)) {
             self.suspend_unknown_withdrawals(at, None);

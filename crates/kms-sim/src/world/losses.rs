@@ -2,10 +2,12 @@
 //! surviving disk or a backup has decrypts in the end.
 
 use super::access::Withdrawal;
-use super::ledger::Version;
+use super::ledger::{Consent, Version};
 use super::requests::WINDOW_DAYS;
-use super::{SealingKey, World};
-use kms_core::control::{ControlBody, KeySet, MemberStanding, MembershipBody, RecoveryBody};
+use super::{Excuse, SealingKey, World};
+use kms_core::control::{
+    ControlBody, ControlCommand, ControlState, KeySet, MemberStanding, MembershipBody, RecoveryBody,
+};
 use kms_core::regional::{KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState};
 use kms_core::steady_clock::STEP;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
@@ -87,10 +89,15 @@ impl World {
         self.touched.extend(self.keys.iter().copied());
     }
 
-    /// Checks that a committed command has cost no material beyond what an operator agreed to. `before` is the material
-    /// of the cluster before it.
-    pub(super) fn check_consent(&mut self, before: &BTreeSet<Version>, body: &ControlBody) -> Result<(), String> {
-        let (after, now) = (self.material_of_the_cluster(), self.now);
+    /// Checks that a committed command has cost no material beyond what an operator agreed to. `before` and `state` are
+    /// the material of the cluster and the control state before it.
+    pub(super) fn check_consent(
+        &mut self,
+        before: &BTreeSet<Version>,
+        state: &ControlState,
+        command: &ControlCommand,
+    ) -> Result<(), String> {
+        let (after, now, body) = (self.material_of_the_cluster(), self.now, &command.body);
         let lost: Vec<Version> = before.difference(&after).copied().collect();
         self.ledger().returned.extend(after.difference(before).filter(|_| is_restore(body)).map(|it| (*it, now)));
         self.ledger().lost.extend(&lost);
@@ -104,19 +111,31 @@ impl World {
         else {
             return Ok(());
         };
-        let ledger = &self.ledger;
-        let is_excused = |version: &Version| {
-            let is_unlisted = !version.0.is_multi_region() && ledger.unlisted.contains(node_id);
-            // The copy that the plan counted on has vanished since.
-            let is_harmed = ledger.harmed.get(version).is_some_and(|at| Some(at) >= ledger.decided.get(node_id));
-            // The restore has not ended with 0, and its backup must still return the version.
-            let is_late = ledger.returned.get(version).is_some_and(|at| Some(at) >= ledger.decided.get(node_id));
-            ledger.given_up.contains(&version.0) || is_unlisted || is_harmed || is_late
-        };
-        match lost.iter().find(|version| ledger.ciphertexts.contains(version) && !is_excused(version)) {
+        let ledger = self.ledger();
+        if let Some(consent) = ledger.consents.remove(&command.proposal_id) {
+            ledger.given_up.extend(consent.loss.multi_region.keys().chain(&consent.loss.single_region));
+            ledger.decided.insert(*node_id, consent);
+        }
+        let consent = self.ledger.decided.get(node_id);
+        let mut needed = lost.iter().filter(|version| self.ledger.ciphertexts.contains(version));
+        match needed.find(|version| !consent.is_some_and(|consent| self.covers(consent, state, version))) {
             Some((key_id, id)) => Err(format!("loss: {id} of {key_id} goes with node {node_id} without consent")),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether a departure with this consent may lose a version.
+    fn covers(&self, consent: &Consent, state: &ControlState, version: &Version) -> bool {
+        let (Consent { loss, checked_at }, (key_id, material_id)) = (consent, version);
+        let is_named = loss.single_region.contains(key_id)
+            || loss.multi_region.get(key_id).is_some_and(|versions| versions.contains(material_id));
+        let is_staged =
+            state.key_set(key_id).and_then(|set| set.staged()).is_some_and(|it| it.material_id == *material_id);
+        self.excuse(Excuse::Consent, is_named)
+            || self.excuse(Excuse::ActivationLost, is_staged && loss.multi_region.contains_key(key_id))
+            || self.excuse(Excuse::UnlistedKeys, loss.has_unlisted && !key_id.is_multi_region())
+            || self.excuse(Excuse::CopyLostAfterConsent, self.ledger.harmed.get(version) >= Some(checked_at))
+            || self.excuse(Excuse::RestoredAfterConsent, self.ledger.returned.get(version) >= Some(checked_at))
     }
 
     /// Returns whether a deletion was requested, and its waiting period is over in true time.
@@ -166,8 +185,9 @@ impl World {
             let is_allowed = if changes.contains(&RegionalChange::DeleteKey(*key_id)) {
                 self.ledger.released.contains(&resource(key_id))
             } else {
-                let is_unused = !self.ledger.ciphertexts.contains(&version);
-                matches!(body, RegionalBody::DeleteImportedMaterial { .. }) || self.has_ended(at, version) || is_unused
+                matches!(body, RegionalBody::DeleteImportedMaterial { .. })
+                    || self.has_ended(at, version)
+                    || self.excuse(Excuse::UnusedMaterial, !self.ledger.ciphertexts.contains(&version))
             };
             if !is_allowed {
                 return Err(format!("{material_id} of {key_id} is destroyed without a request"));

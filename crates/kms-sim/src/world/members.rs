@@ -80,6 +80,7 @@ impl World {
         Disk {
             view,
             regional,
+            rows: Arc::default(),
             sealing,
             unreviewed: None,
             is_copy: false,

@@ -3,8 +3,9 @@
 use super::{Keyring, World};
 use crate::cast;
 use crate::steps::{Boxes as _, encrypts_with};
+use kms_core::RotationSchedule;
 use kms_core::control::{
-    ActivateMaterial, AddReplica, ControlBody, KeySet, RestoreKeySet, StageMaterial, UpdatePrimary,
+    ActivateMaterial, AddReplica, ControlBody, KeySet, RestoreKeySet, SetRotation, StageMaterial, UpdatePrimary,
 };
 use kms_core::copies::Departure;
 use kms_core::regional::{KeyRecord, RegionalBody, ScheduleDeletion};
@@ -14,6 +15,8 @@ use std::sync::Arc;
 
 /// The waiting period that clients request, in days.
 pub(crate) const WINDOW_DAYS: u32 = 7;
+/// The period of automatic rotations, in days.
+const ROTATION_DAYS: u32 = 90;
 
 /// A kind of key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +40,8 @@ pub enum Request {
     Replicate(u8),
     /// `RotateKeyOnDemand`.
     Rotate,
+    /// `EnableKeyRotation` for a multi-Region key.
+    ScheduleRotation,
     /// Completes a rotation without the Regions that lack the material.
     ActivateWithoutOthers,
     /// Makes the Region the primary one.
@@ -59,6 +64,8 @@ pub enum Request {
     PutPolicy,
     /// `RevokeGrant`, or `CreateGrant` for a key without one.
     ChangeGrant,
+    /// `CreateAlias`, `UpdateAlias` or `DeleteAlias`.
+    ChangeAlias,
     /// `ImportKeyMaterial` with new material.
     ImportNew,
     /// `ImportKeyMaterial` with material of the key.
@@ -106,6 +113,7 @@ impl World {
             (Request::Enable, _) => return self.acknowledge(at, key_id, RegionalBody::EnableKey(key_id)),
             (Request::PutPolicy, _) => return self.put_policy(at, key_id),
             (Request::ChangeGrant, _) => return self.change_grant(at, key_id),
+            (Request::ChangeAlias, _) => return self.change_alias(at, key_id),
             (Request::ImportNew, _) => return self.import_new(at, record),
             (Request::Import { expires }, _) => return self.import_known(at, record, expires),
             (Request::DeleteImport, _) => return self.delete_import(at, record),
@@ -114,7 +122,13 @@ impl World {
             (Request::Rotate, _) if !key_id.is_multi_region() => return self.rotate_single_region_key(at, record),
             (Request::Replicate(to), Some(set)) if enabled => self.new_replica(at, &set, record, to),
             (Request::Rotate, Some(set)) if enabled && set.is_external() => activation(&set, BTreeSet::new()),
-            (Request::Rotate, Some(set)) if enabled => self.new_material(at, &set),
+            (Request::Rotate, Some(set)) if enabled => self.new_material(at, &set, RotationType::OnDemand),
+            (Request::ScheduleRotation, Some(set)) if enabled && !set.is_external() => {
+                // No run lasts a whole period, so the first rotation comes early.
+                let next_at = self.now.plus(Self::day().days(1));
+                let schedule = Some(RotationSchedule { period_days: ROTATION_DAYS, next_at });
+                Some(ControlBody::SetRotation(SetRotation { key_id, expected_epoch: set.epoch, schedule }))
+            }
             (Request::ActivateWithoutOthers, Some(set)) => self.activation_without_others(&set),
             _ => None,
         };
@@ -140,7 +154,7 @@ impl World {
         }))
     }
 
-    fn new_material(&mut self, at: usize, set: &KeySet) -> Option<ControlBody> {
+    pub(super) fn new_material(&mut self, at: usize, set: &KeySet, rotation_type: RotationType) -> Option<ControlBody> {
         let material_id = cast::material(self.draw());
         let site = &self.sites[at];
         let keyring = Keyring(&site.region, site.disk.sealing);
@@ -150,9 +164,10 @@ impl World {
             key_id: set.key_id,
             expected_epoch: set.epoch,
             material_id,
-            rotation_type: RotationType::OnDemand,
+            rotation_type,
             boxes: set.holders.keys().map(seal).collect::<Option<_>>()?,
-            next_rotation_at: None,
+            next_rotation_at: (rotation_type == RotationType::Automatic)
+                .then(|| self.now.plus(Self::day().days(ROTATION_DAYS))),
             on_demand_limit: limits::ON_DEMAND_ROTATIONS_MAX,
         }))
     }

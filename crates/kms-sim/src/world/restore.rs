@@ -5,7 +5,7 @@ use super::access::Withdrawal;
 use super::backup::{Backup, is_usable_in, settled};
 use super::client::wrapped;
 use super::losses::versions;
-use super::{Keyring, Request, World};
+use super::{Excuse, Keyring, Request, World};
 use crate::steps::Boxes as _;
 use kms_core::backup::KeyBackup;
 use kms_core::backup_folder::{Fold, missing_in, state_after_restore};
@@ -102,6 +102,7 @@ impl World {
             match report.obstacle {
                 Some(Obstacle::NotHeld) => self.replicate_as_advised(at, report.key_id),
                 Some(Obstacle::OtherKey) if key.record.origin == Origin::External || self.has_no_proof(&key.record) => {
+                    self.excuse(Excuse::OtherKey, true);
                     self.ledger().diverged.extend([report.key_id]);
                 }
                 _ => {}
@@ -164,11 +165,16 @@ impl World {
     /// Ends the withdrawals that a plan warns of, as `restore` prints them, except those of one cluster.
     fn accept_warnings(&mut self, at: usize, saved: &KeyRecord, report: &KeyReport, except: Option<u64>) {
         let has_saved_state = report.fate == Fate::Returns || report.replaces;
+        self.excuse(
+            Excuse::PlanWarned,
+            has_saved_state || report.imports + report.grants.len() + report.aliases.len() > 0,
+        );
         let is_given_up = self.ledger.given_up.contains(&report.key_id) && report.key_id.is_multi_region();
         self.allow_except(at, report.key_id, except, |what| match what {
             Withdrawal::Disabled => has_saved_state,
             Withdrawal::Policy(_) => false,
             Withdrawal::Grant(grant_id) => report.grants.contains(grant_id),
+            Withdrawal::Alias(name) => report.aliases.contains(name),
             Withdrawal::Import(_) => report.imports > 0 || report.replaces,
             Withdrawal::Destroyed => is_given_up && report.fate == Fate::Returns,
         });
@@ -189,6 +195,7 @@ impl World {
         let folder = self.sites[at].folder.as_ref().unwrap();
         let records = folder.missed.iter().filter_map(|key_id| folder.fold.last().key(key_id));
         for record in records.cloned().collect::<Vec<_>>() {
+            self.excuse(Excuse::FolderMissedChange, true);
             self.allow(at, record.key_id, |_| true);
             if record.state().is_pending_deletion() {
                 self.ledger().deletions.insert((at, record.key_id), Timestamp::default());
@@ -206,6 +213,7 @@ impl World {
         let last = self.sites[at].folder.as_ref().and_then(|folder| folder.fold.last().key(&to.key_id));
         let states = (from.lifecycle, to.lifecycle, last.map(|last| last.lifecycle));
         if states == (Lifecycle::Disabled, Lifecycle::Enabled, Some(Lifecycle::Disabled)) {
+            self.excuse(Excuse::DisabledDuringRestore, true);
             self.allow(at, to.key_id, |what| *what == Withdrawal::Disabled);
         }
     }

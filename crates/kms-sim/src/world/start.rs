@@ -55,6 +55,7 @@ impl World {
             cluster: 0,
             backups: Vec::new(),
             ledger: Arc::default(),
+            excused: Default::default(),
             touched: BTreeSet::new(),
             failure: None,
             lines: None,

@@ -4,9 +4,9 @@ use super::{Keyring, World};
 use crate::steps::{Place, Task};
 use kms_core::behind::Knowledge;
 use kms_core::control::{ActivateMaterial, ControlBody, ReportDestroyed};
-use kms_core::regional::RegionalBody;
+use kms_core::regional::{Lifecycle, RegionalBody};
 use kms_core::schedule::{self, Due};
-use kms_types::KeyId;
+use kms_types::{KeyId, RotationType};
 use std::collections::BTreeSet;
 
 impl World {
@@ -56,8 +56,34 @@ impl World {
 
     /// Does what is due for one key, or for all. Returns whether anything was.
     pub(crate) fn do_due(&mut self, at: usize, only: Option<KeyId>) -> bool {
+        self.carry_out(at, self.due(at), only)
+    }
+
+    /// Applies a cancellation that was sent just before a key's deletion date, after the schedule has found the deletion
+    /// due. Returns whether the client got an acknowledgement.
+    pub(crate) fn cancel_at_the_last_moment(&mut self, at: usize) -> bool {
+        let (items, now) = (self.due(at), self.earliest(at));
+        let overdue = self.sites[at].disk.regional.keys_after(None).find_map(|record| match record.lifecycle {
+            Lifecycle::PendingDeletion { deletion_date, .. } if deletion_date <= now => {
+                Some((record.key_id, deletion_date))
+            }
+            _ => None,
+        });
+        let Some((key_id, date)) = overdue else { return false };
+        let just_before = date.millis().checked_signed_diff(self.now.millis()).unwrap() - 1;
+        let wall = std::mem::replace(&mut self.sites[at].clock.wall, just_before);
+        let is_cancelled = self.acknowledge(at, key_id, RegionalBody::CancelDeletion(key_id));
+        self.sites[at].clock.wall = wall;
+        self.carry_out(at, items, None);
+        is_cancelled
+    }
+
+    fn due(&self, at: usize) -> Vec<Due> {
         let (site, knowledge, now) = (&self.sites[at], self.knowledge(at), self.earliest(at));
-        let items = schedule::due(&site.region, &site.disk.regional, &site.view.state, knowledge, now, usize::MAX);
+        schedule::due(&site.region, &site.disk.regional, &site.view.state, knowledge, now, usize::MAX)
+    }
+
+    fn carry_out(&mut self, at: usize, items: Vec<Due>, only: Option<KeyId>) -> bool {
         let is_wanted = |key_id| only.is_none_or(|only| only == key_id);
         let mut done = false;
         for item in items {
@@ -75,7 +101,12 @@ impl World {
                 Due::ExpireMaterial { key_id, material_id } if is_wanted(key_id) => {
                     self.submit(at, RegionalBody::ExpireMaterial { key_id, material_id })
                 }
-                // `step` destroys replicas, and no key here has a rotation schedule.
+                Due::RotateKeySet(key_id) if is_wanted(key_id) => {
+                    let set = self.sites[at].view.state.key_set(&key_id).cloned();
+                    let body = set.and_then(|set| self.new_material(at, &set, RotationType::Automatic));
+                    body.is_some_and(|body| self.propose(at, body))
+                }
+                // `step` destroys replicas, and no single-Region key here has a rotation schedule.
                 _ => false,
             };
         }

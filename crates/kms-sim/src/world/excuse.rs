@@ -1,0 +1,74 @@
+//! The cases in which a check accepts what it would otherwise report. Each use is counted, so that a wide excuse shows.
+
+use super::World;
+use std::collections::BTreeMap;
+
+/// Declares the enum together with the list of its variants.
+macro_rules! excuses {
+    ($($(#[$doc:meta])+ $name:ident,)+) => {
+        /// A reason for which a check does not fail.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Excuse {
+            $($(#[$doc])+ $name,)+
+        }
+
+        impl Excuse {
+            /// Every excuse.
+            pub const ALL: &[Self] = &[$(Self::$name,)+];
+        }
+    };
+}
+
+excuses! {
+    /// A fault or an agreed removal has destroyed the last copy of this version.
+    VersionLost,
+    /// The operator who ordered this removal has agreed to lose this version.
+    Consent,
+    /// That operator has agreed to lose the single-Region keys of a node that could not list them.
+    UnlistedKeys,
+    /// That operator has agreed to lose the key, and no plan could name this version: `recover` has lost its activation.
+    ActivationLost,
+    /// The copy that the plan of this removal counted on has vanished since the node checked the consent.
+    CopyLostAfterConsent,
+    /// A restore has returned this version since that check. The restore fails, and its backup must still return it.
+    RestoredAfterConsent,
+    /// No acknowledged ciphertext needs the material that is destroyed.
+    UnusedMaterial,
+    /// A key that has lost a version cannot become ready in every Region that holds it.
+    KeyNotWhole,
+    /// A Region lacks the current version while it recovers from a lost disk or waits for new boxes.
+    HolderRecovers,
+    /// An operator has completed the rotation without this Region.
+    ActivatedWithout,
+    /// An older copy serves its keys as they were until it has compared them with the control log.
+    NotReviewed,
+    /// Only a lost disk and the backup folder had this withdrawal, and the folder has not been restored yet.
+    WithdrawalOnLostDisk,
+    /// A Region serves a replica until it learns that the replica was deleted.
+    FormerReplica,
+    /// An older copy has acknowledged a withdrawal for a deleted replica, which does not bind a later replica.
+    AcknowledgedForFormerReplica,
+    /// The whole control log was lost before the Region created this replica, so no backup has its policy.
+    UncreatedReplica,
+    /// The plan of a restore has warned that it undoes this withdrawal.
+    PlanWarned,
+    /// A restore has refused a backup as one of another key.
+    OtherKey,
+    /// The backup folder has missed a change of this key.
+    FolderMissedChange,
+    /// A client has disabled a key after the restore had read the folder.
+    DisabledDuringRestore,
+}
+
+/// How often each excuse has applied.
+pub type Excused = BTreeMap<Excuse, usize>;
+
+impl World {
+    /// Counts an excuse if it applies, and returns whether it does. Call it only when the check would otherwise fail.
+    pub(super) fn excuse(&self, excuse: Excuse, applies: bool) -> bool {
+        if applies {
+            *self.excused.borrow_mut().entry(excuse).or_default() += 1;
+        }
+        applies
+    }
+}

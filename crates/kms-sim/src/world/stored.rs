@@ -1,0 +1,90 @@
+//! What a store has: everything that it has acknowledged, nothing that no client has sent, and the same after a restart.
+
+use super::World;
+use super::losses::versions;
+use crate::rows;
+use kms_core::regional::{KeyRecord, RegionalBody};
+use kms_proto::regional_codec::{MATERIAL_PREFIX, material_key};
+use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, Origin};
+
+/// Something that a client has added to a key in one Region.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Addition {
+    Grant(GrantId),
+    Alias(AliasName),
+    Import(KeyMaterialId),
+}
+
+impl World {
+    /// Records what an acknowledged request adds to a key, or removes from it.
+    pub(super) fn note_additions(&mut self, at: usize, key_id: KeyId, body: &RegionalBody) {
+        let (addition, is_added) = match body {
+            RegionalBody::CreateGrant(grant) => (Addition::Grant(grant.grant_id), true),
+            RegionalBody::DeleteGrant { grant_id, .. } => (Addition::Grant(*grant_id), false),
+            RegionalBody::CreateAlias(alias) | RegionalBody::UpdateAlias(alias) => {
+                (Addition::Alias(alias.name.clone()), true)
+            }
+            RegionalBody::DeleteAlias(_, name) => (Addition::Alias(name.clone()), false),
+            RegionalBody::ImportMaterial(import) => (Addition::Import(import.material.material_id), true),
+            RegionalBody::DeleteImportedMaterial { material_id: Some(id), .. } => (Addition::Import(*id), false),
+            _ => return,
+        };
+        let ledger = self.ledger();
+        ledger.stored.retain(|(site, _, known)| (*site, known) != (at, &addition));
+        if is_added {
+            ledger.stored.insert((at, key_id, addition.clone()));
+            ledger.added.insert((at, key_id, addition));
+        }
+    }
+
+    /// Checks that a key has what its present store has acknowledged, and nothing that no client has added in this Region.
+    pub(super) fn check_additions(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
+        let (key_id, store) = (record.key_id, &self.sites[at].disk.regional);
+        let grants = store.grants_of(&key_id, None).map(|grant| Addition::Grant(grant.grant_id));
+        let aliases = store.aliases_of(&key_id).cloned().map(Addition::Alias);
+        let imports = versions(record).filter(|_| record.origin == Origin::External).map(|it| Addition::Import(it.1));
+        let found: Vec<Addition> = grants.chain(aliases).chain(imports).collect();
+        if let Some(stray) = found.iter().find(|it| !self.ledger.added.contains(&(at, key_id, (*it).clone()))) {
+            return Err(format!("store: no client has added {stray:?}"));
+        }
+        let is_needed = |addition: &&Addition| match addition {
+            Addition::Grant(_) | Addition::Alias(_) => true,
+            Addition::Import(id) => !self.has_ended(at, (key_id, *id)) && self.is_version(&key_id, id),
+        };
+        let stored = self.ledger.stored.iter().filter(|(site, key, _)| (*site, *key) == (at, key_id));
+        match stored.map(|(_, _, addition)| addition).filter(is_needed).find(|it| !found.contains(it)) {
+            Some(lost) => Err(format!("store: {lost:?} is gone, and no client has removed it")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns whether the control log has this version of a multi-Region key. It may have been withdrawn, or lost
+    /// with the majority.
+    fn is_version(&self, key_id: &KeyId, material_id: &KeyMaterialId) -> bool {
+        let set = self.latest.state.key_set(key_id);
+        !key_id.is_multi_region() || set.is_some_and(|set| set.material(material_id).is_some())
+    }
+
+    /// Checks that a Region's rows give the state that it has in memory, with exactly the material that its keys list.
+    pub(super) fn check_rows(&self, at: usize) -> Result<(), String> {
+        let (region, disk) = (&self.sites[at].region, &self.sites[at].disk);
+        if rows::load_regional(&disk.rows) != *disk.regional {
+            return Err(format!("store: {region} has another state after a restart"));
+        }
+        let listed = disk.regional.keys_after(None).flat_map(|record| versions(record));
+        let mut listed: Vec<_> = listed.map(|(key_id, material_id)| material_key(&key_id, &material_id)).collect();
+        listed.sort();
+        if !disk.rows.keys().filter(|key| key.first() == Some(&MATERIAL_PREFIX)).eq(&listed) {
+            return Err(format!("store: {region} has other wrapped material than its keys list"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a Region which loads the control state from a snapshot or from its disk gets the same state.
+    pub(super) fn check_snapshot(&self) -> Result<(), String> {
+        if rows::load_control(&rows::of_control(&self.latest.state)) != *self.latest.state {
+            return Err("store: a snapshot of the control state gives another state".to_owned());
+        }
+        Ok(())
+    }
+}
