@@ -22,7 +22,7 @@ API_PORT, OPERATIONS_PORT = 8710, 8730
 class Installed:
     """The files of a cluster, and the nodes that were started."""
 
-    def __init__(self, binary: str, hosts: dict[str, str], cluster_id: str = "clients") -> None:
+    def __init__(self, binary: str, hosts: dict[str, str], cluster_id: str = "clients", *options: str) -> None:
         self.binary, self.hosts = binary, dict(hosts)
         self.work = tempfile.TemporaryDirectory(prefix="meridian-clients-", ignore_cleanup_errors=True)
         self.directory = Path(self.work.name) / "cluster"
@@ -31,7 +31,7 @@ class Installed:
         self.nodes: dict[str, subprocess.Popen[bytes]] = {}
         command = [binary, "init", "--out", str(self.directory), "--cluster-id", cluster_id, "--account", ACCOUNT]
         command += [word for region, host in hosts.items() for word in ("--region", f"{region}={host}")]
-        subprocess.run(command, check=True, capture_output=True, timeout=COMMAND_SECONDS)
+        subprocess.run([*command, *options], check=True, capture_output=True, timeout=COMMAND_SECONDS)
         for region in hosts:
             self._bind_to_its_address(region)
 
@@ -73,12 +73,16 @@ class Installed:
             text = text.replace(head, head + lines) if section in present else f"{text}\n{head}{lines}"
         file.write_text(text)
 
-    def start(self, *regions: str) -> None:
-        """Starts nodes, and waits until they are ready."""
+    def launch(self, *regions: str) -> None:
+        """Starts nodes without waiting for them."""
         for region in regions:
             with open(self.directory / region / "node.log", "a") as log:
                 command = [self.binary, "node", "--config", str(self.directory / region / "node.toml")]
                 self.nodes[region] = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
+
+    def start(self, *regions: str) -> None:
+        """Starts nodes, and waits until they are ready."""
+        self.launch(*regions)
         for region in regions:
             eventually(f"{region} is ready", lambda region=region: self.is_ready(region))
 

@@ -30,12 +30,16 @@ class Answer:
 
 
 class Connection:
-    """A persistent connection to one Region."""
+    """A persistent connection to one Region. It uses HTTPS if it gets a TLS context."""
 
-    def __init__(self, endpoint, region):
+    def __init__(self, endpoint, region, credentials=(ACCESS_KEY, SECRET_KEY), tls=None):
         self.endpoint = endpoint
-        self.signer = SigV4Auth(Credentials(ACCESS_KEY, SECRET_KEY), "kms", region)
-        self.http = http.client.HTTPConnection(urlsplit(endpoint).netloc, timeout=TIMEOUT_SECONDS)
+        self.signer = SigV4Auth(Credentials(*credentials), "kms", region)
+        address = urlsplit(endpoint).netloc
+        if tls is None:
+            self.http = http.client.HTTPConnection(address, timeout=TIMEOUT_SECONDS)
+        else:
+            self.http = http.client.HTTPSConnection(address, timeout=TIMEOUT_SECONDS, context=tls)
 
     def send(self, operation, body):
         """Sends `body`, as bytes or a value for JSON, and returns the answer."""

@@ -1,0 +1,1 @@
+"""Random disasters on a cluster from `meridian init`, judged by what its clients were told."""

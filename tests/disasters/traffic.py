@@ -1,0 +1,337 @@
+"""The clients of a run: one for the keys of each Region, and one for the directory of principals."""
+
+import base64
+import http.client
+import json
+import math
+import random
+import threading
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from botocore.exceptions import BotoCoreError, ClientError, EndpointConnectionError
+
+from harness.importing import WRAPPING_SPEC, wrapped
+from harness.regions import ACCOUNT
+
+from .ledger import (
+    ABSENT,
+    ACCESS_KEY,
+    ALIAS,
+    DISABLED,
+    ENABLED,
+    MATERIAL,
+    PENDING_DELETION,
+    PRESENT,
+    SHARED,
+    STATE,
+    Cell,
+    Ciphertext,
+    Ledger,
+    Write,
+)
+from .site import DAY_SECONDS, REGIONS, Site
+
+ROOT = f"arn:aws:iam::{ACCOUNT}:root"
+ALIASES = tuple(f"alias/name-{number}" for number in range(4))
+WRAPPING = "RSAES_OAEP_SHA_256"
+# Pauses between two requests of a client.
+KEY_SECONDS, DIRECTORY_SECONDS = 0.08, 0.8
+# Two clocks of a node count as equal up to this difference.
+CLOCK_SECONDS = 2
+
+
+@dataclass
+class Key:
+    """What the clients know of a key. `material` is set if they import it."""
+
+    id: str
+    material: bytes | None
+
+
+def policy(name: str) -> str:
+    statement = {"Effect": "Allow", "Principal": {"AWS": ROOT}, "Action": "kms:*", "Resource": "*"}
+    return json.dumps({"Version": "2012-10-17", "Id": name, "Statement": [statement]})
+
+
+class Client(threading.Thread):
+    """Sends one request at a time, until the run ends."""
+
+    def __init__(self, traffic: "Traffic", seed: str, pause: float) -> None:
+        super().__init__(daemon=True)
+        self.traffic, self.site, self.ledger = traffic, traffic.site, traffic.ledger
+        self.random, self.pause = random.Random(seed), pause
+        self.busy = threading.Lock()
+        self.attempts = self.acknowledged = 0
+        self.error: Exception | None = None
+
+    def run(self) -> None:
+        try:
+            while not self.traffic.ended.wait(self.pause):
+                with self.busy:
+                    self.act()
+                    self.attempts += 1
+        except Exception as error:
+            self.error = error
+
+    def act(self) -> None:
+        raise NotImplementedError
+
+    def record(self, cells: dict[Cell, str], sent: float, acknowledged: bool, **more: Any) -> list[Write]:
+        writes = [Write(value, sent, self.site.now(), acknowledged, **more) for value in cells.values()]
+        for cell, write in zip(cells, writes, strict=True):
+            self.ledger.writes[cell].append(write)
+        self.acknowledged += acknowledged and bool(cells)
+        return writes
+
+
+class KeyClient(Client):
+    """Changes the keys of one Region. It also sends requests that a Region with outdated rows would accept."""
+
+    def __init__(self, traffic: "Traffic", seed: int, region: str) -> None:
+        super().__init__(traffic, f"{seed} {region}", KEY_SECONDS)
+        self.region, self.connection = region, self.site.connect(region)
+        self.keys: list[Key] = []
+        # Replicas that another Region has ordered, and that this client has not seen yet.
+        self.arriving: list[tuple[Key, list[Write]]] = []
+        self.grants: dict[Cell, str] = {}
+        self.recorded: list[Write] = []
+
+    def send(self, operation: str, body: dict[str, Any], cells: dict[Cell, str] | None = None, **more: Any) -> Any:
+        """Sends a request that sets these cells. Returns the answer if it is an acknowledgement."""
+        sent, self.recorded = self.site.now(), []
+        try:
+            answer = self.connection.send(operation, body)
+        except ConnectionRefusedError:
+            return None
+        except (OSError, http.client.HTTPException):
+            answer = None
+        is_acknowledged = answer is not None and answer.status == 200
+        if is_acknowledged or answer is None or answer.status >= 500:
+            self.recorded = self.record(cells or {}, sent, is_acknowledged, **more)
+        return answer.json if is_acknowledged else None
+
+    def cell(self, key: Key, name: str) -> Cell:
+        return Cell(self.region, key.id, name)
+
+    def unique(self) -> str:
+        return f"{self.region}-{self.attempts}"
+
+    def act(self) -> None:
+        self.adopt_replica()
+        self.keys = [key for key in self.keys if (self.region, key.id) not in self.ledger.destroyed]
+        if self.random.random() < max(0.04, 1 / (1 + len(self.keys))):
+            return self.create()
+        key = self.random.choice(self.keys if self.random.random() < 0.5 else self.keys[-4:])
+        changes = [self.change_state, self.change_alias, self.change_grant] * 2
+        changes += [self.change_policy, self.change_tag, self.change_description, self.replicate, self.encrypt]
+        changes += [self.change_import if key.material else self.rotate] * 2
+        return self.random.choice(changes)(key)
+
+    def create(self) -> None:
+        is_imported, name, sent = self.random.random() < 0.25, self.unique(), self.site.now()
+        body = {"MultiRegion": self.random.random() < 0.45, "Policy": policy(name), "Description": name}
+        answer = self.send("CreateKey", {**body, "Origin": "EXTERNAL" if is_imported else "AWS_KMS"})
+        if answer is None:
+            return
+        key = Key(answer["KeyMetadata"]["KeyId"], self.random.randbytes(32) if is_imported else None)
+        self.record(first_cells(self.region, key, name), sent, True)
+        self.keys.append(key)
+        if is_imported:
+            self.change_import(key)
+        self.encrypt(key)
+
+    def replicate(self, key: Key) -> None:
+        free = [region for region in REGIONS if Cell(region, key.id, STATE) not in self.ledger.writes]
+        # Only the Region that created a key replicates it, so that no two clients write the same cells.
+        is_own = self.ledger.writes[self.cell(key, "policy")][0].value.startswith(self.region)
+        if not (key.id.startswith("mrk-") and is_own and free):
+            return
+        region, name = self.random.choice(free), self.unique()
+        body = {"KeyId": key.id, "ReplicaRegion": region, "Policy": policy(name), "Description": name}
+        self.send("ReplicateKey", body, first_cells(region, key, name), shared=True)
+        if self.recorded:
+            self.traffic.keys[region].arriving.append((key, self.recorded))
+
+    def adopt_replica(self) -> None:
+        """Begins to use a replica once its Region serves it. From then on its backup folder must have it."""
+        if not self.arriving:
+            return
+        key, writes = self.arriving.pop(0)
+        answer = self.send("DescribeKey", {"KeyId": key.id})
+        if answer is None or answer["KeyMetadata"]["KeyState"] == "Creating":
+            self.arriving.append((key, writes))
+            return
+        for write in writes:
+            write.acknowledged, write.shared, write.answered = True, False, self.site.now()
+        self.keys.append(key)
+
+    def encrypt(self, key: Key) -> None:
+        if answer := self.send("GenerateDataKey", {"KeyId": key.id, "NumberOfBytes": 16}):
+            ciphertext = Ciphertext(answer["CiphertextBlob"], answer["Plaintext"])
+            self.ledger.ciphertexts[key.id].setdefault(answer["KeyMaterialId"], ciphertext)
+
+    def rotate(self, key: Key) -> None:
+        self.send("RotateKeyOnDemand", {"KeyId": key.id})
+        self.encrypt(key)
+
+    def set_state(self, key: Key, operation: str) -> None:
+        state = {"EnableKey": ENABLED, "ScheduleKeyDeletion": PENDING_DELETION}.get(operation, DISABLED)
+        body, due = {"KeyId": key.id}, math.inf
+        if state == PENDING_DELETION:
+            body, due = {**body, "PendingWindowInDays": 7}, self.site.now() + 7 * DAY_SECONDS - CLOCK_SECONDS
+        self.send(operation, body, {self.cell(key, STATE): state}, due=due)
+
+    def change_state(self, key: Key) -> None:
+        operations = ["EnableKey", "EnableKey", "DisableKey"]
+        if key.material is None:
+            is_pending = self.ledger.last(self.cell(key, STATE)) == PENDING_DELETION
+            operations += ["CancelKeyDeletion"] * 4 if is_pending else ["ScheduleKeyDeletion"]
+        self.set_state(key, self.random.choice(operations))
+
+    def change_import(self, key: Key) -> None:
+        cell = self.cell(key, MATERIAL)
+        if self.ledger.last(cell) == PRESENT and self.random.random() < 0.7:
+            self.send("DeleteImportedKeyMaterial", {"KeyId": key.id}, {cell: ABSENT})
+            return
+        body = {"KeyId": key.id, "WrappingAlgorithm": WRAPPING, "WrappingKeySpec": WRAPPING_SPEC}
+        if (given := self.send("GetParametersForImport", body)) is None:
+            return
+        material = base64.b64encode(wrapped(WRAPPING, base64.b64decode(given["PublicKey"]), key.material)).decode()
+        body = {"KeyId": key.id, "ImportToken": given["ImportToken"], "EncryptedKeyMaterial": material}
+        self.send("ImportKeyMaterial", {**body, "ExpirationModel": "KEY_MATERIAL_DOES_NOT_EXPIRE"}, {cell: PRESENT})
+        if self.recorded and self.was_deleted_while_disabled(key):
+            # As in AWS, the import that a key waits for enables it. The answer does not say whether it has waited.
+            self.record({self.cell(key, STATE): ENABLED}, self.recorded[0].sent, False)
+        self.encrypt(key)
+
+    def was_deleted_while_disabled(self, key: Key) -> bool:
+        was_disabled = any(write.value == DISABLED for write in self.ledger.writes[self.cell(key, STATE)])
+        return was_disabled and any(it.value == ABSENT for it in self.ledger.writes[self.cell(key, MATERIAL)][1:])
+
+    def change_policy(self, key: Key) -> None:
+        name = self.unique()
+        self.send("PutKeyPolicy", {"KeyId": key.id, "Policy": policy(name)}, {self.cell(key, "policy"): name})
+
+    def change_description(self, key: Key) -> None:
+        text = self.unique()
+        self.send("UpdateKeyDescription", {"KeyId": key.id, "Description": text}, {self.cell(key, "description"): text})
+
+    def change_tag(self, key: Key) -> None:
+        name, value = self.random.choice("ab"), self.unique()
+        cell = self.cell(key, f"tag {name}")
+        if self.ledger.last(cell) != ABSENT and self.random.random() < 0.6:
+            self.send("UntagResource", {"KeyId": key.id, "TagKeys": [name]}, {cell: ABSENT})
+        else:
+            self.send("TagResource", {"KeyId": key.id, "Tags": [{"TagKey": name, "TagValue": value}]}, {cell: value})
+
+    def change_alias(self, key: Key) -> None:
+        name = self.random.choice(ALIASES)
+        cell = Cell(self.region, name, ALIAS)
+        operation = self.random.choice(["CreateAlias", "CreateAlias", "UpdateAlias", "UpdateAlias", "DeleteAlias"])
+        if operation == "DeleteAlias":
+            self.send(operation, {"AliasName": name}, {cell: ABSENT})
+        else:
+            self.send(operation, {"AliasName": name, "TargetKeyId": key.id}, {cell: key.id})
+
+    def change_grant(self, key: Key) -> None:
+        if self.grants and self.random.random() < 0.45:
+            cell = self.random.choice(list(self.grants))
+            body = {"KeyId": cell.subject, "GrantId": self.grants[cell]}
+            if self.send("RevokeGrant", body, {cell: ABSENT}) is not None:
+                del self.grants[cell]
+            return
+        name = self.unique()
+        cell = self.cell(key, f"grant {name}")
+        body = {"KeyId": key.id, "Name": name, "GranteePrincipal": ROOT, "Operations": ["Decrypt"]}
+        if answer := self.send("CreateGrant", body, {cell: PRESENT}):
+            self.grants[cell] = answer["GrantId"]
+
+
+def first_cells(region: str, key: Key, name: str) -> dict[Cell, str]:
+    """Returns the cells of a new key or replica."""
+    values = {STATE: ENABLED, "policy": name, "description": name} | ({MATERIAL: ABSENT} if key.material else {})
+    return {Cell(region, key.id, name): value for name, value in values.items()}
+
+
+class DirectoryClient(Client):
+    """Creates users with an access key, and revokes each access key once. No outcome depends on the order."""
+
+    def __init__(self, traffic: "Traffic", seed: int) -> None:
+        super().__init__(traffic, f"{seed} directory", DIRECTORY_SECONDS)
+        self.iam = {region: self.site.client("iam", region, self.site.endpoint(region)) for region in REGIONS}
+        self.secrets: dict[str, str] = {}
+        # The user of each access key that is not revoked yet.
+        self.users: dict[str, str] = {}
+
+    def act(self) -> None:
+        iam, sent = self.iam[self.random.choice(REGIONS)], self.site.now()
+        cells: dict[Cell, str] = {}
+        try:
+            if len(self.users) <= self.random.randrange(1, 6):
+                user = iam.create_user(UserName=f"user-{self.attempts}")["User"]["UserName"]
+                made = iam.create_access_key(UserName=user)["AccessKey"]
+                self.secrets[made["AccessKeyId"]], self.users[made["AccessKeyId"]] = made["SecretAccessKey"], user
+                self.record({Cell(SHARED, made["AccessKeyId"], ACCESS_KEY): PRESENT}, sent, True, shared=True)
+                return
+            access_key = self.random.choice(list(self.users))
+            cells = {Cell(SHARED, access_key, ACCESS_KEY): ABSENT}
+            named = {"UserName": self.users.pop(access_key), "AccessKeyId": access_key}
+            if self.random.random() < 0.5:
+                iam.update_access_key(Status="Inactive", **named)
+            else:
+                iam.delete_access_key(**named)
+            self.record(cells, sent, True)
+        except EndpointConnectionError:
+            return
+        except ClientError as error:
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] >= 500:
+                self.record(cells, sent, False)
+        except BotoCoreError:
+            self.record(cells, sent, False)
+
+
+class Traffic:
+    """All clients."""
+
+    def __init__(self, site: Site, ledger: Ledger, seed: int) -> None:
+        self.site, self.ledger, self.ended = site, ledger, threading.Event()
+        self.keys = {region: KeyClient(self, seed, region) for region in REGIONS}
+        self.directory = DirectoryClient(self, seed)
+        self.clients: list[Client] = [*self.keys.values(), self.directory]
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        for client in self.clients:
+            client.start()
+        try:
+            yield
+        finally:
+            self.ended.set()
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Waits for the requests in progress, and holds further ones back."""
+        with ExitStack() as stack:
+            for client in self.clients:
+                stack.enter_context(client.busy)
+            self._raise_errors()
+            yield
+
+    def await_attempts(self, region: str, count: int) -> None:
+        """Waits until a Region's client has tried so many further changes."""
+        client = self.keys[region]
+        goal = client.attempts + count
+        self.site.until(f"{count} requests to {region}", lambda: self._raise_errors() or client.attempts >= goal)
+
+    def await_changes(self, client: Client, count: int) -> None:
+        """Waits until a client has so many further acknowledgements."""
+        goal = client.acknowledged + count
+        self.site.until(f"{count} acknowledged changes", lambda: self._raise_errors() or client.acknowledged >= goal)
+
+    def _raise_errors(self) -> None:
+        for client in self.clients:
+            if client.error:
+                raise client.error
