@@ -165,3 +165,46 @@ async fn secrets_may_be_mounted_as_in_a_pod_and_the_data_directory_must_be_writa
     let (code, text) = machine.check();
     assert!(code == Some(64) && text.contains("has mode 0444") && text.contains("this user cannot write to"), "{text}");
 }
+
+#[tokio::test]
+async fn a_check_reads_the_unit_that_starts_the_node() {
+    let machine = Machine::new();
+    let text = |name: &str| machine.path(name).to_str().unwrap().to_owned();
+    let (key, unit) = (machine.path("etc/root.key"), machine.path("etc/meridian-node.service"));
+    std::fs::rename(machine.path("credentials/root.key"), &key).unwrap();
+    machine.own(&key, 0o600, 0);
+    // Any machine has the user `nobody`. It gets the files, and the temporary directory stays visible.
+    let packaged = std::fs::read_to_string(&unit).unwrap().replace("/etc/meridian", &text("etc"));
+    let packaged = packaged.replace("User=meridian", "User=nobody").replace("Group=meridian", &format!("Group={USER}"));
+    let packaged = packaged.replace("PrivateTmp=yes", "");
+    let check = |unit_text: &str, is_root: bool| {
+        std::fs::write(&unit, unit_text).unwrap();
+        let mut command = if is_root { Command::new(machine.path("meridian")) } else { machine.node(&["--check"]) };
+        if is_root {
+            command.args(["node", "--check", "--config", &text("etc/node.toml")]);
+        }
+        let ended = command.env_remove("CREDENTIALS_DIRECTORY").env("SYSTEMD_UNIT_PATH", text("etc")).output().unwrap();
+        (ended.status.code().unwrap(), String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap())
+    };
+    let ends = |(code, text): (i32, String), expected: i32, part: &str| {
+        assert!(code == expected && text.contains(part), "{code}: {text}");
+    };
+    let is_root = geteuid().is_root();
+    ends(check(&packaged, false), 0, if is_root { "the root key was not compared" } else { "is correct" });
+    ends(check(&packaged, is_root), 0, "is correct");
+    let unloaded = packaged.replace("LoadCredential=root.key", "#");
+    ends(check(&unloaded, is_root), 64, "no line `LoadCredential=root.key:FILE`");
+
+    // The root key moves to a file that node.toml names.
+    let (config, moved) = (machine.path("etc/node.toml"), machine.path("etc/root-2.key"));
+    let named = std::fs::read_to_string(&config).unwrap().replace("credential = \"root.key\"", "file = \"root-2.key\"");
+    std::fs::write(config, named).unwrap();
+    std::fs::rename(key, &moved).unwrap();
+    if is_root {
+        ends(check(&packaged, true), 64, "root-2.key: cannot be read: Permission denied");
+    }
+    machine.own(&moved, 0o600, machine.user);
+    ends(check(&packaged, is_root), 0, "is correct");
+    let former = packaged.replace("SetCredential=root.key", "#");
+    ends(check(&former, is_root), 64, "root.key, which is missing, so its next start fails");
+}

@@ -2,15 +2,17 @@
 
 Every `bash` block of the pages runs as printed, on the machine that its first line names. This file adds only what the
 pages say in prose, the faults that the runbooks start from, and checks. Each claim continues with the cluster that the
-one before has left.
+one before has left, and each runbook ends with a restart of every node.
 """
 
+import functools
 import os
 import re
 import sys
 import tempfile
+import textwrap
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,11 +24,12 @@ from harness.regions import AP, EU, US
 from .machines import CONFIRM, Machines, Reactions
 from .tools import ROOT, call
 
-PAGES = ("install.md", "operations.md", "security.md")
+PAGES = ("install.md", "operations.md", "root-key.md", "security.md")
 ADMIN = "admin"
 SA = "sa-east-1"
 PLUGIN = "meridian-kubernetes-plugin"
 CLUSTER = "--cluster prod/cluster.toml"
+CHECK = "meridian node --config /etc/meridian/node.toml --check"
 # The first line of a block, with whether it is for the Regions' machines, and the user.
 PLACES = {
     "# On the administrator's machine, as root": (False, "root"),
@@ -64,7 +67,7 @@ def read_blocks() -> dict[tuple[str, int], str]:
         for match in re.finditer(r"^#+ ([^\n]+)$|^ *```(\w*)\n(.*?)^ *```$", text, re.MULTILINE | re.DOTALL):
             heading = match[1] or heading
             if match[2] == "bash":
-                found[heading, sum(known == heading for known, _ in found)] = match[3]
+                found[heading, sum(known == heading for known, _ in found)] = textwrap.dedent(match[3])
     return found
 
 
@@ -113,6 +116,19 @@ def healthy() -> None:
     admin(f"until meridian status {CLUSTER}; do sleep 1; done")
 
 
+def runbook(function: Callable[[], None]) -> Callable[[], None]:
+    """Makes a claim that ends with a restart of every node: a mistake in a node's files may show only then."""
+
+    @functools.wraps(function)
+    def with_restart() -> None:
+        function()
+        for host in hosts.values():
+            machines.run(host, f"{CHECK}; systemctl restart meridian-node")
+        healthy()
+
+    return claim(with_restart)
+
+
 def main_pid(region: str) -> str:
     return machines.run(hosts[region], "systemctl show --property MainPID --value meridian-node")
 
@@ -133,9 +149,12 @@ def build_package(version: str | None) -> None:
         machines.put(ADMIN, package, "meridian.deb")
 
 
-@claim
+@runbook
 def the_installation_page_gives_three_regions() -> None:
     machines.create(ADMIN, *hosts.values())
+    # Configuration management may have created one of the two.
+    machines.run(hosts[EU], "groupadd --system meridian")
+    machines.run(hosts[AP], "useradd --system --no-user-group meridian")
     build_package(FORMER_VERSION)
     follow("1. Build the package", 1)
     follow("2. Make the cluster")
@@ -148,11 +167,12 @@ def the_installation_page_gives_three_regions() -> None:
     for region, host in hosts.items():
         equal(machines.run(host, f"ps -o user= -p {main_pid(region)}"), "meridian")
         holds(not machines.succeeds(host, "runuser -u meridian -- cat /etc/meridian/root.key"), "root.key is root's")
+        holds("the root key was not compared" in machines.run(host, CHECK, "meridian"), "the node's user can check")
     complete = "source /usr/share/bash-completion/bash_completion; __load_completion meridian; complete -p meridian"
     holds("_meridian" in admin(f"set +e; {complete}"), "bash finds the completions")
 
 
-@claim
+@runbook
 def renewed_certificates_are_used_without_a_restart() -> None:
     def served() -> str:
         fetch = f"ssl.get_server_certificate(('{hosts[EU]}.example.net', 8710))"
@@ -166,7 +186,7 @@ def renewed_certificates_are_used_without_a_restart() -> None:
     healthy()
 
 
-@claim
+@runbook
 def the_advice_of_a_drill_keeps_the_node_down_until_it_asks_for_it() -> None:
     def cut_off(advice: re.Match[str]) -> None:
         machines.run(hosts[US], advice[1])
@@ -188,7 +208,7 @@ def the_advice_of_a_drill_keeps_the_node_down_until_it_asks_for_it() -> None:
     secrets["all"] = encrypt(US, "alias/drills")
 
 
-@claim
+@runbook
 def a_region_without_a_majority_extends_its_lease() -> None:
     for region in (US, AP):
         machines.run(hosts[region], "systemctl stop meridian-node")
@@ -198,7 +218,7 @@ def a_region_without_a_majority_extends_its_lease() -> None:
     healthy()
 
 
-@claim
+@runbook
 def a_moved_data_directory_holds_its_dates_until_the_operator_decides() -> None:
     key = kms(EU, "create-key --query KeyMetadata.KeyId")
     kms(EU, f"schedule-key-deletion --key-id {key}")
@@ -209,7 +229,83 @@ def a_moved_data_directory_holds_its_dates_until_the_operator_decides() -> None:
     holds("has applied these dates" in follow("A Region starts from a copy of its data directory"), "they are applied")
 
 
-@claim
+def root_key_is_changed(region: str) -> None:
+    admin(f"until (meridian status {CLUSTER} || true) | grep 'root key of {region} is done'; do sleep 1; done")
+
+
+def move_root_key(region: str, source: str, previous: str) -> None:
+    """Follows the steps from the edit of node.toml on. `previous` is the file of the previous key."""
+    heading, host, config = "To a file, a passphrase or an HSM", hosts[region], "/etc/meridian/node.toml"
+    process = main_pid(region)
+    rename = rf"sed -i 's/^\[root_key\]/[previous_root_key]/' {config}"
+    machines.run(host, f"{rename}; printf '\\n[root_key]\\n{source}\\n' >>{config}")
+    follow(heading, 1, regions=[region])
+    root_key_is_changed(region)
+    machines.run(host, rf"sed -i '/^\[previous_root_key\]/,/^$/d' {config}")
+    follow(heading, 1, regions=[region])
+    equal(main_pid(region), process, "the node's process")
+    machines.run(host, f"shred -u /etc/meridian/{previous}")
+    follow(heading, 2, regions=[region])
+    healthy()
+    decrypts(region, secrets[region])
+
+
+@runbook
+def the_root_key_changes_to_a_new_credential_and_is_bound_to_its_machine() -> None:
+    former = admin(f"sha256sum prod/{US}/root.key")
+    follow("To a new credential", 0, regions=[US])
+    root_key_is_changed(US)
+    follow("To a new credential", 1, 2, regions=[US])
+    holds(admin(f"sha256sum prod/{US}/root.key") != former, "the administrator has the new key")
+    healthy()
+    follow("Bind the root key to its machine", regions=[US])
+    equal(machines.run(hosts[US], "ls /etc/meridian | grep root.key"), "root.key.cred")
+    healthy()
+    decrypts(US, secrets[US])
+
+
+@runbook
+def the_root_key_moves_to_a_file_and_a_passphrase() -> None:
+    follow("To a file, a passphrase or an HSM", 0, regions=[EU])
+    move_root_key(EU, 'file = "root-2.key"', "root.key")
+    write = "echo 'a passphrase for this test' | install -m 0600 -o meridian /dev/stdin /etc/meridian/passphrase"
+    machines.run(hosts[EU], write)
+    move_root_key(EU, 'passphrase_file = "passphrase"', "root-2.key")
+
+
+@runbook
+def the_root_key_moves_to_an_hsm() -> None:
+    module, tokens = "/usr/lib/softhsm/libsofthsm2.so", "/var/lib/softhsm/tokens"
+    (create_key,) = blocks(ROOT / "docs/root-key.md", "sh")
+    drop_in = "/etc/systemd/system/meridian-node.service.d/hsm.conf"
+    prepare = f"""
+        usermod --append --groups softhsm meridian
+        printf '[Service]\\nReadWritePaths={tokens}\\n' | install -D -m 0644 /dev/stdin {drop_in}
+        echo 123456 | install -m 0600 -o meridian /dev/stdin /etc/meridian/pin
+        softhsm2-util --init-token --free --label meridian --pin 123456 --so-pin 654321
+        MODULE={module}
+        {create_key}
+        chown -R meridian {tokens}
+        systemctl daemon-reload
+        systemctl restart meridian-node"""
+    machines.run(hosts[AP], prepare, reactions={"enter User PIN": lambda _: "123456\n"})
+    healthy()
+    (source,) = [block for block in blocks(ROOT / "docs/root-key.md", "toml") if "pkcs11_" in block]
+    move_root_key(AP, source.removeprefix("[root_key]\n"), "root.key")
+
+
+@runbook
+def a_check_names_a_unit_that_would_not_start() -> None:
+    host, drop_in = hosts[EU], "/etc/systemd/system/meridian-node.service.d/old.conf"
+    # Like the unit of 0.2, this has no default for the destroyed root.key.
+    machines.run(host, f"printf '[Service]\\nSetCredential=\\n' | install -D -m 0644 /dev/stdin {drop_in}")
+    for user in ("root", "meridian"):
+        holds("its next start fails" in machines.run(host, f"! {CHECK}", user), f"the check as {user} names it")
+    machines.run(host, "systemctl daemon-reload; ! systemctl restart meridian-node")
+    machines.run(host, f"rm {drop_in}; systemctl daemon-reload; systemctl reset-failed; systemctl start meridian-node")
+
+
+@runbook
 def a_lost_disk_is_restored_from_the_backup_folder() -> None:
     machines.run(hosts[EU], "systemctl stop meridian-node; rm -r /var/lib/meridian; systemctl start meridian-node")
     healthy()
@@ -219,7 +315,7 @@ def a_lost_disk_is_restored_from_the_backup_folder() -> None:
     decrypts(EU, secrets[EU])
 
 
-@claim
+@runbook
 def the_timer_backs_up_every_region() -> None:
     with from_offline_storage("prod/ca/ca-key.pem"):
         follow("Back up every day")
@@ -229,7 +325,7 @@ def the_timer_backs_up_every_region() -> None:
         machines.run(ADMIN, f"install -o admin -m 0600 {newest} {region}.backup")
 
 
-@claim
+@runbook
 def a_new_authority_ends_the_former_operator_certificate() -> None:
     admin("mkdir stolen; cp -r prod/{cluster.toml,operator.pem,operator-key.pem,ca} stolen")
     # The drill is over, so its principal never calls with a new certificate.
@@ -251,7 +347,7 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
     holds("BackUpRegion" in follow("Review the cluster"), "the review shows the backups")
 
 
-@claim
+@runbook
 def a_lost_cluster_is_restored_on_new_machines() -> None:
     machines.destroy(*hosts.values())
     machines.create(*hosts.values())
@@ -267,7 +363,7 @@ def a_lost_cluster_is_restored_on_new_machines() -> None:
     holds("user/drills" in admin(f"meridian identity user list {CLUSTER}"), "the user is restored")
 
 
-@claim
+@runbook
 def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
     create_key, create_principal, unpack, start = blocks(ROOT / "docs/kubernetes.md", "sh")[:4]
     admin(f"{create_key}{create_principal}echo $KEY >plugin.key")
@@ -279,7 +375,7 @@ def the_unit_of_the_kubernetes_plugin_works_in_its_sandbox() -> None:
     eventually("the plugin has read its certificate again", lambda: machines.succeeds(ADMIN, reloaded))
 
 
-@claim
+@runbook
 def a_region_joins_on_a_machine_without_the_package() -> None:
     hosts[SA] = "kms-sae1"
     machines.create(hosts[SA])
@@ -291,7 +387,7 @@ def a_region_joins_on_a_machine_without_the_package() -> None:
     secrets[SA] = encrypt(SA)
 
 
-@claim
+@runbook
 def a_region_moves_to_another_machine() -> None:
     machines.destroy(hosts[EU])
     hosts[EU] = "kms-euw1b"
@@ -308,7 +404,7 @@ def checksums(region: str, directories: str) -> str:
     return machines.run(hosts[region], f"find {directories} -type f -printf '%u %m ' -exec sha256sum {{}} ';' | sort")
 
 
-@claim
+@runbook
 def an_upgrade_keeps_data_and_configuration_and_restarts_nothing() -> None:
     build_package(None)
     follow("1. Build the package", 1)
@@ -335,7 +431,7 @@ def an_upgrade_keeps_data_and_configuration_and_restarts_nothing() -> None:
     follow("3. Finish")
 
 
-@claim
+@runbook
 def a_purge_deletes_no_keys() -> None:
     host, kept = hosts[AP], "/etc/meridian /var/lib/meridian /var/backups/meridian"
     configuration = checksums(AP, "/etc/meridian")

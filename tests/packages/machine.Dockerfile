@@ -4,6 +4,10 @@ FROM ${BASE}
 RUN apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
       systemd dbus openssh-server openssh-client sudo procps python3 bash-completion >/dev/null \
     && rm -rf /var/lib/apt/lists/*
+# An HSM for the root key.
+RUN apt-get update -qq && DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+      softhsm2 opensc >/dev/null \
+    && rm -rf /var/lib/apt/lists/*
 # All machines come from this image, so the administrator's one key opens each of them.
 RUN useradd --create-home --shell /bin/bash admin \
     && echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin \

@@ -13,6 +13,7 @@ mod root_key;
 mod settings;
 mod template;
 mod token_issuers;
+mod unit;
 mod variables;
 mod written;
 
@@ -31,6 +32,7 @@ pub use root_key::{RootKeyError, create_root_key};
 pub use settings::{Setting, Settings, file_names};
 pub use template::{BackupTemplate, NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
+pub use unit::ServiceUnit;
 pub use variables::Variables;
 pub use written::Written;
 

@@ -16,6 +16,12 @@ pub(crate) fn credentials_directory() -> Option<PathBuf> {
     std::env::var_os("CREDENTIALS_DIRECTORY").map(PathBuf::from).filter(|directory| directory.is_absolute())
 }
 
+/// Returns the directories in which systemd looks for units, in the order of their precedence.
+pub(super) fn unit_directories() -> Vec<PathBuf> {
+    let usual = ["/etc", "/run", "/usr/local/lib", "/usr/lib", "/lib"].map(|it| Path::new(it).join("systemd/system"));
+    std::env::var_os("SYSTEMD_UNIT_PATH").map_or_else(|| usual.into(), |paths| std::env::split_paths(&paths).collect())
+}
+
 /// Returns the directory that systemd gives this service for cached files, if there is one.
 pub(super) fn cache_directory() -> Option<PathBuf> {
     std::env::var_os("CACHE_DIRECTORY").map(PathBuf::from).filter(|directory| directory.is_absolute())

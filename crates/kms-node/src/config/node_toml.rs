@@ -185,18 +185,23 @@ impl NodeConfig {
 
     #[cfg(test)]
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, Vec<Problem>> {
-        Self::parse_with(text, base, &Variables::default())
+        Self::parse_with(text, base, &Variables::default(), None)
     }
 
     /// Checks the text of a configuration file with the variables that change it; relative paths start at `base`.
-    pub(super) fn parse_with(text: &str, base: &Path, variables: &Variables) -> Result<Self, Vec<Problem>> {
+    pub(super) fn parse_with(
+        text: &str,
+        base: &Path,
+        variables: &Variables,
+        unit: Option<&super::ServiceUnit>,
+    ) -> Result<Self, Vec<Problem>> {
         // The file alone comes first, because only its text has the lines of mistakes.
         text_file::from_toml::<RawConfig>(text).map_err(|fault| vec![fault.into()])?;
         let mut table: toml::Table = text_file::from_toml(text).map_err(|fault| vec![fault.into()])?;
         let mut problems = variables.apply(&mut table);
         let settings = Settings::of(&table, base);
         let raw = table.try_into::<RawConfig>().map_err(|error| vec![Problem::new("file", error.message())])?;
-        let mut check = Checker { base: base.to_owned(), problems: Vec::new() };
+        let mut check = Checker { base: base.to_owned(), problems: Vec::new(), unit: unit.cloned() };
         let config = check.config(raw, settings);
         problems.extend(check.problems.into_iter().map(|problem| problem.with_sources(variables)));
         config.filter(|_| problems.is_empty()).ok_or(problems)
@@ -223,6 +228,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 struct Checker {
     base: PathBuf,
     problems: Vec<Problem>,
+    unit: Option<super::ServiceUnit>,
 }
 
 impl Checker {

@@ -55,6 +55,7 @@ impl RootKeyProvider {
         match self {
             Self::File(path) => read_root_key(path).map(drop),
             Self::Passphrase { passphrase_file } => read_passphrase(passphrase_file).map(drop),
+            Self::Withheld => Ok(()),
             Self::Token(key) => token::read_pin(key).map(drop),
         }
     }
@@ -77,14 +78,16 @@ impl RootKeyProvider {
                 Ok(Some(RootKey::from_passphrase(passphrase.as_bytes(), salt, PassphraseParams::default())?))
             }
             (Self::Token(key), None) => token::derive(key).map(Some),
-            (Self::File(_) | Self::Token(_), Some(_)) | (Self::Passphrase { .. }, None) => Ok(None),
+            (Self::File(_) | Self::Token(_), Some(_)) | (Self::Passphrase { .. }, None) | (Self::Withheld, _) => {
+                Ok(None)
+            }
         }
     }
 
     /// Returns the kind of provider, for audit records.
     pub(crate) const fn kind(&self) -> &'static str {
         match self {
-            Self::File(_) => "file",
+            Self::File(_) | Self::Withheld => "file",
             Self::Passphrase { .. } => "passphrase",
             Self::Token(_) => "pkcs11",
         }
@@ -95,6 +98,7 @@ impl RootKeyProvider {
         match self {
             Self::File(path) => format!("the root key in {}", path.display()),
             Self::Passphrase { passphrase_file } => format!("the passphrase in {}", passphrase_file.display()),
+            Self::Withheld => "the root key in a credential".to_owned(),
             Self::Token(key) => format!("the key {} of the PKCS #11 token {}", key.key, key.token),
         }
     }
@@ -105,7 +109,7 @@ impl RootKeyProvider {
             Self::File(_) | Self::Token(_) if store_has_salt => {
                 "; the store has been opened with a passphrase, so perhaps root_key.passphrase_file is to be named instead"
             }
-            Self::File(_) | Self::Token(_) => "",
+            Self::File(_) | Self::Token(_) | Self::Withheld => "",
             Self::Passphrase { passphrase_file } => match read_passphrase(passphrase_file) {
                 Ok(text) if text.starts_with('\u{feff}') => {
                     "; the file begins with a byte-order mark, which counts as a part of the passphrase"
@@ -132,6 +136,9 @@ pub fn create_root_key(path: &Path) -> Result<(), RootKeyError> {
 /// [`RootKeyError::File`] when the file is missing, readable by others, or not a root key.
 pub(super) fn read_root_key(path: &Path) -> Result<RootKey, RootKeyError> {
     let text = read_private_text(path).map_err(|problem| file_error(path, problem.message))?;
+    if text.as_str() == super::unit::NO_CREDENTIAL {
+        return Err(file_error(path, "systemd did not find the file that LoadCredential= names for it".to_owned()));
+    }
     RootKey::from_file_text(&text).ok_or_else(|| file_error(path, "does not hold 64 hexadecimal digits".to_owned()))
 }
 

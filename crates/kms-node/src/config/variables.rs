@@ -112,7 +112,12 @@ mod tests {
     use std::path::Path;
 
     fn parse(variables: &[(&str, &str)]) -> Result<NodeConfig, Vec<Problem>> {
-        NodeConfig::parse_with(&template(None, "127.0.0.1:8711", None), Path::new("/etc"), &Variables::of(variables))
+        NodeConfig::parse_with(
+            &template(None, "127.0.0.1:8711", None),
+            Path::new("/etc"),
+            &Variables::of(variables),
+            None,
+        )
     }
 
     #[test]

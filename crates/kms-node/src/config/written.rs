@@ -1,6 +1,6 @@
 //! `node.toml` and its environment variables as they are written, before they are checked.
 
-use super::{ConfigError, NodeConfig, Problem, Variables};
+use super::{ConfigError, NodeConfig, Problem, ServiceUnit, Variables};
 use kms_files::text_file;
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +20,8 @@ pub struct Written {
     path: Option<PathBuf>,
     text: String,
     variables: Variables,
+    /// Only for a check: the unit that starts the node with this file.
+    unit: Option<ServiceUnit>,
 }
 
 impl Written {
@@ -32,7 +34,28 @@ impl Written {
             text_file::read(path)
                 .map_err(|fault| ConfigError::one(path, Problem::new("file", format!("cannot be read: {fault}"))))
         };
-        Ok(Self { text: path.map(read).transpose()?.unwrap_or_default(), path: path.map(Path::to_owned), variables })
+        Ok(Self {
+            text: path.map(read).transpose()?.unwrap_or_default(),
+            path: path.map(Path::to_owned),
+            variables,
+            unit: None,
+        })
+    }
+
+    /// Makes a check find credentials as the systemd unit does that starts the node with this file, if there is one.
+    #[must_use]
+    pub fn with_unit(self) -> Self {
+        Self { unit: self.path().and_then(ServiceUnit::that_runs), ..self }
+    }
+
+    /// Returns the unit that [`Self::with_unit`] has found.
+    pub const fn unit(&self) -> Option<&ServiceUnit> {
+        self.unit.as_ref()
+    }
+
+    /// Returns whether a root key is a systemd credential.
+    pub fn names_credential(&self) -> bool {
+        self.values().keys().any(|key| key.ends_with("root_key.credential"))
     }
 
     /// Reads the file again. The variables of a process do not change.
@@ -61,7 +84,7 @@ impl Written {
     /// [`ConfigError`] with every mistake that was found.
     pub fn check(&self) -> Result<NodeConfig, ConfigError> {
         let directory = self.path().and_then(Path::parent).filter(|parent| !parent.as_os_str().is_empty());
-        NodeConfig::parse_with(&self.text, directory.unwrap_or(Path::new(".")), &self.variables)
+        NodeConfig::parse_with(&self.text, directory.unwrap_or(Path::new(".")), &self.variables, self.unit())
             .map_err(|problems| ConfigError::new(self.name(), problems))
     }
 
@@ -148,7 +171,7 @@ mod tests {
     use super::*;
 
     fn written(text: &str) -> Written {
-        Written { path: Some("node.toml".into()), text: text.to_owned(), variables: Variables::default() }
+        Written { path: Some("node.toml".into()), text: text.to_owned(), variables: Variables::default(), unit: None }
     }
 
     #[test]

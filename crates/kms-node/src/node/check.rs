@@ -57,6 +57,13 @@ fn root_key_mistakes(config: &NodeConfig, checked: &mut Checked) -> Vec<String> 
     if errors.iter().any(|error| matches!(error, RootKeyError::Token { .. })) {
         return mistakes;
     }
+    if config.previous_root_key.iter().chain([&config.root_key]).any(|it| *it == RootKeyProvider::Withheld) {
+        checked.unchecked = Some(
+            "the root key was not compared with the store: systemd passes it to the service, and only root can read it \
+             unless it is encrypted",
+        );
+        return mistakes;
+    }
     match region_keys::check_root_key(config) {
         Ok(RootKeyCheck::Fits) => {}
         Ok(RootKeyCheck::SaltUnknown) => {

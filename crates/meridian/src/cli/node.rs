@@ -1,10 +1,12 @@
 //! `meridian node`: runs one Region in this process.
 
+mod service_user;
+
 use super::signals;
-use crate::exit::{Reported, exit_of};
+use crate::exit::{Exit, Reported, exit_of};
 use crate::output;
 use clap::Args;
-use kms_node::config::{LogConfig, LogFormat, Variables, Written};
+use kms_node::config::{LogConfig, LogFormat, ServiceUnit, Variables, Written};
 use kms_node::logging::Log;
 use kms_node::node::reload::Reload;
 use kms_node::{hardening, listen, node};
@@ -27,8 +29,8 @@ pub(crate) struct NodeArgs {
     /// Configuration file of the node. Optional if environment variables set the keys.
     #[arg(long, value_name = "FILE", required = Variables::of_process().is_empty())]
     config: Option<PathBuf>,
-    /// Check that the node would start as this user and that others would accept it, then exit. Does not affect a
-    /// running node.
+    /// Check that the node would start and that others would accept it, then exit. Includes the systemd unit that
+    /// runs this file; root checks as its user. Does not affect a running node.
     #[arg(long)]
     check: bool,
     /// Process that owns this node; the node is killed when that process ends.
@@ -42,7 +44,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
         hardening::die_with_parent(parent)?;
     }
     if args.check {
-        return check(&Written::read(args.config.as_deref(), Variables::of_process())?);
+        return check(&Written::read(args.config.as_deref(), Variables::of_process())?.with_unit());
     }
     hardening::raise_lock_capability();
     // Before any file is read: without a handler, SIGHUP ends the process.
@@ -65,11 +67,19 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
 }
 
 fn check(written: &Written) -> anyhow::Result<()> {
+    if service_user::check(written)? {
+        return Ok(());
+    }
     let variables = written.variables().names().join(", ");
     if !variables.is_empty() {
         output::note(format_args!("meridian: these variables take precedence over node.toml: {variables}"));
     }
+    let of_unit = written.unit().map(ServiceUnit::mistakes).unwrap_or_default();
+    of_unit.iter().for_each(|mistake| output::note(format_args!("meridian: {mistake}")));
     let checked = node::check(&written.check()?)?;
+    if !of_unit.is_empty() {
+        return Err(Reported(Exit::Configuration).into());
+    }
     checked.warnings.iter().for_each(|warning| output::note(format_args!("meridian: {warning}")));
     let name = written.name().display();
     match checked.unchecked {

@@ -2,6 +2,7 @@
 
 use super::Checker;
 use crate::config::environment::credentials_directory;
+use crate::config::unit::Credential;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
@@ -30,6 +31,8 @@ pub enum RootKeyProvider {
     },
     /// A key that stays in a PKCS #11 token.
     Token(TokenKey),
+    /// Only in a check: a credential that systemd gives to the service, and that this process cannot read.
+    Withheld,
 }
 
 /// A secret key in a PKCS #11 token, from which the token derives the root key.
@@ -60,17 +63,17 @@ impl Checker {
             .into_iter()
             .any(Option::is_some);
         match (raw.file, raw.credential, raw.passphrase_file, has_token) {
-            (Some(file), None, None, false) => self.path(&key("file"), Some(file)).map(RootKeyProvider::File),
-            (None, Some(name), None, false) => self.credential(&key("credential"), &name).map(RootKeyProvider::File),
+            (Some(file), None, None, false) => self.visible_path(&key("file"), Some(file)).map(RootKeyProvider::File),
+            (None, Some(name), None, false) => self.credential(&key("credential"), &name),
             (None, None, Some(file), false) => {
-                let passphrase_file = self.path(&key("passphrase_file"), Some(file))?;
+                let passphrase_file = self.visible_path(&key("passphrase_file"), Some(file))?;
                 Some(RootKeyProvider::Passphrase { passphrase_file })
             }
             (None, None, None, true) => {
-                let module = self.path(&key("pkcs11_module"), raw.pkcs11_module);
+                let module = self.visible_path(&key("pkcs11_module"), raw.pkcs11_module);
                 let token = self.required(&key("pkcs11_token"), raw.pkcs11_token);
                 let label = self.required(&key("pkcs11_key"), raw.pkcs11_key);
-                let pin_file = self.path(&key("pkcs11_pin_file"), raw.pkcs11_pin_file);
+                let pin_file = self.visible_path(&key("pkcs11_pin_file"), raw.pkcs11_pin_file);
                 let refusals = data_dir?.join("refused-pins");
                 let key = TokenKey { module: module?, token: token?, key: label?, pin_file: pin_file?, refusals };
                 Some(RootKeyProvider::Token(key))
@@ -85,11 +88,30 @@ impl Checker {
         }
     }
 
-    /// Returns the path of a systemd credential of this process.
-    fn credential(&mut self, key: &str, name: &str) -> Option<PathBuf> {
+    /// Returns the path of a file that the sandbox of the node's unit does not hide.
+    fn visible_path(&mut self, key: &str, value: Option<String>) -> Option<PathBuf> {
+        let path = self.path(key, value)?;
+        if let Some(setting) = self.unit.as_ref().and_then(|unit| unit.hiding(&path)) {
+            self.problem(key, format!("{setting}= of the systemd unit hides {} from the node", path.display()));
+        }
+        Some(path)
+    }
+
+    /// Finds a systemd credential of this process, or for a check the one that the next start of the unit gets.
+    fn credential(&mut self, key: &str, name: &str) -> Option<RootKeyProvider> {
         if name.is_empty() || name.starts_with('.') || name.contains('/') {
             self.problem(key, "must be the name of a credential, as in LoadCredential=");
             return None;
+        }
+        let is_given = || credentials_directory().is_some_and(|it| std::fs::File::open(it.join(name)).is_ok());
+        match self.unit.as_ref().map(|unit| unit.credential(name)) {
+            Some(Credential::File(path)) => return Some(RootKeyProvider::File(path)),
+            Some(Credential::Withheld) if !is_given() => return Some(RootKeyProvider::Withheld),
+            Some(Credential::NotLoaded) => {
+                self.problem(key, format!("the systemd unit has no line `LoadCredential={name}:FILE`"));
+                return None;
+            }
+            Some(Credential::Withheld) | None => {}
         }
         let Some(directory) = credentials_directory() else {
             self.problem(
@@ -99,6 +121,6 @@ impl Checker {
             );
             return None;
         };
-        Some(directory.join(name))
+        Some(RootKeyProvider::File(directory.join(name)))
     }
 }

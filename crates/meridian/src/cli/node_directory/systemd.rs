@@ -92,7 +92,7 @@ mod tests {
         // The only directory that ProtectSystem=strict leaves writable.
         assert_eq!(setting("ProtectSystem"), "strict");
         assert_eq!(config["data_dir"].as_str().unwrap(), format!("/var/lib/{}", setting("StateDirectory")));
-        let (credential, source) = setting("LoadCredential").split_once(':').unwrap();
+        let (credential, source) = settings("LoadCredential")[0].split_once(':').unwrap();
         assert_eq!(config["root_key"].as_table().unwrap().len(), 1);
         assert_eq!((credential, source), (value("root_key", "credential").as_str(), "/etc/meridian/root.key"));
     }
