@@ -1,7 +1,8 @@
 //! Named operators on an installed cluster: their rights, their records, and the revocation of certificates.
 
 use kms_proto::cluster::v1::{
-    CreateOperatorRequest, StatusRequest, cluster_client::ClusterClient, operators_client::OperatorsClient,
+    CreateOperatorRequest, CreateUserRequest, PutPolicyRequest, StatusRequest, UserName, cluster_client::ClusterClient,
+    drills_client::DrillsClient, operators_client::OperatorsClient,
 };
 use kms_proto::kms::v1::{GenerateRandomRequest, kms_client::KmsClient};
 use meridian_tests::installed::Installed;
@@ -110,14 +111,98 @@ async fn each_operator_has_its_rights_and_its_name_in_the_records() {
     does(&cluster, "timer", &backup);
     is_refused(&cluster, "timer", "keys list", "needs the right `read`");
     does(&cluster, "pager", &promote);
-    is_refused(&cluster, ".", "operator create viewer --rights admin --out more", "has `read`");
+    is_refused(&cluster, ".", "operator create viewer --rights admin --out more", "has other rights");
     assert!(!cluster.directory().join("more").exists());
+    // Without an administrator's certificate the new one calls, and its name is not the caller's.
+    is_refused(&cluster, "pager", "operator create viewer --rights admin --out more --authority ca", "has `read`");
+    let creations = |name: &str| {
+        let found =
+            does(&cluster, ".", &format!("audit search --operation CreateOperator --principal {name} --output json"));
+        serde_json::from_str::<Vec<serde_json::Value>>(&found).unwrap().len()
+    };
+    assert_eq!([creations("operator"), creations("viewer")], [4, 0]);
 
     let records = does(&cluster, "viewer", "audit search --principal pager --output json");
     assert!(
         records.contains("certificateSerial") && records.contains("Promote") && records.contains("BackUpRegion"),
         "{records}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_right_failover_runs_a_drill_in_its_own_name_and_changes_no_other_user() {
+    let cluster = start(&[("pager", "failover")]).await;
+    let key = keys::create_primary(&cluster.kms(US)).await;
+    keys::replicate(&cluster.kms(US), &cluster.kms(EU), &key).await;
+    let drill =
+        format!("drill rotation --key {key} --measure 1s --callers 1 --principal principal-app.pem --report done");
+    // A busy machine can miss the drill's times, so only the signed report counts.
+    let output = run(&cluster, "pager", &drill).1;
+    assert!(cluster.directory().join("done/drill.signature.json").exists(), "{output}");
+    assert!(does(&cluster, "pager", "drill verify done").contains("for the operator `pager`"));
+    let report = std::fs::read_to_string(cluster.directory().join("done/drill.json")).unwrap();
+    let report: serde_json::Value = serde_json::from_str(&report).unwrap();
+    assert!(report["shared_changes"]["acknowledged"].as_u64() > Some(0), "{report}");
+    assert!(!does(&cluster, "pager", "identity user list").contains("drill-"));
+
+    does(&cluster, ".", "identity user create drill-real");
+    let mut drills = DrillsClient::new(channel(&cluster, US, "pager/operator").await.unwrap());
+    let user = |name: &str| UserName { account: "111122223333".to_owned(), name: name.to_owned() };
+    let new =
+        CreateUserRequest { user: Some(user("drill-x")), path: "/meridian-drill/".to_owned(), ..Default::default() };
+    let policy = |name: &str, effect: &str| PutPolicyRequest {
+        user: Some(user(name)),
+        policy_name: "before".to_owned(),
+        document: format!(
+            r#"{{"Version":"2012-10-17","Statement":[{{"Sid":"Change1","Effect":"{effect}","Action":"*","Resource":"*"}}]}}"#
+        ),
+    };
+    let with_certificate =
+        CreateUserRequest { certificate: "spiffe://installed/principal/x".to_owned(), ..new.clone() };
+    drills.create_drill_user(new.clone()).await.unwrap();
+    drills.put_drill_policy(policy("drill-x", "Deny")).await.unwrap();
+    for refusal in [
+        drills.create_drill_user(with_certificate).await.unwrap_err(),
+        drills.create_drill_user(CreateUserRequest { user: Some(user("x")), ..new }).await.unwrap_err(),
+        drills.put_drill_policy(policy("drill-x", "Allow")).await.unwrap_err(),
+        drills.put_drill_policy(policy("drill-real", "Deny")).await.unwrap_err(),
+        drills.delete_drill_user(user("drill-real")).await.unwrap_err(),
+    ] {
+        assert_eq!(refusal.code(), tonic::Code::PermissionDenied, "{refusal}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn commands_that_reach_a_witness_work_and_the_witness_itself_is_refused() {
+    const WITNESS: &str = "eu-north-1";
+    let cluster = Installed::start(&[US, EU], &[WITNESS]).await;
+    let directory = cluster.directory();
+    eventually("the latest format level is in force", || async {
+        run(&cluster, ".", "upgrade finish --yes").0.then_some(())
+    })
+    .await;
+    does(&cluster, ".", "operator create far --rights admin --out far");
+    // This operator's file names only the witness.
+    let file = directory.join("far/cluster.toml");
+    let text = std::fs::read_to_string(&file).unwrap();
+    let (head, _) = text.split_once("[[").unwrap();
+    let endpoint = text.split("[[").find(|part| part.contains(WITNESS)).unwrap();
+    std::fs::write(file, format!("{head}[[{endpoint}")).unwrap();
+    std::fs::write(directory.join("rules.toml"), format!("[[rule]]\nname = 'all'\nallow = ['{US}', '{EU}']\n"))
+        .unwrap();
+    for line in [
+        "residency put rules.toml --yes".to_owned(),
+        "operator create viewer --rights read --out viewer --authority ca".to_owned(),
+        "operator revoke viewer --yes".to_owned(),
+        "identity user create someone".to_owned(),
+        format!("region remove {EU} --yes"),
+    ] {
+        does(&cluster, "far", &line);
+    }
+    let mut direct = OperatorsClient::new(channel(&cluster, WITNESS, "operator").await.unwrap());
+    let request = CreateOperatorRequest { name: "unwanted".to_owned(), rights: "admin".to_owned() };
+    let refusal = direct.create_operator(request).await.unwrap_err();
+    assert!(refusal.message().contains("a witness cannot make this change"), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

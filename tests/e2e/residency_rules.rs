@@ -182,3 +182,20 @@ async fn a_report_has_the_exact_history_of_material_signed_by_every_region() {
     let report = cluster.cli_async(&["residency", "report", &key_id, "--output", "json"]).await.done().json();
     assert_eq!(report["unsigned"], serde_json::json!([AP]));
 }
+
+#[tokio::test]
+async fn a_tag_in_one_region_binds_an_untagged_replica() {
+    let cluster = Cluster::start();
+    let [us, ap] = [US, AP].map(|region| cluster.direct(region));
+    let key_id = us.create_key().multi_region(true).tags(tag()).send().await.unwrap().key_metadata.unwrap().key_id;
+    keys::replicate(&us, &ap, &key_id).await;
+    let rule = format!("[[rule]]\nname = \"west\"\ntag = {{ key = \"data\", value = \"west\" }}\nallow = [\"{US}\"]\n");
+    let file = write(&cluster, "rules.toml", &rule);
+    let checked = cluster.cli_async(&["residency", "check", &file, "--output", "json"]).await;
+    let expected = serde_json::json!([{ "region": AP, "key_id": key_id, "rule": "west", "accepted": false }]);
+    assert_eq!((checked.code, &checked.json()["violations"]), (1, &expected));
+    assert_eq!(cluster.cli_async(&["residency", "put", &file]).await.code, 1);
+    drop(cluster.cli_async(&["residency", "put", &file, "--accept-existing"]).await.done());
+    drop(cluster.cli_async(&["residency", "check"]).await.done());
+    keys::rotate(&us, &key_id).await;
+}

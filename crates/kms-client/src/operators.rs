@@ -1,6 +1,6 @@
 //! Lists, creates and revokes operators, and revokes certificates. Every change can be repeated.
 
-use crate::{Client, ClientError, Result, text};
+use crate::{Client, ClientError, Result, Role, text};
 use kms_proto::cluster::v1 as pb;
 use kms_types::{OperatorName, RegionName, Rights, SerialNumber};
 use serde::Serialize;
@@ -60,6 +60,12 @@ pub async fn list(client: &Client) -> Result<Listing> {
     })
 }
 
+/// Returns whether the client has an administrator's certificate that no Region refuses.
+pub async fn is_administrator(client: &Client) -> bool {
+    let is_refusal = |error: ClientError| error.is_handshake() || !error.is_unavailable();
+    client.holder().is_some_and(|(_, rights)| *rights == Rights::Admin) && !list(client).await.is_err_and(is_refusal)
+}
+
 /// Lists an operator in the cluster. `kms_tls::pki` issues its certificate.
 ///
 /// # Errors
@@ -88,10 +94,14 @@ pub async fn revoke_certificate(client: &Client, serial: &SerialNumber) -> Resul
     client.change(&region, client.operators(&region)?.revoke_certificate(request)).await.map(drop)
 }
 
+/// Returns the Region that has applied most. A witness is the last choice, because the control log refuses its changes.
 async fn newest(client: &Client) -> Result<RegionName> {
     let (answered, failed): (Vec<_>, Vec<_>) =
         client.statuses().await?.into_iter().partition(|(_, status)| status.is_ok());
-    let newest = answered.into_iter().rev().max_by_key(|(_, status)| status.as_ref().map_or(0, |it| it.applied_index));
+    let newest = answered
+        .into_iter()
+        .rev()
+        .max_by_key(|(_, status)| status.as_ref().ok().map(|it| (it.role != Role::Witness, it.applied_index)));
     let failure = || failed.into_iter().filter_map(|(_, status)| status.err()).reduce(ClientError::or_more_telling);
     newest
         .map(|(region, _)| region)

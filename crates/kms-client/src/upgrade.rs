@@ -181,9 +181,11 @@ impl Plan {
     }
 }
 
-/// Returns the Region whose version reads the highest level.
+/// Returns the Region whose version reads the highest level, and a witness only if no other Region's does.
 fn newest(answers: &[StatusAnswer]) -> Option<RegionName> {
-    let levels = answered(answers).filter_map(|(region, status)| Some((status.readable_format_level?, region)));
+    let levels = answered(answers).filter_map(|(region, status)| {
+        Some(((status.readable_format_level?, status.role != crate::Role::Witness), region))
+    });
     levels.max_by_key(|(level, _)| *level).map(|(_, region)| region.clone())
 }
 

@@ -208,6 +208,15 @@ impl Link {
         within(deadline, client.propose(request)).await
     }
 
+    pub(crate) async fn confirm_restore(
+        &self,
+        command: Vec<u8>,
+        deadline: Duration,
+    ) -> Result<pb::Committed, CallError> {
+        let mut client = self.client();
+        within(deadline, client.confirm_restore(pb::ConfirmRestoreRequest { command: command.into() })).await
+    }
+
     pub(crate) async fn read_index(&self, deadline: Duration) -> Result<pb::ReadIndexResponse, CallError> {
         let mut client = self.client();
         within(deadline, client.read_index(pb::ReadIndexRequest {})).await

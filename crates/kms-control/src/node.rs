@@ -3,6 +3,7 @@
 mod agreement;
 mod catch_up;
 mod clocks;
+mod confirmation;
 mod follow;
 mod format_level;
 mod former;

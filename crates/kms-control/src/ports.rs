@@ -1,7 +1,7 @@
 //! Interfaces that the binary implements for the control log.
 
 use futures::future::BoxFuture;
-use kms_core::control::{ControlChange, ControlEffect, ControlState};
+use kms_core::control::{ControlChange, ControlEffect, ControlState, RestoreMaterial};
 use kms_core::copies::StoredKey;
 use kms_service::ReplicaReport;
 use kms_types::{KeyId, RegionName};
@@ -71,6 +71,12 @@ pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {
 
     /// Lists the keys in this Region's store that follow `after`, about 1 MiB of them.
     fn inventory(&self, after: Option<KeyId>, with_single_region: bool) -> InventoryPage;
+
+    /// Returns the command with which this Region confirms what another one's backup adds to a key, or `None` if it does
+    /// not. See [`ControlState::confirmation`].
+    fn confirmation(&self, _from: &RegionName, _request: RestoreMaterial) -> Option<RestoreMaterial> {
+        None
+    }
 
     /// Closes this Region's store for new key material, or opens it again. Ends when no such change is in progress.
     fn set_closed(&self, closed: bool) -> BoxFuture<'_, ()>;

@@ -11,9 +11,9 @@ use crate::node::{Inner, LocalRefusal};
 use crate::ports::PeerRegion;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
-use kms_core::control::{ControlBody, ControlCommand, MEMBERS_MAX, RecoveryBody};
+use kms_core::control::{ControlBody, ControlCommand, MEMBERS_MAX, MembershipBody, RecoveryBody, RegionRole};
 use kms_proto::FormatError;
-use kms_proto::control_codec::decode_command;
+use kms_proto::control_codec::{decode_command, encode_outcome};
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_server::{self, Peer};
 use kms_proto::rpc::{self, Messages};
@@ -152,7 +152,7 @@ impl Peer for PeerService {
     }
 
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
-        let Member { region, node_id, .. } = self.caller(&request)?;
+        let Member { region, node_id, role, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
         let pb::ProposeRequest { command: bytes, node_id: proposer } = request.into_inner();
         if proposer != 0 && proposer != node_id {
@@ -168,6 +168,13 @@ impl Peer for PeerService {
             tracing::warn!(%region, "a Region tried to confirm its own new keys");
             return Err(Status::permission_denied("another Region must confirm new keys"));
         }
+        // The leader of a new group proposes this itself.
+        if role == RegionRole::Witness
+            && matches!(command.body, ControlBody::Membership(MembershipBody::DeclareLost { .. }))
+        {
+            tracing::warn!(%region, "a witness that does not lead tried to declare members lost");
+            return Err(Status::permission_denied("a witness declares members lost only as the leader"));
+        }
         let result = match self.within_deadline(self.inner.propose_here(bytes.into())).await? {
             Ok((outcome, index)) => {
                 pb::propose_response::Result::Committed(pb::Committed { outcome: outcome.into(), index })
@@ -175,6 +182,19 @@ impl Peer for PeerService {
             Err(refusal) => pb::propose_response::Result::NotLeader(Self::not_leader(refusal)?),
         };
         Ok(Response::new(pb::ProposeResponse { result: Some(result) }))
+    }
+
+    async fn confirm_restore(
+        &self,
+        request: Request<pb::ConfirmRestoreRequest>,
+    ) -> Result<Response<pb::Committed>, Status> {
+        let Member { region, .. } = self.caller(&request)?;
+        let _permit = permit(&self.client_calls)?;
+        let command = decode_command(&request.get_ref().command).map_err(malformed)?;
+        let committed = self.inner.confirm(&region, command.body).await;
+        let committed = committed.map_err(|error| Status::unavailable(error.to_string()))?;
+        let outcome = encode_outcome(&committed.outcome).into();
+        Ok(Response::new(pb::Committed { outcome, index: committed.index.unwrap_or_default() }))
     }
 
     async fn read_index(

@@ -83,8 +83,7 @@ pub fn creation(set: &KeySet, added_at: Timestamp, kept: KeptProperties) -> Regi
 }
 
 /// Returns the residency rule that forbids a step in this Region. A Region creates no resource and opens no box against
-/// the rules, even if the control log allowed it. Checks the tags of the Region's own resource, or of the properties
-/// from which it will be created.
+/// the rules, even if the control log allowed it.
 #[must_use]
 pub fn forbidden_step<'a>(
     region: &RegionName,
@@ -96,14 +95,18 @@ pub fn forbidden_step<'a>(
     if !matches!(step, Step::CreateResource | Step::Install { .. } | Step::ExpectMaterial(_)) {
         return None;
     }
-    let set = control.key_set(key_id)?;
-    let initial = set.holders.get(region).and_then(|holder| match &holder.status {
-        HolderStatus::Creating(initial) => Some(&initial.tags),
-        HolderStatus::Ready => holder.kept.as_ref().map(|kept| &kept.properties.tags),
-    });
-    let tags: Vec<_> = initial.into_iter().chain(record.map(|record| &record.tags)).collect();
-    let subject = Subject { account: &set.account, key_id: Some(key_id), tags: &tags };
-    control.residency()?.forbidding(&subject, region)
+    forbidding(control, control.key_set(key_id)?, record, region)
+}
+
+/// Returns the rule that forbids a key in a Region. The control log may not have the tags of the own record yet.
+fn forbidding<'a>(
+    control: &'a ControlState,
+    set: &KeySet,
+    record: Option<&KeyRecord>,
+    region: &RegionName,
+) -> Option<&'a ResidencyRule> {
+    let tags = record.map(|record| &record.tags);
+    control.forbidding(&Subject { tags: tags.as_slice(), ..Subject::of(set) }, region)
 }
 
 /// Returns the next step for one multi-Region key in this Region, or `None` if the states agree. Call it again after
@@ -113,6 +116,16 @@ pub fn forbidden_step<'a>(
 /// other Regions. AWS documents no such case: there the primary of such a key cannot be moved.
 #[must_use]
 pub fn next_step(region: &RegionName, set: Option<&KeySet>, record: Option<&KeyRecord>) -> Option<Step> {
+    next_allowed_step(region, set, record, &|_| true)
+}
+
+/// Returns [`next_step`], but seals material again only for the Regions that `may_hold` it.
+fn next_allowed_step(
+    region: &RegionName,
+    set: Option<&KeySet>,
+    record: Option<&KeyRecord>,
+    may_hold: &dyn Fn(&RegionName) -> bool,
+) -> Option<Step> {
     let Some((set, holder)) = set.and_then(|s| s.holders.get(region).map(|h| (s, h))) else {
         return record.map(|_| Step::Destroy);
     };
@@ -128,12 +141,12 @@ pub fn next_step(region: &RegionName, set: Option<&KeySet>, record: Option<&KeyR
     }
     if record.lifecycle == Lifecycle::Creating {
         // The current material has no box yet that opens. This Region may still have the last copy of another version.
-        return reseal_step(region, set, record);
+        return reseal_step(region, set, record, may_hold);
     }
     if holder.status != HolderStatus::Ready {
         return Some(Step::ReportReady);
     }
-    if let Some(step) = reseal_step(region, set, record) {
+    if let Some(step) = reseal_step(region, set, record, may_hold) {
         return Some(step);
     }
     if let Some(step) = report_step(region, set, record) {
@@ -168,11 +181,16 @@ fn material_step(set: &KeySet, holder: &Holder, record: &KeyRecord) -> Option<St
 }
 
 /// Returns the first other Region that cannot open its boxes, with the versions that this Region can seal again.
-fn reseal_step(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<Step> {
+fn reseal_step(
+    region: &RegionName,
+    set: &KeySet,
+    record: &KeyRecord,
+    may_hold: &dyn Fn(&RegionName) -> bool,
+) -> Option<Step> {
     let others = set.holders.iter().filter(|(other, _)| *other != region);
     others.into_iter().find_map(|(other, holder)| {
         let materials: Vec<_> = holder.unopened.iter().filter(|id| record.has_material(id)).copied().collect();
-        (!materials.is_empty()).then(|| Step::Reseal { region: other.clone(), materials })
+        (!materials.is_empty() && may_hold(other)).then(|| Step::Reseal { region: other.clone(), materials })
     })
 }
 

@@ -64,7 +64,8 @@ pub fn due(
     let expiries = regional.expiries_due(now).map(|(key_id, material_id)| Due::ExpireMaterial { key_id, material_id });
     let rotatable = |set: &&KeySet| {
         let enabled = regional.key(&set.key_id).is_some_and(|r| r.state() == KeyState::Enabled);
-        set.primary == *region && enabled
+        // A key that violates a residency rule stays due, and must not take the place of others.
+        set.primary == *region && enabled && set.holders.keys().all(|it| control.forbidding_set(set, it).is_none())
     };
     let set_rotations = control.rotations_due(now).filter(rotatable).map(|set| Due::RotateKeySet(set.key_id));
     in_turn(

@@ -28,6 +28,8 @@ mod membership;
 mod names;
 #[path = "control/operators.rs"]
 mod operators;
+#[path = "control/proposers.rs"]
+mod proposers;
 #[path = "control/recovery.rs"]
 mod recovery;
 #[path = "control/residency.rs"]

@@ -308,7 +308,7 @@ async fn build(
         folder: backup_folder.clone(),
         tls: Arc::clone(&tls),
     };
-    let local = local_replicas::LocalReplicas::new(config, &published, &missing);
+    let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring);
     let closure = Arc::clone(&local.closure);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));

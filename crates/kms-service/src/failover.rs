@@ -42,8 +42,12 @@ fn obstacle(region: &RegionName, regional: &RegionalState, control: &ControlStat
         return Some(format!("the replica in {region} is pending deletion"));
     }
     let subject = Subject { account: &set.account, key_id: Some(&set.key_id), tags: &[&record.tags] };
-    let rule = control.residency()?.forbidding(&subject, region)?;
-    Some(format!("the residency rule {} does not allow the key in {region}", rule.name))
+    control.forbidding(&subject, region).map(|rule| forbidden_by(rule, region))
+}
+
+/// Returns the obstacle for a Region in which a rule forbids the key.
+pub(crate) fn forbidden_by(rule: &kms_core::control::ResidencyRule, region: &RegionName) -> String {
+    format!("the residency rule {} does not allow the key in {region}", rule.name)
 }
 
 impl Service {

@@ -159,6 +159,13 @@ impl Keyring {
         Ok(self.sealing.load().open(&info, &sealed.bytes, spec)?)
     }
 
+    /// Returns whether a box that was sealed to this Region has a version of a key.
+    #[must_use]
+    pub fn opens(&self, set: &KeySet, material_id: &KeyMaterialId, sealed: &SealedBox) -> bool {
+        let opened = self.open(&set.key_id, material_id, set.spec, sealed);
+        opened.is_ok_and(|material| material.material_id(&set.key_id) == *material_id)
+    }
+
     /// Opens a box with a former sealing key of this Region, and seals its material to the present one.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ mod backup;
 mod call_record;
 mod caller;
 mod compiled_policies;
+mod confirmation;
 mod entry;
 mod error;
 mod explain;

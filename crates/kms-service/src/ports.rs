@@ -1,7 +1,7 @@
 //! The interfaces that the service needs and the binary implements.
 
 use crate::KmsError;
-use kms_core::control::{ControlBody, ControlOutcome, ProposalId};
+use kms_core::control::{ControlBody, ControlOutcome, ProposalId, RestoreMaterial};
 use kms_core::regional::{RegionalBody, RegionalOutcome};
 use kms_types::{AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
 use std::collections::BTreeMap;
@@ -136,6 +136,16 @@ pub trait Peers: Send + Sync + std::fmt::Debug {
     /// does not respond.
     fn await_replica<'a>(&'a self, region: &'a RegionName, key_id: &'a KeyId, deadline: Duration)
     -> PortFuture<'a, ()>;
+
+    /// Asks a holder of a key to confirm what this Region's backup adds to it, and to propose that. After an error the
+    /// command may still take effect. The default is for a Region without peers.
+    fn confirm_restore<'a>(
+        &'a self,
+        holder: &'a RegionName,
+        _request: &'a RestoreMaterial,
+    ) -> PortFuture<'a, Result<Committed, PeerError>> {
+        Box::pin(std::future::ready(Err(PeerError::Unknown(holder.clone()))))
+    }
 }
 
 /// A Region's report on its replica of a key.

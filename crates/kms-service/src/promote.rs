@@ -184,7 +184,12 @@ impl Service {
         // Asked again after the barrier, because the target's report counts only if it has the newest entries.
         let target = self.peers().replica_report(&to, &found.key_id, self.config().peer_deadline).await.ok();
         let access = target.as_ref().and_then(|report| report.access.clone());
-        let plan = plan_from(found, &set, to, committed_index, target, unreachable);
+        let forbidden = self.published().read(|_, control| {
+            let rule = control.forbidding_set(&set, &to).filter(|_| set.is_held_by(&to));
+            rule.map(|rule| crate::failover::forbidden_by(rule, &to))
+        });
+        let mut plan = plan_from(found, &set, to, committed_index, target, unreachable);
+        plan.obstacles.extend(forbidden);
         if let (Promoter::Principal(caller), Some(replica)) = (promoter, access) {
             let access = self.access(caller, Action::UpdatePrimaryRegion).with(|r| r.primary_region(plan.to.as_str()));
             let target = KeyArn { region: plan.to.clone(), ..plan.key.clone() };

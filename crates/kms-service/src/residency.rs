@@ -1,20 +1,21 @@
-//! Enforces the residency rules on requests, and finds keys in this Region that violate them.
+//! Enforces the residency rules on requests, and finds keys that violate them.
 //!
-//! The control log checks changes of multi-Region keys again. Single-Region keys and later tags never reach it, so
-//! these checks are the only ones. A disconnected Region applies the rules that it received last.
+//! The control log checks changes of multi-Region keys again. A refused command stays in the log with its boxes, so a
+//! request is checked before anything is sealed. A disconnected Region applies the rules that it received last.
 
 use crate::{KeyEntry, KmsError, Service};
-use kms_core::control::{ControlState, ResidencyRules, Subject};
-use kms_core::regional::KeyRecord;
+use kms_core::control::{ResidencyRules, Subject};
 use kms_types::{AccountId, KeyId, RegionName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
-/// A key in this Region that violates a rule.
+/// A key that a Region holds against a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResidencyViolation {
     /// The key.
     pub key_id: KeyId,
+    /// The Region that holds it.
+    pub region: RegionName,
     /// The rule's name.
     pub rule: String,
     /// Whether an operator has accepted the violation.
@@ -22,48 +23,102 @@ pub struct ResidencyViolation {
 }
 
 impl Service {
-    /// Returns up to `limit` keys of this Region that violate the rules, by their tags in this Region.
+    /// Returns the violations of up to `limit` keys, by key ID: those in this Region, and with `all_holders` those that
+    /// it knows of in the others.
     #[must_use]
     pub fn residency_violations(
         &self,
         rules: &ResidencyRules,
+        all_holders: bool,
         after: Option<&KeyId>,
         limit: usize,
     ) -> Vec<ResidencyViolation> {
-        let violation = |record: &KeyRecord| {
-            let (key_id, tags) = (record.key_id, [&record.tags]);
-            let subject = Subject { account: &record.account, key_id: Some(&key_id), tags: &tags };
-            let rule = rules.violated(&subject, self.region())?.name.clone();
-            let accepted = rules.accepted.contains(&(key_id, self.region().clone()));
-            Some(ResidencyViolation { key_id, rule, accepted })
-        };
-        self.published()
-            .read(|regional, _| regional.keys_after(after).filter_map(|r| violation(r)).take(limit).collect())
+        self.published().read(|regional, control| {
+            let of_key = |key_id: KeyId| {
+                let (record, set) = (regional.key(&key_id), control.key_set(&key_id));
+                let account = record.map(|record| &record.account).or(set.map(|set| &set.account))?;
+                let tags = record.map(|record| &record.tags);
+                let subject = Subject { account, key_id: Some(&key_id), tags: tags.as_slice() };
+                let holders = set.iter().filter(|_| all_holders).flat_map(|set| set.holders.keys());
+                let regions: BTreeSet<_> = holders.chain(record.map(|_| self.region())).collect();
+                let violation = |region: &RegionName| {
+                    let rule = control.violated(rules, &subject, region)?.name.clone();
+                    Some(ResidencyViolation {
+                        key_id,
+                        region: region.clone(),
+                        rule,
+                        accepted: rules.accept(&subject, region),
+                    })
+                };
+                Some((key_id, Vec::from_iter(regions.into_iter().filter_map(violation)))).filter(|it| !it.1.is_empty())
+            };
+            let here = regional.keys_after(after).filter_map(|record| of_key(record.key_id)).take(limit);
+            let shared = control.key_sets_after(after).filter_map(|set| of_key(set.key_id)).take(limit);
+            let found: BTreeMap<_, _> = here.chain(shared).collect();
+            found.into_values().take(limit).flatten().collect()
+        })
     }
 
     /// Refuses a new key that the rules forbid in this Region.
     pub(crate) fn check_new_key(&self, account: &AccountId, tags: &BTreeMap<String, String>) -> Result<(), KmsError> {
-        let (tags, region) = ([tags], self.region());
-        let subject = Subject { account, key_id: None, tags: &tags };
-        self.published()
-            .read(|_, control| check(control, &subject, region, &format_args!("A key with these properties")))
+        let subject = Subject { account, key_id: None, tags: &[tags] };
+        self.published().read(|_, control| match control.forbidding(&subject, self.region()) {
+            Some(rule) => Err(residency_denied(&"A key with these properties", self.region(), &rule.name)),
+            None => Ok(()),
+        })
     }
 
-    /// Refuses tags under which a rule forbids the key in a Region that holds it. Tags belong to one Region, but the
-    /// same material is in every holder.
+    /// Refuses tags under which a rule forbids the key in a Region that holds it. The other Regions' tags do not count,
+    /// so that a caller can correct them one Region at a time.
     pub(crate) fn check_new_tags(&self, entry: &KeyEntry, new: &BTreeMap<String, String>) -> Result<(), KmsError> {
         let mut tags = entry.record.tags.clone();
         tags.extend(new.iter().map(|(key, value)| (key.clone(), value.clone())));
-        let tags = [&tags];
-        let subject = Subject { account: &entry.record.account, key_id: Some(&entry.record.key_id), tags: &tags };
+        let subject = Subject { account: &entry.record.account, key_id: Some(&entry.record.key_id), tags: &[&tags] };
         self.published().read(|_, control| {
-            let set = control.key_set(&entry.record.key_id);
-            let others = set.iter().flat_map(|set| set.holders.keys());
-            let mut holders = others.chain([self.region()]);
-            holders.try_for_each(|region| {
-                check(control, &subject, region, &format_args!("{} with these tags", entry.arn()))
+            let holders = control.key_set(&entry.record.key_id).into_iter().flat_map(|set| set.holders.keys());
+            holders.chain([self.region()]).try_for_each(|region| {
+                let Some(rule) = control.residency().and_then(|it| it.forbidding(&subject, region)) else {
+                    return Ok(());
+                };
+                Err(residency_denied(&format_args!("{} with these tags", entry.arn()), region, &rule.name))
             })
         })
+    }
+
+    /// Refuses a request that gives material or the primary role to a Region where a rule forbids the key. `tags` are
+    /// those of a new replica.
+    pub(crate) async fn check_destinations(
+        &self,
+        entry: &KeyEntry,
+        tags: &BTreeMap<String, String>,
+        regions: &[&RegionName],
+    ) -> Result<(), KmsError> {
+        let record = &entry.record;
+        let subject = Subject { account: &record.account, key_id: Some(&record.key_id), tags: &[&record.tags, tags] };
+        let check = || {
+            self.published().read(|_, control| {
+                regions.iter().try_for_each(|region| match control.forbidding(&subject, region) {
+                    Some(rule) => Err(residency_denied(&entry.arn(), region, &rule.name)),
+                    None => Ok(()),
+                })
+            })
+        };
+        let verdict = check();
+        // The caller may just have changed the rules or a tag in another Region.
+        let is_newer = verdict.is_err() && self.control().read_barrier(self.config().catch_up_deadline).await.is_ok();
+        if is_newer { check() } else { verdict }
+    }
+
+    /// Copies changed tags to the control log before the caller gets its answer, if a rule selects keys by one of them.
+    /// Without a majority the background work does so later.
+    pub(crate) async fn share_tags(&self, entry: &KeyEntry, is_changed: impl Fn(&str) -> bool) {
+        let is_selector = self.published().read(|_, control| {
+            let rules = control.residency().into_iter().flat_map(|rules| &rules.rules);
+            rules.filter_map(|rule| rule.tag.as_ref()).any(|(key, _)| is_changed(key))
+        });
+        if is_selector {
+            self.report_to_key_set(&entry.record.key_id).await;
+        }
     }
 
     /// Returns the primary's tags for checking a replication; none if no rule uses tags.
@@ -72,18 +127,6 @@ impl Service {
         // Reads the entry again, because its tags may have changed while other Regions were asked.
         let newest = look.then(|| self.published().key(&entry.record.key_id)).flatten();
         newest.map(|entry| entry.record.tags.clone()).unwrap_or_default()
-    }
-}
-
-fn check(
-    control: &ControlState,
-    subject: &Subject<'_>,
-    region: &RegionName,
-    what: &dyn Display,
-) -> Result<(), KmsError> {
-    match control.residency().and_then(|rules| rules.forbidding(subject, region)) {
-        Some(rule) => Err(residency_denied(what, region, &rule.name)),
-        None => Ok(()),
     }
 }
 

@@ -304,6 +304,9 @@ impl Service {
         body: ControlBody,
     ) -> Result<Result<(), Refusal>, KmsError> {
         self.admit(&body).await?;
+        if let Some(outcome) = self.propose_through_holder(details, &body).await? {
+            return Ok(outcome);
+        }
         Ok(details.settled(self.control().propose(body).await?))
     }
 

@@ -21,6 +21,7 @@ mod losses;
 mod members;
 mod plans;
 mod print;
+mod proposers;
 mod recover;
 mod requests;
 mod restore;

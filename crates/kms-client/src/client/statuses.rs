@@ -38,15 +38,18 @@ impl Client {
         self.statuses_until(&[]).await
     }
 
-    /// Returns the Region `preferred` if it answers, or another one that does.
+    /// Returns the Region `preferred` if it answers, or another one that does. A witness is the last choice, because it
+    /// knows no keys and the control log refuses most changes from it.
     ///
     /// # Errors
     /// Fails when no Region answers within the time that an election may take.
     pub async fn living(&self, preferred: &RegionName) -> Result<RegionName> {
-        let answers = self.statuses_once_started(std::slice::from_ref(preferred)).await?;
-        // A witness answers too, but knows no keys.
+        let mut answers = self.statuses_once_started(std::slice::from_ref(preferred)).await?;
+        if answered(&answers).any(|(region, status)| region == preferred && status.role == Role::Witness) {
+            answers = self.statuses().await?;
+        }
         let best =
-            answered(&answers).min_by_key(|(region, status)| (*region != preferred, status.role == Role::Witness));
+            answered(&answers).min_by_key(|(region, status)| (status.role == Role::Witness, *region != preferred));
         Ok(best.map_or(preferred, |(region, _)| region).clone())
     }
 

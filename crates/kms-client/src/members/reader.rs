@@ -3,7 +3,7 @@
 use super::MemberList;
 use crate::fault_tolerance::Voters;
 use crate::status::{answered, most_telling};
-use crate::{Client, ClientError, Result};
+use crate::{Client, ClientError, Result, Role};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kms_proto::cluster::v1::{ListMembersRequest, SyncRequest};
@@ -62,7 +62,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns [`Self::ask_for_plan`] of the first Region that a majority confirms.
+    /// Returns [`Self::ask_for_plan`] of the first Region that a majority confirms. A witness is the last choice,
+    /// because the control log refuses most changes from it.
     pub(super) async fn ask_for_change(&mut self) -> Result<MemberList> {
         let client = self.client;
         // Ends before the call's own deadline, so that a Region can report that it has no majority.
@@ -74,15 +75,22 @@ impl<'a> Reader<'a> {
                 async move { client.ask(&region, operator.sync(SyncRequest { timeout_ms })).await.map(|_| region) },
             );
         }
-        let mut errors = Vec::new();
+        let (mut errors, mut witness) = (Vec::new(), None);
         while let Some(answer) = asked.next().await {
             match answer {
                 Ok(region) => {
-                    self.through = Some(region);
-                    return self.ask_for_plan().await;
+                    self.through = Some(region.clone());
+                    if !self.ask().await?.serving(&region).is_ok_and(|member| member.role == Role::Witness) {
+                        return self.ask_for_plan().await;
+                    }
+                    witness = Some(region);
                 }
                 Err(error) => errors.push(error),
             }
+        }
+        if witness.is_some() {
+            self.through = witness;
+            return self.ask_for_plan().await;
         }
         let causes: Vec<String> = errors.iter().map(ToString::to_string).collect();
         let text = format!("nothing was changed, because no Region confirms the members:\n  {}", causes.join("\n  "));
@@ -93,12 +101,23 @@ impl<'a> Reader<'a> {
         })
     }
 
+    /// Returns a candidate that answers, and a witness as the last choice.
     async fn choose(&self) -> Result<RegionName> {
-        let answers = self.client.statuses_until(&self.candidates).await?;
-        let found =
-            answered(&answers).map(|(region, _)| region).find(|region| self.candidates.contains(region)).cloned();
-        found.ok_or_else(|| {
-            most_telling(answers).unwrap_or_else(|| ClientError::failed("the cluster has no other Region"))
-        })
+        let (mut enough, mut witness) = (self.candidates.clone(), None);
+        loop {
+            let answers = self.client.statuses_until(&enough).await?;
+            let found = answered(&answers).find(|(region, _)| enough.contains(region));
+            match found.map(|(region, status)| (region.clone(), status.role == Role::Witness)) {
+                Some((region, true)) if enough.len() > 1 => {
+                    enough.retain(|other| *other != region);
+                    witness = Some(region);
+                }
+                Some((region, _)) => return Ok(region),
+                None => {
+                    let none = || ClientError::failed("the cluster has no other Region");
+                    return witness.ok_or_else(|| most_telling(answers).unwrap_or_else(none));
+                }
+            }
+        }
     }
 }

@@ -6,7 +6,7 @@
 use super::{ControlNode, Inner, LocalRefusal};
 use crate::links::CallError;
 use futures::future::BoxFuture;
-use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId, Refusal};
+use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId, Refusal, RestoreMaterial};
 use kms_proto::control_codec::{decode_outcome, encode_readable};
 use kms_proto::peer::v1 as pb;
 use kms_service::{
@@ -75,6 +75,14 @@ impl Peers for ControlNode {
         deadline: Duration,
     ) -> PortFuture<'a, ()> {
         Box::pin(self.inner.await_replica(region, key_id, deadline))
+    }
+
+    fn confirm_restore<'a>(
+        &'a self,
+        holder: &'a RegionName,
+        request: &'a RestoreMaterial,
+    ) -> PortFuture<'a, Result<Committed, PeerError>> {
+        Box::pin(self.inner.ask_holder(holder, request))
     }
 }
 
@@ -270,7 +278,7 @@ impl Inner {
         }
     }
 
-    async fn applied_at_least(&self, index: u64, until: Instant) -> Result<(), ControlLogError> {
+    pub(super) async fn applied_at_least(&self, index: u64, until: Instant) -> Result<(), ControlLogError> {
         let applied = tokio::time::timeout_at(until, self.applied(index));
         applied.await.unwrap_or(Err(ControlLogError::NoMajority { sent: false }))
     }

@@ -7,6 +7,7 @@ mod membership;
 mod recovery;
 mod residency;
 mod restore;
+mod witness;
 
 use super::{
     ActivateMaterial, Activation, AddReplica, Applied, ControlBody, ControlChange, ControlCommand, ControlEffect,
@@ -66,6 +67,7 @@ impl ControlState {
 
     fn decide(&self, mark: Mark, command: &ControlCommand) -> Step {
         let (region, at) = (&command.region, mark.at);
+        self.check_witness(region, &command.body)?;
         match &command.body {
             ControlBody::RegisterRegion(body) => self.register_region(region, at, body),
             ControlBody::CreateKeySet(body) => self.create_key_set(region, at, body),
@@ -248,6 +250,7 @@ impl ControlState {
         if !body.boxes.keys().eq(set.holders.keys()) || set.material(&body.material_id).is_some() {
             return Err(Refusal::BoxesMismatch);
         }
+        set.holders.keys().try_for_each(|holder| self.check_holder(&set, holder))?;
         if body.rotation_type == RotationType::OnDemand {
             count_on_demand(&mut set, body.on_demand_limit)?;
         }
@@ -315,6 +318,7 @@ impl ControlState {
             Some(holder) if holder.status == HolderStatus::Ready => {}
             _ => return Err(Refusal::NoReplica),
         }
+        self.check_holder(&set, &body.to)?;
         set.epoch = set.epoch.saturating_add(1);
         set.primary = body.to.clone();
         let moved = ControlEffect::PrimaryMoved {

@@ -94,6 +94,7 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
+            Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.on_behalf_of.is_some() => FormatLevel::STAMPS,
             Self::Identity(IdentityBody::Restore(_) | IdentityBody::Edit { .. })
             | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => FormatLevel::COPIES,
             Self::MovePrimaries(_) | Self::Operators(_) => FormatLevel::COPIES,

@@ -165,6 +165,12 @@ pub enum Refusal {
     /// The key was deleted on purpose and does not come back.
     #[error("the key was deleted on purpose")]
     KeyWasDestroyed,
+    /// The proposer is a witness, and a witness does not need this command.
+    #[error("a witness cannot make this change; call a Region that holds keys")]
+    Witness,
+    /// A Region that does not hold the key adds to it from a backup, and no holder has confirmed that.
+    #[error("no Region that holds the key has confirmed this backup; repeat the restore when one of them runs")]
+    NotConfirmed,
     /// The command has a form that Meridian does not send.
     #[error("the command is malformed")]
     Malformed,

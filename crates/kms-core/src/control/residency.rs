@@ -1,5 +1,6 @@
 //! Residency rules: which Regions may hold which keys. A cluster has one set of rules, which is replaced as a whole.
 
+use super::{ControlState, Holder, HolderStatus, KeySet};
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,18 +54,71 @@ pub struct Subject<'a> {
     pub tags: &'a [&'a BTreeMap<String, String>],
 }
 
-impl ResidencyRules {
-    /// Returns the first rule that forbids the key in the Region. Exceptions that an operator accepted are not
-    /// forbidden.
+impl ControlState {
+    /// Returns the first rule in force that forbids a key in a Region. Every way by which material reaches a Region is
+    /// decided here.
     #[must_use]
     pub fn forbidding(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
-        let accepted = subject.key_id.is_some_and(|key_id| self.accepted.contains(&(*key_id, region.clone())));
-        self.violated(subject, region).filter(|_| !accepted)
+        let rules = self.residency.as_ref()?;
+        self.violated(rules, subject, region).filter(|_| !rules.accept(subject, region))
     }
 
-    /// Returns the first rule that the key violates in the Region, regardless of exceptions.
+    /// Returns [`Self::forbidding`] for a key of which only the key set is known.
     #[must_use]
-    pub fn violated(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
+    pub fn forbidding_set(&self, set: &KeySet, region: &RegionName) -> Option<&ResidencyRule> {
+        self.forbidding(&Subject::of(set), region)
+    }
+
+    /// Returns the first of `rules` that a key violates in a Region, regardless of exceptions. All holders have the same
+    /// material, so the tags of each of them count in addition to those of the subject.
+    #[must_use]
+    pub fn violated<'a>(
+        &self,
+        rules: &'a ResidencyRules,
+        subject: &Subject<'_>,
+        region: &RegionName,
+    ) -> Option<&'a ResidencyRule> {
+        let set = subject.key_id.and_then(|key_id| self.key_sets.get(key_id));
+        let of_holders = set.into_iter().flat_map(|set| set.holders.values()).flat_map(Holder::tags);
+        let tags: Vec<_> = subject.tags.iter().copied().chain(of_holders).collect();
+        rules.violated(&Subject { tags: &tags, ..*subject }, region)
+    }
+}
+
+impl<'a> Subject<'a> {
+    /// Returns the subject for a key set, without further tags.
+    #[must_use]
+    pub const fn of(set: &'a KeySet) -> Self {
+        Self { account: &set.account, key_id: Some(&set.key_id), tags: &[] }
+    }
+}
+
+impl Holder {
+    /// Returns the tags of the Region's key resource, as far as the control log knows them.
+    pub fn tags(&self) -> impl Iterator<Item = &BTreeMap<String, String>> {
+        let initial = match &self.status {
+            HolderStatus::Creating(initial) => Some(&initial.tags),
+            HolderStatus::Ready => None,
+        };
+        initial.into_iter().chain(self.kept.as_ref().map(|kept| &kept.properties.tags))
+    }
+}
+
+impl ResidencyRules {
+    /// Returns the first rule that forbids a key in a Region by the subject's own tags, unless an operator accepted
+    /// that. [`ControlState::forbidding`] decides about the material of a multi-Region key.
+    #[must_use]
+    pub fn forbidding(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
+        self.violated(subject, region).filter(|_| !self.accept(subject, region))
+    }
+
+    /// Returns whether an operator allowed the key to stay in the Region.
+    #[must_use]
+    pub fn accept(&self, subject: &Subject<'_>, region: &RegionName) -> bool {
+        subject.key_id.is_some_and(|key_id| self.accepted.contains(&(*key_id, region.clone())))
+    }
+
+    fn violated(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
         self.rules.iter().find(|rule| !rule.allow.contains(region) && rule.is_about(subject))
     }
 

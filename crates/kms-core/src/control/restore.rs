@@ -1,7 +1,10 @@
 //! Multi-Region keys and their material that return from a backup.
 
-use super::{ControlState, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SharedChange};
-use kms_types::{KeyId, RegionName};
+use super::{
+    ControlState, FormatLevel, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SealedBox,
+    SharedChange,
+};
+use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::sync::Arc;
 
 /// A key that the control log has lost or given up, and that returns from a backup. Its only holder is the proposing
@@ -22,6 +25,16 @@ pub struct RestoreMaterial {
     pub joins: Option<KeptProperties>,
     /// The epoch in the backup, if the joining Region was the primary then.
     pub primary_epoch: Option<u64>,
+    /// The Region whose backup it is, if the proposer is a holder that confirms it. Needs [`FormatLevel::STAMPS`].
+    pub on_behalf_of: Option<RegionName>,
+}
+
+impl RestoreMaterial {
+    /// Returns whether the command adds a holder or a version, and does not only supply boxes.
+    #[must_use]
+    pub fn extends(&self, set: &KeySet) -> bool {
+        self.joins.is_some() || self.versions.iter().any(|version| set.material(&version.material_id).is_none())
+    }
 }
 
 /// Why the control state no longer has a key set.
@@ -75,6 +88,50 @@ impl ControlState {
         let history = self.histories.get(&set.key_id);
         let has_held = history.is_some_and(|it| it.restored || it.holdings.iter().any(|it| it.region == *region));
         has_held || set.is_held_by(region)
+    }
+
+    /// Returns the holders of which one must confirm what a Region's backup adds to a key set. There is none if the
+    /// Region holds the key, or if all holders are lost.
+    #[must_use]
+    pub fn confirming_holders<'a>(&self, set: &'a KeySet, region: &RegionName) -> Vec<&'a RegionName> {
+        if self.format_level < FormatLevel::STAMPS || set.is_held_by(region) {
+            return Vec::new();
+        }
+        let is_left = |holder: &&RegionName| {
+            self.members.is_empty() || self.member_of(holder).is_some_and(|entry| entry.standing.takes_part())
+        };
+        set.holders.keys().filter(is_left).collect()
+    }
+
+    /// Returns the command with which `holder` confirms a request of the Region `from`, or `None` if it does not.
+    ///
+    /// The request needs a box from that Region with material of the key, which `opens` checks. Every member has the
+    /// boxes of other Regions, so these prove nothing. Imported material is never sealed: it needs no proof, because its
+    /// holders get none.
+    #[must_use]
+    pub fn confirmation(
+        &self,
+        holder: &RegionName,
+        from: &RegionName,
+        request: RestoreMaterial,
+        opens: impl Fn(&KeySet, &KeyMaterialId, &SealedBox) -> bool,
+    ) -> Option<RestoreMaterial> {
+        let set = self.key_sets.get(&request.key_id).filter(|set| set.is_held_by(holder))?;
+        let is_proof = |version: &MaterialVersion| {
+            let (id, sealed) = (&version.material_id, version.boxes.get(holder));
+            self.has_had(set, id) && sealed.is_some_and(|sealed| sealed.source == *from && opens(set, id, sealed))
+        };
+        let is_proven = set.is_external() || request.versions.iter().any(is_proof);
+        is_proven.then(|| RestoreMaterial { on_behalf_of: Some(from.clone()), ..request })
+    }
+
+    /// Returns whether a key has a version, or had it when it was given up. A key set that has returned from a backup
+    /// lacks the versions that this backup lacked.
+    #[must_use]
+    pub fn has_had(&self, set: &KeySet, id: &KeyMaterialId) -> bool {
+        let mut holdings = self.histories.get(&set.key_id).into_iter().flat_map(|history| &history.holdings);
+        set.material(id).is_some()
+            || holdings.any(|it| it.material_id == *id && matches!(it.ended, Some((_, HoldingEnd::KeyGivenUp))))
     }
 }
 

@@ -1,6 +1,6 @@
 //! The command for the next step of a multi-Region key. The caller only opens and seals boxes, and asks other Regions.
 
-use super::{Step, creation, forbidden_step, next_step, properties_to_keep};
+use super::{Step, creation, forbidden_step, forbidding, next_allowed_step, properties_to_keep};
 use crate::behind::Knowledge;
 use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
@@ -102,19 +102,23 @@ impl Place<'_> {
 
     fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
         let (set, record) = (self.control.key_set(key_id), self.regional.key(key_id).map(AsRef::as_ref));
-        let step = next_step(self.region, set.map(AsRef::as_ref), record);
-        if let Some(rule) = step.as_ref().and_then(|s| forbidden_step(self.region, self.control, record, key_id, s)) {
-            return Some(Task::Forbidden(rule.name.clone()));
-        }
+        let may_hold =
+            |other: &RegionName| set.is_none_or(|set| forbidding(self.control, set, record, other).is_none());
+        let step = next_allowed_step(self.region, set.map(AsRef::as_ref), record, &may_hold);
+        let rule = step.as_ref().and_then(|step| forbidden_step(self.region, self.control, record, key_id, step));
         let is_held = record.is_some_and(|record| self.regional.is_deletion_held(record));
         let step = step.filter(|step| !(is_held && matches!(step, Step::StartDeletionClock { .. })));
         if self.control.format_level() >= FormatLevel::RECOVERY
-            && matches!(step, None | Some(Step::DriveRotation(_)))
+            // The removal of a tag that forbids the step must reach the control log.
+            && (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))
             && let (Some(set), Some(record)) = (set, record)
             && let Some(kept) = properties_to_keep(self.region, set, record)
         {
             let body = RecoveryBody::KeepProperties { key_id: *key_id, added_at: record.created_at, kept };
             return Some(Task::Propose(ControlBody::Recovery(body)));
+        }
+        if let Some(rule) = rule {
+            return Some(Task::Forbidden(rule.name.clone()));
         }
         let step = step?;
         Some(self.task_for(step, *key_id, set, record).unwrap_or(Task::Wait))

@@ -4,7 +4,7 @@ use super::step::Draft;
 use super::{Fate, KeyReport, Obstacle, Offer, Present, Restorer, Step};
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
-    ResealMaterial, RestoreMaterial, SealedBox,
+    ResealMaterial, RestoreMaterial, SealedBox, Subject,
 };
 use crate::copies::{Absence, Availability, Report, availability};
 use crate::regional::{KeyRecord, Lifecycle};
@@ -45,12 +45,14 @@ impl Restorer {
             None if may_join => Fate::NoMaterial,
             None => Fate::Left,
         };
-        report.obstacle = self.forbidding(record, control).filter(|_| joins);
+        let lacks = |id: &KeyMaterialId| !existing.is_some_and(|existing| existing.has_material(id));
+        let gets_material = joins || holder.is_some() && offered(saved, record).any(|it| lacks(&it.material_id));
+        report.obstacle = forbidding(control, saved, record, &self.region).filter(|_| gets_material);
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition(saved, set, record, joins, report);
-        let lacks = |id: &KeyMaterialId| !existing.is_some_and(|existing| existing.has_material(id));
+        let addition = self.addition(saved, set, record, joins, control);
+        report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
             Some(_) => offered(saved, record).map(|version| version.material_id).filter(lacks).collect(),
@@ -90,6 +92,12 @@ impl Restorer {
         if existing.is_some_and(is_settled) { rows.flatten() } else { Some(Step(Draft::Reconcile)) }
     }
 
+    /// Returns whether an addition has imported material that other holders lack.
+    fn must_others_import(&self, body: &RestoreMaterial, set: &KeySet) -> bool {
+        let is_new = |version: &MaterialVersion| set.material(&version.material_id).is_none();
+        set.is_external() && set.holders.keys().any(|it| *it != self.region) && body.versions.iter().any(is_new)
+    }
+
     /// Plans what the backup adds to a key set that exists.
     fn plan_addition(
         &self,
@@ -107,7 +115,21 @@ impl Restorer {
                 report.obstacle = self.obstacle_to(&body, set, record, control);
             }
         }
+        self.add_proof(&mut body, set, record, control);
         report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))))
+    }
+
+    /// Seals a known version to the holders that may have to confirm the addition. It shows them that the backup has
+    /// material of the key.
+    fn add_proof(&self, body: &mut RestoreMaterial, set: &KeySet, record: &KeyRecord, control: &ControlState) {
+        let known = set.materials.iter().find(|version| record.has_material(&version.material_id));
+        let Some(known) = known.filter(|_| body.extends(set) && !set.is_external()) else { return };
+        let proof = self.addressed(known, set, control.confirming_holders(set, &self.region));
+        match body.versions.iter_mut().find(|version| version.material_id == known.material_id) {
+            Some(version) => version.boxes.extend(proof.boxes),
+            None if proof.boxes.is_empty() => {}
+            None => body.versions.push(proof),
+        }
     }
 
     /// Plans a key that the control log does not have.
@@ -136,7 +158,8 @@ impl Restorer {
         report.fate = Fate::Returns;
         let is_recorded_as_deleted = control.history(&set.key_id).is_some_and(|history| history.deleted.is_some());
         let needs_upgrade = is_recorded_as_deleted && control.format_level() < FormatLevel::COPIES;
-        report.obstacle = self.forbidding(record, control).or(needs_upgrade.then_some(Obstacle::Upgrade));
+        report.obstacle =
+            forbidding(control, saved, record, &self.region).or(needs_upgrade.then_some(Obstacle::Upgrade));
         if report.obstacle.is_some() {
             return None;
         }
@@ -172,24 +195,25 @@ impl Restorer {
         set: &KeySet,
         record: &KeyRecord,
         joins: bool,
-        report: &mut KeyReport,
+        control: &ControlState,
     ) -> Option<RestoreMaterial> {
         let is_held = set.is_held_by(&self.region);
         let joining = || joins.then_some(&self.region);
+        let is_allowed = |region: &&RegionName| forbidding(control, saved, record, region).is_none();
         let mut versions = Vec::new();
         for version in offered(saved, record) {
             let id = &version.material_id;
             let Some(known) = set.material(id) else {
                 // Staged imported material has no ciphertext, and may have been withdrawn since.
                 if !set.is_external() || (version.activation.is_some() && (is_held || joins)) {
-                    report.others_must_import |= set.is_external() && set.holders.keys().any(|it| *it != self.region);
-                    versions.push(self.addressed(version, set, set.holders.keys().chain(joining())));
+                    versions.push(self.addressed(version, set, set.holders.keys().filter(is_allowed).chain(joining())));
                 }
                 continue;
             };
             // A holder seals material again for the others once it has installed it.
             let lacking = set.holders.iter().filter(|(_, holder)| !is_held && holder.unopened.contains(id));
-            let version = self.addressed(version, set, lacking.map(|(region, _)| region).chain(joining()));
+            let version =
+                self.addressed(version, set, lacking.map(|(region, _)| region).filter(is_allowed).chain(joining()));
             let activates = known.activation.is_none() && version.activation.is_some() && (is_held || joins);
             if activates || !version.boxes.is_empty() {
                 versions.push(version);
@@ -201,6 +225,7 @@ impl Restorer {
             on_demand_rotations: saved.on_demand_rotations,
             joins: KeptProperties::of(record).filter(|_| joins),
             primary_epoch: (joins && saved.primary == self.region).then_some(saved.epoch),
+            on_behalf_of: None,
         })
     }
 
@@ -215,12 +240,8 @@ impl Restorer {
     ) -> Option<Obstacle> {
         let adds_version = body.versions.iter().any(|version| set.material(&version.material_id).is_none());
         let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
-        // A key set that has returned from a backup lacks the versions that this backup lacked. Its history has them.
-        let holdings = control.history(&set.key_id).into_iter().flat_map(|history| &history.holdings);
-        let former =
-            holdings.filter(|it| matches!(it.ended, Some((_, HoldingEnd::KeyGivenUp)))).map(|it| &it.material_id);
-        let mut known = set.materials.iter().map(|it| &it.material_id).chain(former);
-        let has_proof = set.materials.is_empty() || known.any(|id| record.has_material(id));
+        let mut present = record.materials.iter().filter(|version| version.is_present());
+        let has_proof = set.materials.is_empty() || present.any(|it| control.has_had(set, &it.material_id));
         if needs_proof && !has_proof {
             Some(Obstacle::OtherKey)
         } else if adds_version && !control.may_add_versions(set, &self.region) {
@@ -274,6 +295,17 @@ impl Restorer {
     fn empty_box(&self) -> SealedBox {
         SealedBox { source: self.region.clone(), bytes: Vec::new() }
     }
+}
+
+/// Returns the rule that keeps a backup's material from a Region. The backup has the tags of the holders that have not
+/// returned yet. For the others, the control log has newer ones.
+fn forbidding(control: &ControlState, saved: &KeySet, record: &KeyRecord, region: &RegionName) -> Option<Obstacle> {
+    control.residency()?;
+    let is_held_by = |holder: &RegionName| control.key_set(&saved.key_id).is_some_and(|set| set.is_held_by(holder));
+    let absent = saved.holders.iter().filter(|(holder, _)| !is_held_by(holder)).flat_map(|(_, it)| it.tags());
+    let tags: Vec<_> = absent.chain([&record.tags]).collect();
+    let rule = control.forbidding(&Subject { tags: &tags, ..Subject::of(saved) }, region)?;
+    Some(Obstacle::Forbidden(rule.name.clone()))
 }
 
 /// Returns the versions whose material the backup has.

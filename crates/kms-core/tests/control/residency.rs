@@ -1,7 +1,9 @@
 //! Named cases of residency rules and histories, including those that random sequences are too short for.
 
 use super::*;
-use kms_core::control::{FormatLevel, HOLDINGS_MAX, HoldingEnd, Mark, PutResidencyRules, ResidencyRule};
+use kms_core::control::{
+    FormatLevel, HOLDINGS_MAX, HoldingEnd, KeptProperties, Mark, PutResidencyRules, RecoveryBody, ResidencyRule,
+};
 use kms_core::reconcile::forbidden_step;
 
 fn rule(allow: &[RegionName]) -> ResidencyRule {
@@ -116,4 +118,33 @@ fn a_full_history_drops_and_counts_only_ended_holdings() {
     let last = history.holdings.iter().find(|holding| holding.region == a()).unwrap();
     assert_eq!(last.ended, Some((deleted, HoldingEnd::KeyDeleted)));
     assert!(log.state.key_set(&key()).is_none());
+}
+
+/// Returns a log with a rule by tag that allows only `a()`. The primary got the tag while it was cut off.
+fn with_late_tag(level: FormatLevel) -> Log {
+    let mut log = Log::with_key(true);
+    log.does(&a(), ControlBody::RaiseFormat(level));
+    let tag = ("data".to_owned(), "home".to_owned());
+    log.does(&a(), put(0, vec![ResidencyRule { tag: Some(tag.clone()), ..rule(&[a()]) }], &[]));
+    let kept =
+        KeptProperties { properties: InitialProperties { tags: [tag].into(), ..Default::default() }, enabled: true };
+    let added_at = log.added_at(&a());
+    log.does(&a(), ControlBody::Recovery(RecoveryBody::KeepProperties { key_id: key(), added_at, kept }));
+    log
+}
+
+#[test]
+fn another_regions_tag_counts_in_the_log_once_the_upgrade_is_finished_and_yields_to_an_exception() {
+    let promotion = ControlBody::UpdatePrimary(UpdatePrimary { key_id: key(), from: a(), to: b(), expected_epoch: 1 });
+    let mut log = with_late_tag(FormatLevel::STAMPS);
+    let rules = log.state.residency().unwrap().rules.clone();
+    let commands = [log.stage(2, RotationType::OnDemand), promotion];
+    for body in commands.clone().into_iter().chain([put(1, rules.clone(), &[])]) {
+        log.refuses(&a(), body.clone(), forbidden());
+        with_late_tag(FormatLevel::COPIES).does(&a(), body);
+    }
+    log.does(&a(), put(1, rules, &[b()]));
+    for body in commands {
+        log.does(&a(), body);
+    }
 }

@@ -64,7 +64,7 @@ impl RootKeyProvider {
     pub(crate) fn mistakes(&self) -> Vec<RootKeyError> {
         match self {
             Self::Token(key) => token::mistakes(key),
-            Self::File(_) | Self::Passphrase { .. } => self.check().err().into_iter().collect(),
+            Self::File(_) | Self::Passphrase { .. } | Self::Withheld => self.check().err().into_iter().collect(),
         }
     }
 

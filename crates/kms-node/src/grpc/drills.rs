@@ -1,28 +1,65 @@
-//! `meridian.cluster.v1.Drills`: signs that an operator has handed in the report of a drill.
+//! `meridian.cluster.v1.Drills`: the users whose policies a drill changes, and the signature of its report.
 
 use super::identity::origin_of;
+use super::identity_of;
+use super::principals::IdentityService;
 use super::recording::Call;
+use super::status::from_control_log;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member, Signer as _};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::drills_server::Drills;
+use kms_proto::cluster::v1::identity_server::Identity as _;
 use kms_proto::control_codec::{DRILL_LABEL, DRILLS, DrillStatement, encode_drill_statement};
-use kms_service::{Origin, RequestId};
+use kms_service::{ControlLog as _, Origin, RequestId};
+use kms_tls::PeerIdentity;
+use kms_types::OperatorName;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::{Request, Response, Status};
 
-/// The requester in a statement. Operators share one certificate; the address distinguishes them.
-const REQUESTER: &str = "operator";
+/// Longest wait for the newest users.
+const CATCH_UP: Duration = Duration::from_secs(5);
+/// Path of the users that exist for a drill.
+const USER_PATH: &str = "/meridian-drill/";
+/// Begins their names, so that none takes a name that a real user needs.
+const USER_PREFIX: &str = "drill-";
+/// Most of these users. A drill has one for each Region, and an interrupted one leaves them behind.
+const USERS_MAX: usize = 256;
+const NOT_FOR_DRILL: &str = "a drill changes only its own users, which have no credentials and no permissions";
 
 #[derive(Debug)]
 pub(crate) struct DrillsService {
     handles: Arc<Handles>,
+    users: IdentityService,
 }
 
 impl DrillsService {
     /// Answers for a node.
     pub(crate) fn new(handles: Arc<Handles>) -> Self {
-        Self { handles }
+        Self { users: IdentityService::new(Arc::clone(&handles)), handles }
+    }
+
+    /// Returns whether a user exists for a drill and has no credentials; `None` if there is no such user.
+    async fn is_for_drill(&self, user: Option<&pb::UserName>) -> Option<bool> {
+        let user = self.users.describe_user(Request::new(user?.clone())).await.ok()?.into_inner();
+        let is_named = user.user.is_some_and(|it| it.name.starts_with(USER_PREFIX));
+        Some(is_named && user.path == USER_PATH && user.certificate.is_empty() && user.access_keys.is_empty())
+    }
+
+    /// Returns [`Self::is_for_drill`], after catching up if this Region does not know the user yet.
+    async fn is_known_for_drill(&self, user: Option<&pb::UserName>) -> Result<bool, Status> {
+        if let Some(is_for_drill) = self.is_for_drill(user).await {
+            return Ok(is_for_drill);
+        }
+        self.handles.control.read_barrier(CATCH_UP).await.map_err(|error| from_control_log(&error))?;
+        Ok(self.is_for_drill(user).await == Some(true))
+    }
+
+    /// Records and refuses a call that concerns more than a drill.
+    async fn refuse<Q, A>(&self, name: &'static str, request: &Request<Q>, why: &str) -> Result<Response<A>, Status> {
+        let recording = Call::change(name, Elements::new()).begin(&self.handles, request)?;
+        recording.finish(Err(Status::permission_denied(why))).await
     }
 
     /// Signs a statement that this Region composes. The caller chooses nothing of it except the drill and two digests,
@@ -30,6 +67,7 @@ impl DrillsService {
     fn sign(
         &self,
         request: &pb::SignDrillReportRequest,
+        operator: &OperatorName,
         request_id: RequestId,
         origin: &Origin,
     ) -> Result<pb::SignDrillReportResponse, Status> {
@@ -42,7 +80,7 @@ impl DrillsService {
             region: handles.service.region().clone(),
             applied_index: handles.control.status().applied,
             stated_at: handles.clock.now(),
-            requester: REQUESTER.to_owned(),
+            requester: operator.to_string(),
             address: origin.source_ip.map(|address| address.to_string()).unwrap_or_default(),
             request_id: request_id.to_string(),
             drill: request.drill.clone(),
@@ -64,15 +102,59 @@ impl Drills for DrillsService {
         &self,
         request: Request<pb::SignDrillReportRequest>,
     ) -> Result<Response<pb::SignDrillReportResponse>, Status> {
+        let PeerIdentity::Operator(operator, _) = identity_of(&request)? else {
+            return Err(Status::permission_denied("only an operator has a report signed"));
+        };
         let asked = request.get_ref();
         let mut shown = Elements::new().text(Member::DRILL, asked.drill.clone());
         if let Ok(digest) = digest(&asked.report_sha256) {
             shown = shown.text(Member::REPORT_SHA256, hex::encode(digest));
         }
         let recording = Call::read("SignDrillReport", shown).begin(&self.handles, &request)?;
-        let outcome = self.sign(asked, recording.request_id(), &origin_of(&request));
+        let outcome = self.sign(asked, operator, recording.request_id(), &origin_of(&request));
         recording.finish(outcome).await
     }
+
+    async fn create_drill_user(&self, request: Request<pb::CreateUserRequest>) -> Result<Response<pb::User>, Status> {
+        let pb::CreateUserRequest { user, path, certificate, tags } = request.get_ref();
+        let is_named = user.as_ref().is_some_and(|user| user.name.starts_with(USER_PREFIX));
+        if !is_named || path != USER_PATH || !certificate.is_empty() || !tags.is_empty() {
+            return self.refuse("CreateUser", &request, NOT_FOR_DRILL).await;
+        }
+        let count = self.handles.service.published().read(|_, control| {
+            control.identities().principals_after(None).filter(|user| user.path.as_str() == USER_PATH).count()
+        });
+        if count >= USERS_MAX {
+            let why = format!("earlier drills have left {USERS_MAX} users with the path {USER_PATH}; delete them");
+            return self.refuse("CreateUser", &request, &why).await;
+        }
+        self.users.create_user(request).await
+    }
+
+    async fn put_drill_policy(&self, request: Request<pb::PutPolicyRequest>) -> Result<Response<pb::User>, Status> {
+        let asked = request.get_ref();
+        if !denies_everything(&asked.document) || !self.is_known_for_drill(asked.user.as_ref()).await? {
+            return self.refuse("PutUserPolicy", &request, NOT_FOR_DRILL).await;
+        }
+        self.users.put_policy(request).await
+    }
+
+    async fn delete_drill_user(
+        &self,
+        request: Request<pb::UserName>,
+    ) -> Result<Response<pb::DeleteUserResponse>, Status> {
+        if !self.is_known_for_drill(Some(request.get_ref())).await? {
+            return self.refuse("DeleteUser", &request, NOT_FOR_DRILL).await;
+        }
+        self.users.delete_user(request).await
+    }
+}
+
+/// Returns whether a policy is the one that a drill writes, with any number in its `Sid`.
+fn denies_everything(document: &str) -> bool {
+    let number = document.strip_prefix(r#"{"Version":"2012-10-17","Statement":[{"Sid":"Change"#);
+    let number = number.and_then(|rest| rest.strip_suffix(r#"","Effect":"Deny","Action":"*","Resource":"*"}]}"#));
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
 }
 
 fn digest(bytes: &[u8]) -> Result<[u8; 32], Status> {

@@ -46,6 +46,11 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
     let listed = handles.control.state().operators().named.get(name).map(|entry| entry.rights);
     let lacking = [Some(*held), listed].into_iter().flatten().find(|rights| !rights.include(needed));
     let Some(rights) = lacking else { return Ok(()) };
+    if method == "CreateOperator" && held.include(needed) {
+        // The authority's key has made a new administrator under a name that is taken. That operator did not call.
+        tracing::warn!(serial = %certificate.serial, %name, "a new certificate has the name of another operator");
+        return Err(Status::already_exists(format!("the operator {name} has `{rights}`; choose another name")));
+    }
     let refusal = Status::permission_denied(format!(
         "{method} needs the right `{needed}`, and the operator {name} has `{rights}`"
     ));

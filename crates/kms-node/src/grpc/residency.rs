@@ -122,7 +122,7 @@ impl Residency for ResidencyService {
         request: Request<pb::CheckResidencyRulesRequest>,
     ) -> Result<Response<pb::CheckResidencyRulesResponse>, Status> {
         let service = &self.handles.service;
-        let pb::CheckResidencyRulesRequest { rules, paged, after_key_id } = request.into_inner();
+        let pb::CheckResidencyRulesRequest { rules, paged, after_key_id, all_holders } = request.into_inner();
         let after = Some(after_key_id).filter(|id| !id.is_empty()).map(|id| KeyId::parse(&id)).transpose();
         let after = after.map_err(|_invalid| Status::invalid_argument("after_key_id is not a key ID"))?;
         let rules = match rules {
@@ -136,11 +136,13 @@ impl Residency for ResidencyService {
             })),
         };
         let violations = rules.as_ref().map(|rules| {
-            let found = service.residency_violations(rules, after.as_ref(), ACCEPTED_MAX.saturating_add(1));
-            found.into_iter().map(|found| (found.key_id, found.rule, found.accepted)).collect()
+            let limit = ACCEPTED_MAX.saturating_add(1);
+            let found = service.residency_violations(rules, all_holders && paged, after.as_ref(), limit).into_iter();
+            let other = |region: RegionName| Some(region).filter(|region| region != service.region());
+            found.map(|found| (found.key_id, found.rule, found.accepted, other(found.region))).collect()
         });
         let mut refused: Vec<Violation> =
-            service.published().refused_residency().into_iter().map(|(id, rule)| (id, rule, false)).collect();
+            service.published().refused_residency().into_iter().map(|(id, rule)| (id, rule, false, None)).collect();
         refused.sort_unstable();
         refused.retain(|(key_id, ..)| after.is_none_or(|after| *key_id > after));
         let listed = list_violations(violations.unwrap_or_default(), refused, paged);
@@ -195,8 +197,8 @@ impl Residency for ResidencyService {
     }
 }
 
-/// A key, the rule against which it is in a Region, and whether that was accepted.
-type Violation = (KeyId, String, bool);
+/// A key, the rule against which it is in a Region, whether that was accepted, and the Region unless it is this one.
+type Violation = (KeyId, String, bool, Option<RegionName>);
 
 /// Lists violations and refused keys, both by key ID. A page ends for both where the first of them is cut.
 fn list_violations(
@@ -211,9 +213,13 @@ fn list_violations(
     if let Some(end) = end {
         found.retain(|(key_id, ..)| *key_id <= end);
         refused.retain(|(key_id, ..)| *key_id <= end);
+    } else {
+        found.truncate(ACCEPTED_MAX);
     }
-    found.truncate(ACCEPTED_MAX);
-    let one = |(key_id, rule, accepted): Violation| pb::RuleViolation { key_id: key_id.to_string(), rule, accepted };
+    let one = |(key_id, rule, accepted, region): Violation| {
+        let region = region.map(|region| region.to_string()).unwrap_or_default();
+        pb::RuleViolation { key_id: key_id.to_string(), rule, accepted, region }
+    };
     pb::CheckResidencyRulesResponse {
         violations: found.into_iter().map(one).collect(),
         truncated: if paged { end.is_some() } else { is_cut },
@@ -279,7 +285,7 @@ mod tests {
         let ids: Vec<KeyId> = (0..3 * ACCEPTED_MAX)
             .map(|number| KeyId::parse(&format!("00000000-0000-4000-8000-{number:012x}")).unwrap())
             .collect();
-        let violation = |id: &KeyId| (*id, "rule".to_owned(), false);
+        let violation = |id: &KeyId| (*id, "rule".to_owned(), false, None);
         // Every second key is refused, and every third is in the Region.
         let after = |step: usize, after: Option<KeyId>| -> Vec<Violation> {
             ids.iter().step_by(step).filter(|id| after.is_none_or(|after| **id > after)).map(violation).collect()

@@ -33,7 +33,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Cluster", FAILOVER, &["ActivateRotation"]),
     ("meridian.cluster.v1.Cluster", ADMIN, &["AcceptRestored", "ExtendLease", "ResolveHeldDates"]),
     ("meridian.cluster.v1.Copies", READ, &["CountCopies", "PlanLoss", "AwaitDestruction"]),
-    ("meridian.cluster.v1.Drills", FAILOVER, &["SignReport"]),
+    ("meridian.cluster.v1.Drills", FAILOVER, &["SignReport", "CreateDrillUser", "PutDrillPolicy", "DeleteDrillUser"]),
     ("meridian.cluster.v1.Failover", READ, &["PlanPromotions"]),
     ("meridian.cluster.v1.Failover", FAILOVER, &["PromoteKeys"]),
     (

@@ -5,9 +5,10 @@ use super::missing_material::MissingMaterial;
 use crate::config::NodeConfig;
 use futures::future::BoxFuture;
 use kms_control::InventoryPage;
+use kms_core::control::RestoreMaterial;
 use kms_core::copies::StoredKey;
-use kms_service::{KeyRoom, PublishedState, ReplicaReport};
-use kms_types::KeyId;
+use kms_service::{KeyRoom, Keyring, PublishedState, ReplicaReport};
+use kms_types::{KeyId, RegionName};
 use std::sync::Arc;
 
 /// Most keys and material versions in one page of the inventory, together. Each takes about 40 bytes.
@@ -19,13 +20,20 @@ pub(crate) struct LocalReplicas {
     pub(crate) published: Arc<PublishedState>,
     pub(crate) missing: Arc<MissingMaterial>,
     pub(crate) closure: Arc<Closure>,
+    keyring: Arc<Keyring>,
     /// Most keys of one account in this Region.
     pub(crate) keys_per_account: usize,
 }
 
 impl LocalReplicas {
-    pub(crate) fn new(config: &NodeConfig, published: &Arc<PublishedState>, missing: &Arc<MissingMaterial>) -> Self {
+    pub(crate) fn new(
+        config: &NodeConfig,
+        published: &Arc<PublishedState>,
+        missing: &Arc<MissingMaterial>,
+        keyring: &Arc<Keyring>,
+    ) -> Self {
         Self {
+            keyring: Arc::clone(keyring),
             published: Arc::clone(published),
             missing: Arc::clone(missing),
             closure: Arc::new(Closure::open(&config.data_dir)),
@@ -72,6 +80,12 @@ impl kms_control::LocalReplicas for LocalReplicas {
                 keys.push((record.key_id, StoredKey::of(record)));
             }
             InventoryPage { keys, truncated: false }
+        })
+    }
+
+    fn confirmation(&self, from: &RegionName, request: RestoreMaterial) -> Option<RestoreMaterial> {
+        self.published.read(|_, control| {
+            control.confirmation(self.published.region(), from, request, |set, id, it| self.keyring.opens(set, id, it))
         })
     }
 

@@ -49,6 +49,7 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             on_demand_rotations: b.on_demand_rotations,
             joins: b.joins.as_ref().map(kept),
             primary_epoch: b.primary_epoch,
+            on_behalf_of: b.on_behalf_of.as_ref().map(ToString::to_string),
         }),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
@@ -94,6 +95,7 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             on_demand_rotations: m.on_demand_rotations,
             joins: m.joins.map(|kept| parse_kept(format, kept)).transpose()?,
             primary_epoch: m.primary_epoch,
+            on_behalf_of: m.on_behalf_of.map(|region| format.region(&region)).transpose()?,
         })),
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,

@@ -17,8 +17,12 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         on_demand_rotations: 2,
         joins: Some(KeptProperties { properties: initial(), enabled: true }),
         primary_epoch: Some(3),
+        on_behalf_of: None,
     };
+    let on_behalf_of = kms_types::RegionName::parse("eu-west-1").ok();
+    let confirmed = RestoreMaterial { versions: Vec::new(), on_behalf_of, ..material.clone() };
     vec![
+        ("restore-confirmed", ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(confirmed)))),
         ("restore-material", ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(material)))),
         ("restore-directory-row", ControlBody::Identity(IdentityBody::Restore(IdentityChange::PutRestoredAsOf(at(2))))),
     ]
@@ -38,7 +42,14 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
     let material = (strategies::key_set(), option::of(recovery::kept()), option::of(any::<u64>())).prop_map(
         |(set, joins, primary_epoch)| {
             let (versions, on_demand_rotations) = (set.materials, set.on_demand_rotations);
-            let body = RestoreMaterial { key_id: multi(), versions, on_demand_rotations, joins, primary_epoch };
+            let body = RestoreMaterial {
+                key_id: multi(),
+                versions,
+                on_demand_rotations,
+                joins,
+                primary_epoch,
+                on_behalf_of: None,
+            };
             ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))
         },
     );

@@ -253,6 +253,8 @@ fn outcomes() -> Vec<(&'static str, ControlOutcome)> {
         ("member-exists", Refusal::MemberExists),
         ("member-not-found", Refusal::MemberNotFound),
         ("members-changed", Refusal::MembersChanged),
+        ("witness", Refusal::Witness),
+        ("not-confirmed", Refusal::NotConfirmed),
         ("keys-remain", Refusal::KeysRemain),
         ("last-member", Refusal::LastMember),
         ("too-many-members", Refusal::TooManyMembers),

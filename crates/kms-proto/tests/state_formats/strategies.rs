@@ -147,6 +147,8 @@ pub(crate) fn outcome() -> impl Strategy<Value = ControlOutcome> {
         Refusal::MemberExists,
         Refusal::MemberNotFound,
         Refusal::MembersChanged,
+        Refusal::Witness,
+        Refusal::NotConfirmed,
         Refusal::KeysRemain,
         Refusal::LastMember,
         Refusal::TooManyMembers,

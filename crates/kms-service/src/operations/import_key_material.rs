@@ -61,6 +61,7 @@ impl Service {
         entry.check_state(KmsOperation::ImportKeyMaterial)?;
         let expires_at = check_expiry(self.now(), &request)?;
         check_symmetric_members(&entry, &request)?;
+        self.check_destinations(&entry, &Default::default(), &[self.region()]).await?;
         let material = self.open_import(&entry, &request)?;
         let material_id = material.material_id(&entry.record.key_id);
         if request.key_material_id.is_some_and(|named| named != material_id) {

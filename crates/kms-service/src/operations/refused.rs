@@ -151,6 +151,8 @@ pub(crate) fn control_refused(entry: &KeyEntry, target: &RegionName, refusal: &R
         | Refusal::LastMember
         | Refusal::TooManyMembers
         | Refusal::KeyWasDestroyed
+        | Refusal::Witness
+        | Refusal::NotConfirmed
         | Refusal::Malformed => KmsError::Internal,
     }
 }

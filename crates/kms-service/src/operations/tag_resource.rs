@@ -27,8 +27,10 @@ impl Service {
         let entry = self.resolve(&access, &request.key_id, Accept::KeyOnly).await?;
         entry.check_state(KmsOperation::TagResource)?;
         check_tags(&request.tags)?;
-        let tags = request.tags.into_iter().collect();
+        let tags = request.tags.iter().cloned().collect();
         self.check_new_tags(&entry, &tags)?;
-        self.change_key(&entry, RegionalBody::Tag(entry.record.key_id, tags)).await
+        self.change_key(&entry, RegionalBody::Tag(entry.record.key_id, tags)).await?;
+        self.share_tags(&entry, |key| request.tags.iter().any(|(changed, _)| changed == key)).await;
+        Ok(())
     }
 }

@@ -2,11 +2,16 @@
 //! key.
 
 use super::support::{ACCOUNT, Cluster, admin, region, unprivileged};
-use kms_core::control::{AddReplica, ControlBody, InitialProperties, PutResidencyRules, ResidencyRule};
+use kms_core::control::{
+    AddReplica, ControlBody, FormatLevel, InitialProperties, PutResidencyRules, RecoveryBody, ResidencyRule,
+};
 use kms_service::KmsError;
 use kms_service::operations::create_key::CreateKeyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
+use kms_service::operations::rotate_key_on_demand::RotateKeyOnDemandRequest;
 use kms_service::operations::tag_resource::TagResourceRequest;
+use kms_service::operations::untag_resource::UntagResourceRequest;
+use kms_service::operations::update_primary_region::UpdatePrimaryRegionRequest;
 use kms_types::{AccountId, KeyId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -129,4 +134,51 @@ async fn a_region_installs_no_material_that_the_rules_forbid_there() {
     cluster.settle().await;
     assert!(here.refused_residency().is_empty());
     assert!(here.key(&parsed).is_some());
+}
+
+#[tokio::test]
+async fn a_replicas_tag_binds_the_key_until_it_is_removed_and_nothing_is_sealed_meanwhile() {
+    const C: &str = "ap-southeast-1";
+    let cluster = Cluster::new(&[A, B, C]);
+    assert!(cluster.propose(A, ControlBody::RaiseFormat(FormatLevel::LATEST)));
+    let key_id = cluster.key_in(&[A, B]).await;
+    put(&cluster, vec![tagged(&[A, B])]);
+    cluster.at(B).tag_resource(admin(TagResourceRequest { key_id: key_id.clone(), tags: home() })).await.unwrap();
+    let entries = cluster.control_commands().len();
+    denied(cluster.replicate(A, &key_id, C).await, "home-data");
+    assert_eq!(cluster.control_commands().len(), entries, "a refused command has boxes that the Region can open");
+    let untag = UntagResourceRequest { key_id: key_id.clone(), tag_keys: vec!["data".to_owned()] };
+    cluster.at(B).untag_resource(admin(untag)).await.unwrap();
+    cluster.replicate(A, &key_id, C).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_holder_that_a_rule_forbids_is_listed_and_gets_no_material() {
+    let cluster = Cluster::new(&[A, B]);
+    assert!(cluster.propose(A, ControlBody::RaiseFormat(FormatLevel::LATEST)));
+    let key_id = cluster.key_in(&[A, B]).await;
+    cluster.at(A).tag_resource(admin(TagResourceRequest { key_id: key_id.clone(), tags: home() })).await.unwrap();
+    cluster.settle().await;
+    // An earlier version accepted this rule.
+    [A, B].into_iter().for_each(|at| cluster.publish_rules(at, vec![tagged(&[A])]));
+    let set = cluster.at(B).published().read(|_, control| control.key_sets().next().cloned().unwrap());
+    let rules = cluster.at(B).published().read(|_, control| control.residency().cloned().unwrap());
+    for (at, all_holders) in [(B, false), (A, true)] {
+        let found = cluster.at(at).residency_violations(&rules, all_holders, None, 10);
+        assert_eq!(Vec::from_iter(found.into_iter().map(|it| (it.key_id, it.region))), [(set.key_id, region(B))]);
+    }
+    let (added_at, materials) = (set.holders[&region(B)].added_at, BTreeSet::from([set.materials[0].material_id]));
+    let report = RecoveryBody::ReportUnopened { key_id: set.key_id, added_at, materials };
+    assert!(cluster.propose(B, ControlBody::Recovery(report)));
+
+    let entries = cluster.control_commands().len();
+    let rotation = RotateKeyOnDemandRequest { key_id: key_id.clone() };
+    denied(cluster.at(A).rotate_key_on_demand(admin(rotation)).await, "home-data");
+    let promotion = UpdatePrimaryRegionRequest { key_id, primary_region: region(B) };
+    denied(cluster.at(A).update_primary_region(admin(promotion)).await, "home-data");
+    cluster.at(A).synchronise(&set.key_id).await.unwrap();
+    assert_eq!(cluster.control_commands().len(), entries);
+    cluster.publish_rules(A, Vec::new());
+    cluster.at(A).synchronise(&set.key_id).await.unwrap();
+    assert!(matches!(cluster.control_commands()[entries].body, ControlBody::Recovery(RecoveryBody::ResealMaterial(_))));
 }

@@ -59,7 +59,7 @@ impl World {
 
     /// Takes the next step of a command. Returns `false` when it has ended.
     pub(crate) fn advance(&mut self, command: &mut Departing) -> bool {
-        let Some(through) = self.with_majority() else { return false };
+        let Some(through) = self.for_operator() else { return false };
         let next = match command.stage.clone() {
             Stage::Plan => self.show_plan(through, command),
             Stage::Agreed(agreed) => self.act(through, command, agreed),

@@ -17,6 +17,7 @@ impl World {
     /// Sends a proposal in the name of a Region. Returns `false` if the Region waits for the outcome of the same one, or
     /// accepts no new material.
     pub(crate) fn propose(&mut self, at: usize, body: ControlBody) -> bool {
+        let Some((at, body)) = self.through_holder(at, body) else { return false };
         let node_id = self.sites[at].node_id;
         let same = |sent: &Sent| !sent.forgotten && sent.node_id == node_id && sent.command.body == body;
         if self.in_flight.iter().any(same) || body.adds_material() && !self.admits(at, &RegionalBody::AdmitMaterial) {
@@ -162,6 +163,6 @@ impl World {
 
     /// Proposes a change of the members through any Region that reaches a majority.
     pub(super) fn change_members(&mut self, body: MembershipBody) -> bool {
-        self.with_majority().is_some_and(|through| self.propose(through, ControlBody::Membership(body)))
+        self.for_operator().is_some_and(|through| self.propose(through, ControlBody::Membership(body)))
     }
 }

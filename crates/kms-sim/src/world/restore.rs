@@ -268,7 +268,7 @@ impl World {
 }
 
 impl super::Site {
-    fn keyring(&self) -> Keyring<'_> {
+    pub(super) fn keyring(&self) -> Keyring<'_> {
         Keyring(&self.region, self.disk.sealing)
     }
 }

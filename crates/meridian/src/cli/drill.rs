@@ -19,6 +19,7 @@ mod samples;
 mod stage;
 mod steps;
 mod timeline;
+mod users;
 mod verdict;
 mod verify;
 

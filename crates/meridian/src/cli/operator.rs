@@ -25,8 +25,8 @@ Examples:
 
 Rights:
   read       status, keys, principals, audit logs and plans
-  backup     backups, and nothing else
-  failover   read, promote, and rotation activate
+  backup     backups and status
+  failover   read, promote, rotation activate, and drills
   admin      everything
 
 The certificate of `meridian init` is that of the administrator `operator`.")]
@@ -78,12 +78,15 @@ pub(crate) fn run(args: OperatorArgs) -> anyhow::Result<()> {
         OperatorCommand::Create { name, rights, out, authority } => {
             let present = args.cluster.find()?;
             let written = write(&present, &name, rights, &out, authority.as_deref())?;
-            // A new administrator lists itself, so the key of the authority is enough after all others are lost.
-            let client = args.cluster.connect_to(if rights == Rights::Admin { written } else { present })?;
-            let client = args.cluster.discover(client)?;
-            if let Err(error) = runtime.block_on(operators::create(&client, &name, rights)) {
+            let connect = |cluster| args.cluster.discover(args.cluster.connect_to(cluster)?);
+            let create = |client| anyhow::Ok(runtime.block_on(operators::create(&client, &name, rights))?);
+            let acting = connect(present);
+            // Without a certificate that works, a new administrator lists itself: the authority's key is enough.
+            let lists_itself = rights == Rights::Admin
+                && !acting.as_ref().is_ok_and(|client| runtime.block_on(operators::is_administrator(client)));
+            if let Err(error) = if lists_itself { connect(written) } else { acting }.and_then(create) {
                 std::fs::remove_dir_all(&out).with_context(|| format!("{error}; remove {}", out.display()))?;
-                return Err(error.into());
+                return Err(error);
             }
             output::line(format_args!(
                 "The operator {name} has the right `{rights}`: --cluster {}",

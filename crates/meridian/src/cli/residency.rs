@@ -15,6 +15,7 @@ use kms_core::control::ACCEPTED_MAX;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Restrict which Regions can hold which keys, and report where key material has been.
@@ -30,7 +31,7 @@ Examples:
 
 A rule file. Without rules every Region can hold every key. A key must satisfy all rules that apply
 to it. A rule applies to the keys that match its accounts, tag and keys; a rule without them applies
-to every key:
+to every key. A tag in one Region binds the key in all Regions:
   [[rule]]
   name = \"eu-customers\"
   accounts = [\"111122223333\"]
@@ -139,12 +140,16 @@ async fn violations(
     client: &Client,
     rules: Option<&[pb::Rule]>,
 ) -> anyhow::Result<(Vec<Found>, Vec<Found>, Vec<RegionName>)> {
-    let (mut found, mut refused, mut silent) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut found, mut refused, mut silent) = (BTreeMap::new(), Vec::new(), Vec::new());
     for region in client.regions() {
         let mut pages = paging::pages(|after: Option<String>| async move {
             let rules = rules.map(|rules| pb::RuleList { rules: rules.to_vec() });
-            let request =
-                pb::CheckResidencyRulesRequest { rules, paged: true, after_key_id: after.unwrap_or_default() };
+            let request = pb::CheckResidencyRulesRequest {
+                rules,
+                paged: true,
+                after_key_id: after.unwrap_or_default(),
+                all_holders: true,
+            };
             let page = client.ask(region, client.residency(region)?.check_rules(request)).await?;
             let next = Some(page.next_after.clone()).filter(|after| !after.is_empty());
             Ok((page, next))
@@ -157,7 +162,11 @@ async fn violations(
                     return Err(Failure::failed(message).into());
                 }
                 Ok(page) => {
-                    found.extend(page.violations.into_iter().map(|violation| (region.clone(), violation)));
+                    // Several Regions may report the same violation.
+                    for violation in page.violations {
+                        let holder = RegionName::parse(&violation.region).unwrap_or_else(|_own| region.clone());
+                        found.insert((holder, violation.key_id.clone()), violation);
+                    }
                     refused.extend(page.refused.into_iter().map(|violation| (region.clone(), violation)));
                 }
                 Err(failure) if failure.is_unavailable() => silent.push(region.clone()),
@@ -165,7 +174,7 @@ async fn violations(
             }
         }
     }
-    Ok((found, refused, silent))
+    Ok((found.into_iter().map(|((region, _), violation)| (region, violation)).collect(), refused, silent))
 }
 
 /// Shows what changes and asks; answers the version that may be replaced.

@@ -17,6 +17,7 @@ impl ControlState {
         if set.material(&body.material_id).is_some() {
             return Err(Refusal::MaterialExists);
         }
+        self.check_holder(&set, region)?;
         let is_first = set.materials.is_empty();
         if !is_first && set.spec != KeySpec::SymmetricDefault {
             return Err(Refusal::IncorrectMaterial);

@@ -136,8 +136,9 @@ impl ControlState {
         }
         let stays = |region| self.member_of(region).is_some_and(|entry| !self.is_being_removed(entry));
         let replicas = set.holders.iter().filter(|(region, _)| **region != set.primary && stays(region));
-        let (to, _) =
-            replicas.max_by_key(|(region, it)| (self.takes_keys(region), it.status == HolderStatus::Ready))?;
+        let (to, _) = replicas.max_by_key(|(region, it)| {
+            (self.takes_keys(region), self.check_holder(set, region).is_ok(), it.status == HolderStatus::Ready)
+        })?;
         let moved = KeySet { primary: to.clone(), epoch: set.epoch.saturating_add(1), ..set.clone() };
         Some(ControlChange::PutKeySet(Arc::new(moved)))
     }

@@ -134,6 +134,10 @@ impl ControlState {
         if self.full_line(&body.region)?.registered_at != body.registered_at {
             return Err(Refusal::BoxesMismatch);
         }
+        // A Region that seals to itself has the material already.
+        if body.region != *proposer {
+            self.check_holder(&set, &body.region)?;
+        }
         let holder = set.holders.get_mut(&body.region).ok_or(Refusal::NoReplica)?;
         // Another holder may have been faster.
         if body.boxes.is_empty() || !body.boxes.keys().all(|id| holder.unopened.remove(id)) {

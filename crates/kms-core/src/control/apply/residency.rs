@@ -3,28 +3,14 @@
 use super::Step;
 use crate::control::history::Cause;
 use crate::control::{
-    ACCEPTED_MAX, ControlBody, ControlChange, ControlState, FormatLevel, HolderStatus, KeyHistory, KeySet, Mark,
-    PutResidencyRules, Refusal, ResidencyRules, Subject,
+    ACCEPTED_MAX, ControlBody, ControlChange, ControlEffect, ControlState, FormatLevel, HolderStatus, KeyHistory,
+    KeySet, Mark, PutResidencyRules, Refusal, ResidencyRule, ResidencyRules, Subject,
 };
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ControlState {
-    /// Returns the keys that a Region holds against the rules. Checks what the control log knows: owner, key ID, and
-    /// the tags of a resource that is being created. Each Region checks the tags of existing resources itself.
-    pub fn residency_violations<'a>(
-        &'a self,
-        rules: &'a ResidencyRules,
-    ) -> impl Iterator<Item = (KeyId, &'a RegionName, &'a str)> {
-        self.key_sets.values().flat_map(move |set| {
-            set.holders.keys().filter_map(move |region| {
-                let rule = forbidding(rules, set, region)?;
-                Some((set.key_id, region, rule))
-            })
-        })
-    }
-
     pub(super) fn put_residency_rules(&self, region: &RegionName, at: Timestamp, body: &PutResidencyRules) -> Step {
         let current = self.residency.as_ref().map_or(0, |rules| rules.version);
         if body.expected_version != current {
@@ -42,12 +28,26 @@ impl ControlState {
             rules: body.rules.clone(),
             accepted: body.accepted.clone(),
         };
-        if let Some((_, _, rule)) = self.residency_violations(&rules).next() {
-            return Err(Refusal::ResidencyForbidden { rule: rule.to_owned() });
+        for set in self.key_sets.values() {
+            for (region, holder) in &set.holders {
+                let subject = Subject::of(set);
+                let rule = match &holder.status {
+                    _ if self.binds_whole_keys() => {
+                        self.violated(&rules, &subject, region).filter(|_| !rules.accept(&subject, region))
+                    }
+                    HolderStatus::Creating(it) => rules.forbidding(&Subject { tags: &[&it.tags], ..subject }, region),
+                    HolderStatus::Ready => rules.forbidding(&subject, region),
+                };
+                refuse(rule)?;
+            }
         }
-        Ok((vec![ControlChange::PutResidencyRules(Arc::new(rules))], Vec::new()))
+        // The former rules may have kept material from a holder.
+        let waiting = self.key_sets.values().filter(|set| set.holders.values().any(|it| !it.unopened.is_empty()));
+        let effects = waiting.map(|set| ControlEffect::Reconcile(set.key_id)).collect();
+        Ok((vec![ControlChange::PutResidencyRules(Arc::new(rules))], effects))
     }
 
+    /// Refuses a new holder that a rule forbids. `tags` are those in the command.
     pub(super) fn check_residency(
         &self,
         account: &AccountId,
@@ -56,10 +56,20 @@ impl ControlState {
         region: &RegionName,
     ) -> Result<(), Refusal> {
         let subject = Subject { account, key_id: Some(key_id), tags };
-        match self.residency.as_ref().and_then(|rules| rules.forbidding(&subject, region)) {
-            Some(rule) => Err(Refusal::ResidencyForbidden { rule: rule.name.clone() }),
-            None => Ok(()),
+        if self.binds_whole_keys() {
+            return refuse(self.forbidding(&subject, region));
         }
+        refuse(self.residency.as_ref().and_then(|rules| rules.forbidding(&subject, region)))
+    }
+
+    /// Refuses material or the primary role for a holder that a rule forbids.
+    pub(super) fn check_holder(&self, set: &KeySet, region: &RegionName) -> Result<(), Refusal> {
+        if self.binds_whole_keys() { self.check_residency(&set.account, &set.key_id, &[], region) } else { Ok(()) }
+    }
+
+    /// Earlier versions check only new holders, by the tags in the command, and all members must reach the same state.
+    pub(super) fn binds_whole_keys(&self) -> bool {
+        self.format_level >= FormatLevel::STAMPS
     }
 
     /// Returns the updated histories of the keys that the changes affect.
@@ -105,12 +115,6 @@ impl ControlState {
     }
 }
 
-fn forbidding<'a>(rules: &'a ResidencyRules, set: &KeySet, region: &RegionName) -> Option<&'a str> {
-    let tags = set.holders.get(region).and_then(|holder| match &holder.status {
-        HolderStatus::Creating(initial) => Some(&initial.tags),
-        HolderStatus::Ready => None,
-    });
-    let tags: Vec<_> = tags.into_iter().collect();
-    let subject = Subject { account: &set.account, key_id: Some(&set.key_id), tags: &tags };
-    rules.forbidding(&subject, region).map(|rule| rule.name.as_str())
+fn refuse(rule: Option<&ResidencyRule>) -> Result<(), Refusal> {
+    rule.map_or(Ok(()), |rule| Err(Refusal::ResidencyForbidden { rule: rule.name.clone() }))
 }

@@ -31,10 +31,19 @@ impl ControlState {
         put(set)
     }
 
-    pub(super) fn restore_material(&self, region: &RegionName, at: Timestamp, body: &RestoreMaterial) -> Step {
+    pub(super) fn restore_material(&self, proposer: &RegionName, at: Timestamp, body: &RestoreMaterial) -> Step {
+        let region = body.on_behalf_of.as_ref().unwrap_or(proposer);
         self.check_holds_keys(region)?;
         let mut set = self.set(&body.key_id)?;
-        let may_add = self.may_add_versions(&set, region);
+        let is_confirmed = match body.on_behalf_of {
+            Some(_) if set.is_held_by(proposer) => true,
+            Some(_) => return Err(Refusal::NotConfirmed),
+            None => self.confirming_holders(&set, region).is_empty(),
+        };
+        if !is_confirmed && body.extends(&set) {
+            return Err(Refusal::NotConfirmed);
+        }
+        let may_add = is_confirmed && self.may_add_versions(&set, region);
         if let Some(kept) = &body.joins {
             self.join(&mut set, region, at, kept)?;
             // The key set has the epoch after that of the backup from which it returned.
@@ -43,8 +52,15 @@ impl ControlState {
                 set.primary = region.clone();
             }
         }
+        // The key keeps the versions, and a holder that a rule forbids lacks them until the rule allows it.
+        let (account, tags) = (set.account, Vec::from_iter(body.joins.iter().map(|kept| &kept.properties.tags)));
+        let is_forbidden = |holder: &RegionName| {
+            self.binds_whole_keys() && self.check_residency(&account, &body.key_id, &tags, holder).is_err()
+        };
         for version in &body.versions {
-            merge(&mut set, version, may_add)?;
+            let mut version = version.clone();
+            version.boxes.retain(|holder, _| !is_forbidden(holder));
+            merge(&mut set, &version, may_add)?;
         }
         if may_add {
             set.on_demand_rotations = set.on_demand_rotations.max(body.on_demand_rotations);

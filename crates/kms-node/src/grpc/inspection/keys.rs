@@ -148,7 +148,7 @@ impl<'a> Key<'a> {
         };
         let subject = Subject { account: &record.account, key_id: Some(&self.id), tags: &[&record.tags] };
         let forbidden = control.regions().filter_map(|entry| {
-            let rule = control.residency()?.forbidding(&subject, &entry.region)?;
+            let rule = control.forbidding(&subject, &entry.region)?;
             Some((entry.region.to_string(), rule.name.to_string()))
         });
         Some(pb::KeyView {

@@ -863,71 +863,6 @@ pub mod copies_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SignDrillReportRequest {
-    /// "region-loss", "rotation" or "restore".
-    #[prost(string, tag = "1")]
-    pub drill: ::prost::alloc::string::String,
-    /// SHA-256 of drill.json.
-    #[prost(bytes = "vec", tag = "2")]
-    pub report_sha256: ::prost::alloc::vec::Vec<u8>,
-    /// SHA-256 of drill.html.
-    #[prost(bytes = "vec", tag = "3")]
-    pub page_sha256: ::prost::alloc::vec::Vec<u8>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SignDrillReportResponse {
-    /// An encoded meridian.state.v1.DrillStatement.
-    #[prost(bytes = "vec", tag = "1")]
-    pub statement: ::prost::alloc::vec::Vec<u8>,
-    /// ID of the signing key, 32 bytes.
-    #[prost(bytes = "vec", tag = "2")]
-    pub signing_key_id: ::prost::alloc::vec::Vec<u8>,
-    /// Signature of the label `meridian drill statement v1`, a zero byte, and the statement.
-    #[prost(bytes = "vec", tag = "3")]
-    pub signature: ::prost::alloc::vec::Vec<u8>,
-}
-pub mod drills_client {
-    use crate::rpc;
-    #[derive(Clone, Debug)]
-    pub struct DrillsClient(rpc::Client);
-    impl DrillsClient {
-        pub fn new(channel: tonic::transport::Channel) -> Self {
-            Self(rpc::Client::new(channel))
-        }
-        pub fn message_bytes_max(self, bytes: usize) -> Self {
-            Self(self.0.message_bytes_max(bytes))
-        }
-        pub fn sign_report(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SignDrillReportRequest>,
-        ) -> rpc::Reply<'_, super::SignDrillReportResponse> {
-            self.0.unary("/meridian.cluster.v1.Drills/SignReport", request)
-        }
-    }
-}
-pub mod drills_server {
-    use crate::rpc;
-    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Drills";
-    pub trait Drills: Send + Sync + 'static {
-        fn sign_report(
-            &self,
-            request: tonic::Request<super::SignDrillReportRequest>,
-        ) -> impl Future<Output = tonic::Result<tonic::Response<super::SignDrillReportResponse>>> + Send;
-    }
-    pub fn serve(it: std::sync::Arc<impl Drills>) -> rpc::Service {
-        rpc::Service::new(SERVICE_NAME, move |call| {
-            let it = std::sync::Arc::clone(&it);
-            match call.path() {
-                "/meridian.cluster.v1.Drills/SignReport" => {
-                    call.unary(it, |it, request| Box::pin(it.sign_report(request)))
-                }
-
-                _ => rpc::unknown_method(),
-            }
-        })
-    }
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UserName {
     /// Twelve digits.
     #[prost(string, tag = "1")]
@@ -1517,6 +1452,110 @@ pub mod identity_server {
                 }
                 "/meridian.cluster.v1.Identity/SwitchIamApi" => {
                     call.unary(it, |it, request| Box::pin(it.switch_iam_api(request)))
+                }
+
+                _ => rpc::unknown_method(),
+            }
+        })
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignDrillReportRequest {
+    /// "region-loss", "rotation" or "restore".
+    #[prost(string, tag = "1")]
+    pub drill: ::prost::alloc::string::String,
+    /// SHA-256 of drill.json.
+    #[prost(bytes = "vec", tag = "2")]
+    pub report_sha256: ::prost::alloc::vec::Vec<u8>,
+    /// SHA-256 of drill.html.
+    #[prost(bytes = "vec", tag = "3")]
+    pub page_sha256: ::prost::alloc::vec::Vec<u8>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignDrillReportResponse {
+    /// An encoded meridian.state.v1.DrillStatement.
+    #[prost(bytes = "vec", tag = "1")]
+    pub statement: ::prost::alloc::vec::Vec<u8>,
+    /// ID of the signing key, 32 bytes.
+    #[prost(bytes = "vec", tag = "2")]
+    pub signing_key_id: ::prost::alloc::vec::Vec<u8>,
+    /// Signature of the label `meridian drill statement v1`, a zero byte, and the statement.
+    #[prost(bytes = "vec", tag = "3")]
+    pub signature: ::prost::alloc::vec::Vec<u8>,
+}
+pub mod drills_client {
+    use crate::rpc;
+    #[derive(Clone, Debug)]
+    pub struct DrillsClient(rpc::Client);
+    impl DrillsClient {
+        pub fn new(channel: tonic::transport::Channel) -> Self {
+            Self(rpc::Client::new(channel))
+        }
+        pub fn message_bytes_max(self, bytes: usize) -> Self {
+            Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn sign_report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignDrillReportRequest>,
+        ) -> rpc::Reply<'_, super::SignDrillReportResponse> {
+            self.0.unary("/meridian.cluster.v1.Drills/SignReport", request)
+        }
+        pub fn create_drill_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateUserRequest>,
+        ) -> rpc::Reply<'_, super::User> {
+            self.0.unary("/meridian.cluster.v1.Drills/CreateDrillUser", request)
+        }
+        pub fn put_drill_policy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutPolicyRequest>,
+        ) -> rpc::Reply<'_, super::User> {
+            self.0.unary("/meridian.cluster.v1.Drills/PutDrillPolicy", request)
+        }
+        pub fn delete_drill_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UserName>,
+        ) -> rpc::Reply<'_, super::DeleteUserResponse> {
+            self.0.unary("/meridian.cluster.v1.Drills/DeleteDrillUser", request)
+        }
+    }
+}
+pub mod drills_server {
+    use crate::rpc;
+    pub const SERVICE_NAME: &str = "meridian.cluster.v1.Drills";
+    pub trait Drills: Send + Sync + 'static {
+        fn sign_report(
+            &self,
+            request: tonic::Request<super::SignDrillReportRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::SignDrillReportResponse>>> + Send;
+        fn create_drill_user(
+            &self,
+            request: tonic::Request<super::CreateUserRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::User>>> + Send;
+        fn put_drill_policy(
+            &self,
+            request: tonic::Request<super::PutPolicyRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::User>>> + Send;
+        fn delete_drill_user(
+            &self,
+            request: tonic::Request<super::UserName>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::DeleteUserResponse>>> + Send;
+    }
+    pub fn serve(it: std::sync::Arc<impl Drills>) -> rpc::Service {
+        rpc::Service::new(SERVICE_NAME, move |call| {
+            let it = std::sync::Arc::clone(&it);
+            match call.path() {
+                "/meridian.cluster.v1.Drills/SignReport" => {
+                    call.unary(it, |it, request| Box::pin(it.sign_report(request)))
+                }
+                "/meridian.cluster.v1.Drills/CreateDrillUser" => {
+                    call.unary(it, |it, request| Box::pin(it.create_drill_user(request)))
+                }
+                "/meridian.cluster.v1.Drills/PutDrillPolicy" => {
+                    call.unary(it, |it, request| Box::pin(it.put_drill_policy(request)))
+                }
+                "/meridian.cluster.v1.Drills/DeleteDrillUser" => {
+                    call.unary(it, |it, request| Box::pin(it.delete_drill_user(request)))
                 }
 
                 _ => rpc::unknown_method(),
@@ -2299,6 +2338,9 @@ pub struct CheckResidencyRulesRequest {
     /// Continue after this key ID.
     #[prost(string, tag = "3")]
     pub after_key_id: ::prost::alloc::string::String,
+    /// Also list the violations in other Regions that this one knows of. Needs `paged`.
+    #[prost(bool, tag = "70")]
+    pub all_holders: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RuleList {
@@ -2328,6 +2370,9 @@ pub struct RuleViolation {
     /// An operator allowed this exception.
     #[prost(bool, tag = "3")]
     pub accepted: bool,
+    /// The Region that holds the key against the rule; empty for the called one.
+    #[prost(string, tag = "70")]
+    pub region: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutResidencyRulesRequest {

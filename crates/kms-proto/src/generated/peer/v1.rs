@@ -233,6 +233,12 @@ pub mod propose_response {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ConfirmRestoreRequest {
+    /// A meridian.state.v1 control command of the calling Region, with RestoreMaterial.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub command: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Committed {
     /// A meridian.state.v1 control outcome.
     #[prost(bytes = "bytes", tag = "1")]
@@ -566,6 +572,12 @@ pub mod peer_client {
         ) -> rpc::Reply<'_, super::ProposeResponse> {
             self.0.unary("/meridian.peer.v1.Peer/Propose", request)
         }
+        pub fn confirm_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfirmRestoreRequest>,
+        ) -> rpc::Reply<'_, super::Committed> {
+            self.0.unary("/meridian.peer.v1.Peer/ConfirmRestore", request)
+        }
         pub fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
@@ -638,6 +650,10 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::ProposeRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ProposeResponse>>> + Send;
+        fn confirm_restore(
+            &self,
+            request: tonic::Request<super::ConfirmRestoreRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::Committed>>> + Send;
         fn read_index(
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
@@ -685,6 +701,9 @@ pub mod peer_server {
                     call.unary(it, |it, request| Box::pin(it.snapshot_progress(request)))
                 }
                 "/meridian.peer.v1.Peer/Propose" => call.unary(it, |it, request| Box::pin(it.propose(request))),
+                "/meridian.peer.v1.Peer/ConfirmRestore" => {
+                    call.unary(it, |it, request| Box::pin(it.confirm_restore(request)))
+                }
                 "/meridian.peer.v1.Peer/ReadIndex" => call.unary(it, |it, request| Box::pin(it.read_index(request))),
                 "/meridian.peer.v1.Peer/ReplicaReport" => {
                     call.unary(it, |it, request| Box::pin(it.replica_report(request)))

@@ -233,6 +233,9 @@ pub struct RestoreMaterial {
     /// The epoch in the backup, if the joining Region was the primary then.
     #[prost(uint64, optional, tag = "5")]
     pub primary_epoch: ::core::option::Option<u64>,
+    /// The Region whose backup it is, if the proposer is a holder that confirms it. Needs format level 8.
+    #[prost(string, optional, tag = "70")]
+    pub on_behalf_of: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// A row of the directory of principals that returns from a backup, as it is stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1879,6 +1882,8 @@ pub enum RefusalKind {
     LastAdministrator = 130,
     DirectoryChanged = 131,
     PolicyInUse = 132,
+    Witness = 170,
+    NotConfirmed = 171,
 }
 impl RefusalKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1929,6 +1934,8 @@ impl RefusalKind {
             Self::LastAdministrator => "REFUSAL_KIND_LAST_ADMINISTRATOR",
             Self::DirectoryChanged => "REFUSAL_KIND_DIRECTORY_CHANGED",
             Self::PolicyInUse => "REFUSAL_KIND_POLICY_IN_USE",
+            Self::Witness => "REFUSAL_KIND_WITNESS",
+            Self::NotConfirmed => "REFUSAL_KIND_NOT_CONFIRMED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1976,6 +1983,8 @@ impl RefusalKind {
             "REFUSAL_KIND_LAST_ADMINISTRATOR" => Some(Self::LastAdministrator),
             "REFUSAL_KIND_DIRECTORY_CHANGED" => Some(Self::DirectoryChanged),
             "REFUSAL_KIND_POLICY_IN_USE" => Some(Self::PolicyInUse),
+            "REFUSAL_KIND_WITNESS" => Some(Self::Witness),
+            "REFUSAL_KIND_NOT_CONFIRMED" => Some(Self::NotConfirmed),
             _ => None,
         }
     }

@@ -143,7 +143,7 @@ impl Cluster {
         let keys_per_account = config.quotas.keys_per_account;
         let service = Arc::new(Service::new(config, Arc::clone(&published), Arc::clone(&keyring), ports));
         regional.set_users(&keyring, &service);
-        self.log.join(published, keys_per_account);
+        self.log.join(published, keys_per_account, Some(Arc::clone(&keyring)));
         self.nodes.insert(name, Node { service, regional, keyring });
     }
 
@@ -201,7 +201,7 @@ impl Cluster {
 
     /// Adds a Region that votes and holds no keys.
     pub(crate) fn join_witness(&self, name: &str) {
-        self.log.join(Arc::new(PublishedState::new(Partition::Aws, region(name))), 0);
+        self.log.join(Arc::new(PublishedState::new(Partition::Aws, region(name))), 0, None);
         let witness = RegisterRegion {
             sealing_public_key: Vec::new(),
             role: RegionRole::Witness,

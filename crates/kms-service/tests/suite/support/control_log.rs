@@ -2,9 +2,12 @@
 
 use super::sources::TestClock;
 use kms_core::LogPosition;
-use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ControlState, ProposalId};
+use kms_core::control::{
+    ControlBody, ControlCommand, ControlOutcome, ControlState, ProposalId, RecoveryBody, Refusal, RestoreMaterial,
+};
 use kms_service::{
-    Clock, Committed, ControlLog, ControlLogError, KeyRoom, PeerError, Peers, PortFuture, PublishedState, ReplicaReport,
+    Clock, Committed, ControlLog, ControlLogError, KeyRoom, Keyring, PeerError, Peers, PortFuture, PublishedState,
+    ReplicaReport,
 };
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeMap;
@@ -46,6 +49,8 @@ struct Place {
     state: ControlState,
     published: Arc<PublishedState>,
     keys_per_account: usize,
+    /// `None` on a witness.
+    keyring: Option<Arc<Keyring>>,
 }
 
 impl Place {
@@ -75,10 +80,10 @@ impl SharedLog {
         Self { clock, inner: Mutex::default() }
     }
 
-    pub(crate) fn join(&self, published: Arc<PublishedState>, keys_per_account: usize) {
+    pub(crate) fn join(&self, published: Arc<PublishedState>, keys_per_account: usize, keyring: Option<Arc<Keyring>>) {
         let region = published.region().clone();
         let state = ControlState::default();
-        let place = Place { link: Link::Up, applied: 0, state, published, keys_per_account };
+        let place = Place { link: Link::Up, applied: 0, state, published, keys_per_account, keyring };
         self.inner.lock().unwrap().places.insert(region, place);
     }
 
@@ -208,6 +213,27 @@ impl Peers for Seat {
                 room: place.room(key_id),
                 access: entry.map(|entry| entry.replica_access()),
             })
+        })
+    }
+
+    fn confirm_restore<'a>(
+        &'a self,
+        holder: &'a RegionName,
+        request: &'a RestoreMaterial,
+    ) -> PortFuture<'a, Result<Committed, PeerError>> {
+        Box::pin(async move {
+            let unreachable = |_| PeerError::Unreachable(holder.clone());
+            self.log.read_barrier(holder).map_err(unreachable)?;
+            let confirmed = {
+                let place = &self.log.inner.lock().unwrap().places[holder];
+                let opens = |set: &_, id: &_, sealed: &_| place.keyring.as_ref().unwrap().opens(set, id, sealed);
+                place.state.confirmation(holder, &self.region, request.clone(), opens)
+            };
+            let Some(body) = confirmed else {
+                return Ok(Committed { outcome: ControlOutcome::Refused(Refusal::NotConfirmed), index: None });
+            };
+            let body = ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)));
+            self.log.commit(holder, None, body).map_err(unreachable)
         })
     }
 

@@ -7,9 +7,9 @@
 use super::journal::Journal;
 use super::registers::Register;
 use super::samples::{Sample, Samples, Work};
+use super::users::Users;
 use futures::FutureExt as _;
 use kms_client::ClientError;
-use kms_proto::cluster::v1::identity_client::IdentityClient;
 use kms_proto::cluster::v1::{PutPolicyRequest, UserName};
 use kms_proto::kms::v1::kms_client::KmsClient;
 use kms_proto::kms::v1::{DecryptRequest, EncryptRequest};
@@ -50,7 +50,7 @@ pub(super) struct Target {
     /// The data plane, with the credentials of a principal.
     pub(super) keys: KmsClient,
     /// The directory of principals, with the credentials of an operator.
-    pub(super) users: IdentityClient,
+    pub(super) users: Users,
     /// The user whose policies this Region's caller changes.
     pub(super) user: UserName,
 }
@@ -230,7 +230,7 @@ fn plaintext(number: u64) -> Vec<u8> {
     format!("meridian drill {number}").into_bytes()
 }
 
-/// Returns the policy that holds a change.
+/// Returns the policy that holds a change. The Regions accept only this text from a drill.
 fn document(number: u64) -> String {
     format!(
         r#"{{"Version":"2012-10-17","Statement":[{{"Sid":"Change{number}","Effect":"Deny","Action":"*","Resource":"*"}}]}}"#
@@ -271,8 +271,7 @@ async fn change(callers: Arc<Callers>, index: usize) {
             policy_name: POLICIES.get(phase).copied().unwrap_or_default().to_owned(),
             document: document(number),
         };
-        let mut users = called.target.users.clone();
-        let call = async { users.put_policy(request).await.map(|_: Response<_>| ()) };
+        let call = async { called.target.users.put_policy(request).await.map(|_: Response<_>| ()) };
         let is_answered = callers.measured(called, Work::Change, call).await;
         if let Some(register) = called.registers.lock().get_mut(phase) {
             register.ended(number, is_answered);

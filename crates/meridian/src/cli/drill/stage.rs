@@ -3,6 +3,7 @@
 
 use super::journal::Journal;
 use super::load::{Load, Target};
+use super::users::Users;
 use super::{Settings, fault};
 use crate::cli::cluster::{ClusterArgs, principal_files};
 use crate::dev::runtime_file::{self, RuntimeFile};
@@ -11,12 +12,9 @@ use crate::output;
 use kms_client::keys::{self, Description};
 use kms_client::status::StatusAnswer;
 use kms_client::{Client, Cluster, RaftRole, Role};
-use kms_proto::cluster::v1::{CreateUserRequest, UserName};
+use kms_proto::cluster::v1::UserName;
 use kms_types::{KeyArn, KeyRef, RegionName};
 use std::sync::Arc;
-
-/// Path of the users that exist for a drill.
-const USER_PATH: &str = "/meridian-drill/";
 
 /// Everything that the steps of a drill use.
 #[derive(Debug)]
@@ -102,7 +100,7 @@ impl Stage {
                 region: region.clone(),
                 key: key.holders.contains(region).then(|| key.arn_in(region)),
                 keys: principal.keys(region)?,
-                users: operator.identity(region)?,
+                users: Users::in_region(&operator, region)?,
                 user: UserName { account: key.arn.account.to_string(), name: format!("drill-{suffix}-{region}") },
             });
         }
@@ -123,13 +121,7 @@ impl Stage {
             self.operator.ask(called.name(), call).await?;
         }
         for called in &callers.regions {
-            let request = CreateUserRequest {
-                user: Some(called.target.user.clone()),
-                path: USER_PATH.to_owned(),
-                ..Default::default()
-            };
-            let mut users = called.target.users.clone();
-            self.operator.change(called.name(), users.create_user(request)).await?;
+            self.operator.change(called.name(), called.target.users.create(&called.target.user)).await?;
         }
         Ok(())
     }
@@ -140,8 +132,7 @@ impl Stage {
         for called in regions {
             let mut last = None;
             for through in regions {
-                let mut users = through.target.users.clone();
-                let call = users.delete_user(called.target.user.clone());
+                let call = through.target.users.delete(&called.target.user);
                 match self.operator.change(through.name(), call).await {
                     Ok(_) => last = None,
                     Err(failure) if failure.is_unavailable() => {

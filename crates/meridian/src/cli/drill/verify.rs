@@ -67,7 +67,7 @@ pub(super) fn run(
     let result = if summary.passed { "kept every promise" } else { "found a broken promise" };
     output::line(format_args!("The files are unchanged. The drill {} {result}.", summary.drill));
     output::line(format_args!(
-        "Signed by {} at {}, for the {} at {} (request {}).",
+        "Signed by {} at {}, for the operator `{}` at {} (request {}).",
         statement.region,
         time(statement.stated_at.millis()),
         statement.requester,
