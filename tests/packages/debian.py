@@ -444,6 +444,10 @@ def a_purge_deletes_no_keys() -> None:
     machines.run(host, "dpkg --install meridian.deb; systemctl enable --now meridian-node")
     healthy()
     decrypts(AP, secrets[AP])
+
+
+@claim
+def a_purge_stops_the_timer_and_the_plugin_and_keeps_the_backups() -> None:
     machines.run(ADMIN, "dpkg --purge meridian; ls /var/lib/meridian-backup/*.backup /etc/meridian-backup/cluster.toml")
     holds(not machines.succeeds(ADMIN, f"systemctl is-active meridian-backup@{US}.timer"), "the timer has stopped")
     holds(not machines.succeeds(ADMIN, f"systemctl is-active {PLUGIN}"), "the plugin has stopped")
