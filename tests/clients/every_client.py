@@ -34,6 +34,7 @@ SCRIPTS = {
     "access_examples": ["MERIDIAN"],
     "assumed_role": ["MERIDIAN"],
     "iam": ["MERIDIAN"],
+    "iam_access": ["MERIDIAN"],
     "web_identity": ["MERIDIAN"],
     "key_spec_matrix": ["MERIDIAN"],
     # Runs a cluster that trusts the root of simulated enclaves.

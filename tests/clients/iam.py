@@ -115,13 +115,18 @@ def users_and_roles_have_tags_policies_and_boundaries() -> None:
             created = call("create_X")(Path="/team/", Tags=tags(a="1", B="2"), PermissionsBoundary=limit, **more)[word]
             equal(created["Arn"], f"{IAM}:{kind}/team/Both")
             equal(created["PermissionsBoundary"]["PermissionsBoundaryArn"], limit)
-            equal(call("get_X")(**{f"{word}Name": "bOTH"})[word], created)
+            equal(created["PermissionsBoundary"]["PermissionsBoundaryType"], "Policy")
+            unused = {"RoleLastUsed": {}} if kind == "role" else {}
+            equal(call("get_X")(**{f"{word}Name": "bOTH"})[word], created | unused)
             refused("EntityAlreadyExists", call("create_X"), **{f"{word}Name": "BOTH"}, **more)
             call("tag_X")(Tags=tags(b="3", c=""))
             call("untag_X")(TagKeys=["A", "unknown"])
             equal(call("list_X_tags")()["Tags"], tags(b="3", c=""))
             refused("LimitExceeded", call("tag_X"), Tags=tags(**{f"k{number}": "" for number in range(49)}))
+            refused("ValidationError", call("tag_X"), Tags=tags(**{f"k{number}": "" for number in range(51)}))
             refused("InvalidInput", call("tag_X"), Tags=tags(k="1", K="2"))
+            call("tag_X")(Tags=tags(**{"wide\u3000key": "営業部\u3000第一課\u00a0\u2028"}))
+            refused("ValidationError", call("tag_X"), Tags=tags(k="a\tb"))
             call("put_X_policy")(PolicyName="odd", PolicyDocument=odd)
             equal(call("get_X_policy")(PolicyName="odd")["PolicyDocument"], json.loads(odd))
             equal(call("list_X_policies")()["PolicyNames"], ["odd"])
@@ -206,6 +211,12 @@ def access_keys_work_at_once_and_follow_a_renamed_user() -> None:
     refused("AccessDenied", own.create_access_key, UserName="drawer")
     others = iam.list_access_keys(UserName="drawer")["AccessKeyMetadata"][0]["AccessKeyId"]
     refused("NoSuchEntity", own.delete_access_key, AccessKeyId=others)
+    used = own.get_access_key_last_used(AccessKeyId=second)
+    equal((used["UserName"], used["AccessKeyLastUsed"]), ("ada", {"ServiceName": "N/A", "Region": "N/A"}))
+    for unknown in (others, "AKIA" + "0" * 16):
+        refused("AccessDenied", own.get_access_key_last_used, AccessKeyId=unknown)
+    stranger = client(key=(STRANGER.access_key, STRANGER.secret_key))
+    refused("AccessDenied", stranger.get_access_key_last_used, AccessKeyId=second)
     own.delete_access_key(AccessKeyId=second)
     iam.update_access_key(UserName="ada", AccessKeyId=key[0], Status="Inactive")
     refused("InvalidClientTokenId", caller)
@@ -216,6 +227,48 @@ def access_keys_work_at_once_and_follow_a_renamed_user() -> None:
     equal(caller()["Arn"], f"{IAM}:user/moved/eve")
     refused("DeleteConflict", iam.delete_user, UserName="eve")
     refused("AccessDenied", client("sts", user("ada")).assume_role, RoleArn=role, RoleSessionName="namesake")
+
+
+@claim
+def an_instance_profile_holds_one_role() -> None:
+    iam, web = client(), {"InstanceProfileName": "web"}
+    iam.create_role(RoleName="web", AssumeRolePolicyDocument=trust())
+    refused("NoSuchEntity", iam.get_instance_profile, **web)
+    created = iam.create_instance_profile(**web, Path="/shop/", Tags=tags(a="1"))["InstanceProfile"]
+    equal((created["Arn"], created["Roles"]), (f"{IAM}:instance-profile/shop/web", []))
+    refused("EntityAlreadyExists", iam.create_instance_profile, InstanceProfileName="WEB")
+    iam.add_role_to_instance_profile(**web, RoleName="web")
+    refused("LimitExceeded", iam.add_role_to_instance_profile, **web, RoleName="drawer")
+    equal([it["RoleName"] for it in iam.get_instance_profile(**web)["InstanceProfile"]["Roles"]], ["web"])
+    for listed in (
+        iam.list_instance_profiles(PathPrefix="/shop/"),
+        iam.list_instance_profiles_for_role(RoleName="web"),
+    ):
+        equal([it["Arn"] for it in listed["InstanceProfiles"]], [created["Arn"]])
+    equal(iam.list_instance_profiles_for_role(RoleName="drawer")["InstanceProfiles"], [])
+    iam.tag_instance_profile(**web, Tags=tags(A="2"))
+    iam.untag_instance_profile(**web, TagKeys=["a"])
+    equal(iam.list_instance_profile_tags(**web)["Tags"], tags(A="2"))
+    refused("DeleteConflict", iam.delete_instance_profile, **web)
+    refused("DeleteConflict", iam.delete_role, RoleName="web")
+    refused("NoSuchEntity", iam.remove_role_from_instance_profile, **web, RoleName="drawer")
+    iam.remove_role_from_instance_profile(**web, RoleName="web")
+    iam.add_role_to_instance_profile(**web, RoleName="web")
+    identity("role", "delete", "web")
+    iam.create_role(RoleName="web", AssumeRolePolicyDocument=trust())
+    equal(iam.get_instance_profile(**web)["InstanceProfile"]["Roles"], [], "a namesake is another role")
+    iam.delete_instance_profile(**web)
+
+
+@claim
+def many_inline_policies_are_limited_by_their_size() -> None:
+    put = functools.partial(client().put_role_policy, RoleName="web")
+    for number in range(12):
+        put(PolicyName=f"tenant-{number}", PolicyDocument=document(allow("kms:Decrypt")))
+    equal(len(client().list_role_policies(RoleName="web")["PolicyNames"]), 12)
+    equal(
+        code(put, PolicyName="large", PolicyDocument=document(allow("kms:Decrypt", Sid="x" * 10_240))), "LimitExceeded"
+    )
 
 
 @claim
@@ -263,9 +316,8 @@ def concurrent_changes_in_all_regions_take_effect_and_lists_have_pages() -> None
 def what_meridian_lacks_is_empty_or_not_supported() -> None:
     iam = client()
     lists = {
-        "": "AccountAliases Groups InstanceProfiles SAMLProviders VirtualMFADevices",
+        "": "AccountAliases Groups SAMLProviders VirtualMFADevices",
         "UserName": "GroupsForUser MFADevices SSHPublicKeys ServiceSpecificCredentials SigningCertificates",
-        "RoleName": "InstanceProfilesForRole",
     }
     for parameter, names in lists.items():
         for name in names.split():
@@ -284,7 +336,7 @@ def what_meridian_lacks_is_empty_or_not_supported() -> None:
 def every_call(who: tuple[str, str], name: str, arn: str) -> dict[str, str | None]:
     """Calls every served operation with valid parameters, on a user and a role of this name and on a policy."""
     values = {
-        **dict.fromkeys(("UserName", "RoleName", "PolicyName", "Description"), name),
+        **dict.fromkeys(("UserName", "RoleName", "PolicyName", "InstanceProfileName", "Description"), name),
         **dict.fromkeys(("PolicyArn", "PermissionsBoundary"), arn),
         "PolicyDocument": document(allow("*")),
         "AssumeRolePolicyDocument": trust(),

@@ -202,6 +202,7 @@ impl Member {
     pub const KEYS: Self = Self("keys");
     pub const LAST_SEQUENCE: Self = Self("lastSequence");
     pub const LOSE_KEYS: Self = Self("loseKeys");
+    pub const INSTANCE_PROFILE_NAME: Self = Self("instanceProfileName");
     pub const MAX_SESSION_DURATION: Self = Self("maxSessionDuration");
     pub const NODE_ID: Self = Self("nodeId");
     pub const PACKED_POLICY_SIZE: Self = Self("packedPolicySize");
@@ -209,6 +210,7 @@ impl Member {
     pub const PERMISSIONS_BOUNDARY: Self = Self("permissionsBoundary");
     pub const PLAN: Self = Self("plan");
     pub const POLICY_ARN: Self = Self("policyArn");
+    pub const POLICY_ARNS: Self = Self("policyArns");
     pub const POLICY_DOCUMENT: Self = Self("policyDocument");
     pub const PROVIDER: Self = Self("provider");
     pub const REPORT_SHA256: Self = Self("reportSha256");

@@ -91,7 +91,12 @@ impl Api {
         history: Arc<dyn EventHistory>,
         figures: Arc<dyn KeyFigures>,
     ) -> Self {
-        let verifiers = AwsService::ALL.map(|it| Verifier::new(service.region().clone(), it.signing_name()));
+        let verifiers = AwsService::ALL.map(|it| match (it, service.region().clone()) {
+            (AwsService::Iam | AwsService::Sts, own) => {
+                Verifier::of_global_service(own, it.signing_name(), service.partition())
+            }
+            (_, own) => Verifier::new(own, it.signing_name()),
+        });
         let calls = Arc::new(CallLog::new(audit, Arc::clone(&clock), service.region().clone()));
         let gate = Gate { principals, clock, verifiers };
         Self { service, gate, request_ids, calls, history, figures }
@@ -159,7 +164,7 @@ impl Api {
             }
             AwsService::Sts => {
                 let answered = Box::pin(self.answer_query(&parts, &body, &mut request)).await;
-                answered.map_err(|fault| Failure::of_query(&fault, request_id))
+                answered.map_err(|fault| Failure::of_query(&fault, protocol.encoding(), request_id))
             }
             AwsService::Iam => {
                 let answered = Box::pin(self.answer_iam(&parts, &body, &mut request)).await;
@@ -199,7 +204,7 @@ impl Api {
     pub fn given_up(&self, request_id: RequestId, protocol: Protocol) -> (Response<Bytes>, Outcome) {
         let failure = match protocol {
             Protocol::Json => Failure::of_json(&KmsError::DependencyTimeout.into()),
-            Protocol::Query | Protocol::CloudWatch(_) => {
+            Protocol::Query | Protocol::QueryJson | Protocol::CloudWatch(_) => {
                 Failure::of_wire(WireError::ServiceUnavailable, protocol, request_id)
             }
         };
@@ -290,6 +295,7 @@ impl Api {
         let caller = if let (Ok(form), Ok(StsOperation::AssumeRoleWithWebIdentity)) = (&form, &operation) {
             self.admit_token(form, request).await?
         } else {
+            request.record.origin.is_global = self.gate.verifier(AwsService::Sts).is_signed_globally(parts);
             match self.admit(AwsService::Sts, parts, body, request) {
                 // AWS determines the operation first, because some operations need no signature.
                 Err(WireError::Signature(SignatureFault::MissingToken)) => {
@@ -301,7 +307,8 @@ impl Api {
         let (form, operation) = (form?, operation?);
         request.outcome.operation = Some(ApiOperation::Sts(operation));
         let mut shown = crate::sts::Shown::default();
-        let answered = operation.run(&self.service, self.gate.principals.sessions(), caller, &form, &mut shown);
+        let (sessions, encoding) = (self.gate.principals.sessions(), request.protocol.encoding());
+        let answered = operation.run(&self.service, sessions, caller, &form, encoding, &mut shown);
         request.record.parameters = shown.parameters;
         request.record.response = shown.response;
         answered

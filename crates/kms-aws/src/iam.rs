@@ -16,7 +16,7 @@ pub use operation::IamOperation;
 use crate::sts::{Form, xml};
 use bytes::Bytes;
 use kms_audit::{Elements, Member};
-use kms_service::{CallRecord, Caller, Changed, Entity, IamCall, Reauthenticate, Service};
+use kms_service::{CallRecord, Caller, Changed, Entity, IamCall, IamTarget, Reauthenticate, Service};
 use operation::{Verb, Write};
 use parameters::Parameters;
 
@@ -33,12 +33,16 @@ impl IamOperation {
         record: &mut CallRecord,
     ) -> Result<Bytes, IamFault> {
         let (parameters, call) = (Parameters(form), IamCall { caller, action: self.action });
-        let name = parameters.subject(self.subject, caller)?;
+        let target = parameters.subject(self.subject, caller)?;
         let write = match self.verb {
             Verb::Write(write) => write,
             Verb::Read(read) => {
-                record.parameters = name.as_ref().map_or_else(Elements::new, |name| name.shown());
-                return service.read_iam(call, name.as_ref(), |directory, entity| {
+                record.parameters = match &target {
+                    IamTarget::Entity(name) => name.shown(),
+                    IamTarget::AccessKey(id) => Elements::new().text(Member::ACCESS_KEY_ID, id.to_string()),
+                    IamTarget::Account | IamTarget::Path(_) => Elements::new(),
+                };
+                return service.read_iam(call, &target, |directory, entity| {
                     let mut outcome = Ok(());
                     let body = self.response(caller, |out| {
                         outcome = reads::Reading { operation: self, directory, parameters }.answer(read, entity, out);
@@ -47,7 +51,7 @@ impl IamOperation {
                 })?;
             }
         };
-        let name = name.ok_or(kms_service::IdentityError::Internal)?;
+        let IamTarget::Entity(name) = target else { return Err(kms_service::IdentityError::Internal.into()) };
         let change = parameters.change(write, name.kind)?;
         record.parameters = change.shown(&name);
         let changed = service.change_iam(call, reauthenticate, &name, change).await?;
@@ -57,7 +61,7 @@ impl IamOperation {
             let body = self.response(caller, |out| match (write, entity, access_key) {
                 (Write::Create | Write::Describe, Some(entity), _) => {
                     shown = Elements::new().text(Member::ARN, directory.arn(entity));
-                    shapes::whole(out, directory, entity);
+                    shapes::whole(out, directory, entity, false);
                 }
                 (Write::CreateVersion, Some(Entity::Policy(policy)), _) => {
                     shown = Elements::new().text(Member::VERSION_ID, shapes::version_id(policy.last_version));

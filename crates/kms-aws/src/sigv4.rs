@@ -21,8 +21,8 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 use kms_service::{Identity, SessionFault};
-use kms_types::{RegionName, Timestamp};
-use presented::{ALGORITHM, Presented, SessionToken, X_AMZ_DATE, X_AMZ_SECURITY_TOKEN};
+use kms_types::{Partition, RegionName, Timestamp};
+use presented::{ALGORITHM, Presented, SessionToken, X_AMZ_DATE};
 use query::Query;
 use signing_key::{SigningKey, TERMINATOR};
 use std::fmt;
@@ -184,6 +184,8 @@ pub(crate) fn other_region(parts: &Parts, own: &RegionName) -> Option<RegionName
 pub struct Verifier {
     region: RegionName,
     service: &'static str,
+    /// For a global service, the partition whose global Region a signature may name too.
+    global: Option<Partition>,
     caches_keys: bool,
 }
 
@@ -191,12 +193,25 @@ impl Verifier {
     /// Creates a verifier for a service as it is named in the credential scope, such as `kms`.
     #[must_use]
     pub fn new(region: RegionName, service: &'static str) -> Self {
-        Self { region, service, caches_keys: service == KMS }
+        Self { region, service, global: None, caches_keys: service == KMS }
+    }
+
+    /// Creates a verifier that also accepts signatures for the global Region of a partition.
+    pub(crate) const fn of_global_service(region: RegionName, service: &'static str, partition: Partition) -> Self {
+        Self { region, service, global: Some(partition), caches_keys: false }
+    }
+
+    /// Returns whether a request claims to be signed for the global Region, and this verifier accepts that.
+    pub(crate) fn is_signed_globally(&self, parts: &Parts) -> bool {
+        let Some(partition) = self.global else { return false };
+        let query = Query::parse(parts.uri.query().unwrap_or_default());
+        let presented = Presented::find(parts, &query, Some(CLOCK_SKEW_MAX));
+        presented.is_ok_and(|presented| partition.is_global(presented.scope.parts()[2]))
     }
 
     /// Creates a verifier whose signing keys do not replace those of this Region in the principals' caches.
     pub(crate) const fn of_other_region(region: RegionName, service: &'static str) -> Self {
-        Self { region, service, caches_keys: false }
+        Self { region, service, global: None, caches_keys: false }
     }
 
     /// Returns how long requests and presigned requests are valid.
@@ -224,14 +239,15 @@ impl Verifier {
         let entry = self.check_head(principals, parts, &presented, now)?;
         let canonical = canonical::hash(parts, &query, &presented, body).ok_or(SignatureFault::Mismatch)?;
         let secret = &entry.principal.secret;
-        let scope = signing_key::Scope { date: &presented.stamp, region: self.region.as_str(), service: self.service };
+        // `check_head` has accepted the presented scope.
+        let [_, _, region, ..] = presented.scope.parts();
+        let scope = signing_key::Scope { date: &presented.stamp, region, service: self.service };
         let key = if self.caches_keys {
             entry.signing_keys.get_or_derive(secret, scope)
         } else {
             Arc::new(SigningKey::derive(secret, scope))
         };
         let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
-        // `check_head` has compared the presented scope with this Region's.
         for line in [ALGORITHM, presented.stamp.as_str(), presented.scope.without_access_key()] {
             to_sign.extend_from_slice(line.as_bytes());
             to_sign.push(b'\n');
@@ -272,7 +288,7 @@ impl Verifier {
         let stamp = presented.stamp;
         let [_, date, region, service, terminator] = presented.scope.parts();
         let fault = ScopeFault {
-            region: region != self.region.as_str(),
+            region: region != self.region.as_str() && !self.global.is_some_and(|it| it.is_global(region)),
             service: (service != self.service).then_some(self.service),
             terminator: terminator != TERMINATOR,
             date: (date != stamp.date()).then(|| (date.to_owned(), stamp)),
@@ -304,14 +320,14 @@ fn signer(principals: &Principals, presented: &Presented<'_>, now: Timestamp) ->
     })
 }
 
-/// Checks that the headers that determine a request are signed: host, date, operation and session.
+/// Checks that the headers that determine a request are signed: host, date and operation. Like AWS, it accepts an unsigned
+/// session token. The token contains the access key and the secret that have signed, so no other token fits the signature.
 fn check_signed_headers(parts: &Parts, presented: &Presented<'_>) -> Result<(), SignatureFault> {
-    let (mut host, mut date, mut target, mut token) = (false, false, false, false);
+    let (mut host, mut date, mut target) = (false, false, false);
     for name in presented.signed_headers.split(';') {
         host |= name == HOST.as_str();
         date |= presented.date_header.as_ref().is_some_and(|date| name == date.as_str());
         target |= name == X_AMZ_TARGET;
-        token |= name == X_AMZ_SECURITY_TOKEN.as_str();
     }
     let unsigned = match &presented.date_header {
         _ if !host => "Host' or ':authority",
@@ -323,7 +339,6 @@ fn check_signed_headers(parts: &Parts, presented: &Presented<'_>) -> Result<(), 
             }
         }
         _ if !target && parts.headers.contains_key(X_AMZ_TARGET) => "X-Amz-Target",
-        _ if !token && matches!(presented.session_token, SessionToken::Header(_)) => "X-Amz-Security-Token",
         _ => return Ok(()),
     };
     Err(SignatureFault::UnsignedHeader(unsigned))

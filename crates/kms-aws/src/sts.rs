@@ -8,6 +8,7 @@ mod error;
 mod form;
 mod operation;
 mod parameters;
+mod response;
 mod web_identity;
 pub(crate) mod xml;
 
@@ -16,4 +17,5 @@ pub(crate) use form::{Form, is_query_request};
 pub(crate) use operation::Shown;
 pub use operation::StsOperation;
 pub(crate) use parameters::is_tag_character;
+pub(crate) use response::Encoding;
 pub(crate) use web_identity::WebIdentityRequest;

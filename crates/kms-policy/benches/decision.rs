@@ -27,6 +27,7 @@ fn ada() -> Principal<'static> {
         account: account(),
         kind: PrincipalKind::User,
         named_since: NameEpoch::FIRST,
+        former_names: &[],
     }
 }
 

@@ -82,14 +82,17 @@ pub enum Action {
     GetMetricStatistics,
     ListMetrics,
     // The actions of the IAM API come last: see `OF_IAM_API`.
+    AddRoleToInstanceProfile,
     AttachRolePolicy,
     AttachUserPolicy,
     CreateAccessKey,
+    CreateInstanceProfile,
     CreatePolicy,
     CreatePolicyVersion,
     CreateRole,
     CreateUser,
     DeleteAccessKey,
+    DeleteInstanceProfile,
     DeleteLoginProfile,
     DeletePolicy,
     DeletePolicyVersion,
@@ -101,6 +104,8 @@ pub enum Action {
     DeleteUserPolicy,
     DetachRolePolicy,
     DetachUserPolicy,
+    GetAccessKeyLastUsed,
+    GetInstanceProfile,
     GetLoginProfile,
     GetPolicy,
     GetPolicyVersion,
@@ -115,6 +120,7 @@ pub enum Action {
     ListEntitiesForPolicy,
     ListGroups,
     ListGroupsForUser,
+    ListInstanceProfileTags,
     ListInstanceProfiles,
     ListInstanceProfilesForRole,
     ListMfaDevices,
@@ -136,10 +142,13 @@ pub enum Action {
     PutRolePolicy,
     PutUserPermissionsBoundary,
     PutUserPolicy,
+    RemoveRoleFromInstanceProfile,
     SetDefaultPolicyVersion,
+    TagInstanceProfile,
     TagPolicy,
     TagRole,
     TagUser,
+    UntagInstanceProfile,
     UntagPolicy,
     UntagRole,
     UntagUser,
@@ -151,7 +160,7 @@ pub enum Action {
 }
 
 /// Every action with its full name, in the order of the enum.
-const NAMES: [(Action, &str); 134] = {
+const NAMES: [(Action, &str); 143] = {
     use Action as A;
     [
         (A::CancelKeyDeletion, "kms:CancelKeyDeletion"),
@@ -222,14 +231,17 @@ const NAMES: [(Action, &str); 134] = {
         (A::GetMetricData, "cloudwatch:GetMetricData"),
         (A::GetMetricStatistics, "cloudwatch:GetMetricStatistics"),
         (A::ListMetrics, "cloudwatch:ListMetrics"),
+        (A::AddRoleToInstanceProfile, "iam:AddRoleToInstanceProfile"),
         (A::AttachRolePolicy, "iam:AttachRolePolicy"),
         (A::AttachUserPolicy, "iam:AttachUserPolicy"),
         (A::CreateAccessKey, "iam:CreateAccessKey"),
+        (A::CreateInstanceProfile, "iam:CreateInstanceProfile"),
         (A::CreatePolicy, "iam:CreatePolicy"),
         (A::CreatePolicyVersion, "iam:CreatePolicyVersion"),
         (A::CreateRole, "iam:CreateRole"),
         (A::CreateUser, "iam:CreateUser"),
         (A::DeleteAccessKey, "iam:DeleteAccessKey"),
+        (A::DeleteInstanceProfile, "iam:DeleteInstanceProfile"),
         (A::DeleteLoginProfile, "iam:DeleteLoginProfile"),
         (A::DeletePolicy, "iam:DeletePolicy"),
         (A::DeletePolicyVersion, "iam:DeletePolicyVersion"),
@@ -241,6 +253,8 @@ const NAMES: [(Action, &str); 134] = {
         (A::DeleteUserPolicy, "iam:DeleteUserPolicy"),
         (A::DetachRolePolicy, "iam:DetachRolePolicy"),
         (A::DetachUserPolicy, "iam:DetachUserPolicy"),
+        (A::GetAccessKeyLastUsed, "iam:GetAccessKeyLastUsed"),
+        (A::GetInstanceProfile, "iam:GetInstanceProfile"),
         (A::GetLoginProfile, "iam:GetLoginProfile"),
         (A::GetPolicy, "iam:GetPolicy"),
         (A::GetPolicyVersion, "iam:GetPolicyVersion"),
@@ -255,6 +269,7 @@ const NAMES: [(Action, &str); 134] = {
         (A::ListEntitiesForPolicy, "iam:ListEntitiesForPolicy"),
         (A::ListGroups, "iam:ListGroups"),
         (A::ListGroupsForUser, "iam:ListGroupsForUser"),
+        (A::ListInstanceProfileTags, "iam:ListInstanceProfileTags"),
         (A::ListInstanceProfiles, "iam:ListInstanceProfiles"),
         (A::ListInstanceProfilesForRole, "iam:ListInstanceProfilesForRole"),
         (A::ListMfaDevices, "iam:ListMFADevices"),
@@ -276,10 +291,13 @@ const NAMES: [(Action, &str); 134] = {
         (A::PutRolePolicy, "iam:PutRolePolicy"),
         (A::PutUserPermissionsBoundary, "iam:PutUserPermissionsBoundary"),
         (A::PutUserPolicy, "iam:PutUserPolicy"),
+        (A::RemoveRoleFromInstanceProfile, "iam:RemoveRoleFromInstanceProfile"),
         (A::SetDefaultPolicyVersion, "iam:SetDefaultPolicyVersion"),
+        (A::TagInstanceProfile, "iam:TagInstanceProfile"),
         (A::TagPolicy, "iam:TagPolicy"),
         (A::TagRole, "iam:TagRole"),
         (A::TagUser, "iam:TagUser"),
+        (A::UntagInstanceProfile, "iam:UntagInstanceProfile"),
         (A::UntagPolicy, "iam:UntagPolicy"),
         (A::UntagRole, "iam:UntagRole"),
         (A::UntagUser, "iam:UntagUser"),
@@ -342,6 +360,12 @@ impl Action {
         self.as_str().starts_with("kms:")
     }
 
+    /// Returns whether the action is that of an operation of the IAM API.
+    #[must_use]
+    pub const fn is_of_iam_api(self) -> bool {
+        OF_IAM_API.contains(self)
+    }
+
     /// Returns whether the action is authorised on a key, and so by its key policy ("KMS key resource operations" in
     /// the AWS KMS Developer Guide). Those on an alias and a key are authorised on each.
     #[must_use]
@@ -398,7 +422,7 @@ impl fmt::Display for Action {
 }
 
 /// The actions of the IAM API.
-pub(crate) const OF_IAM_API: ActionSet = ActionSet::beginning_with(Action::AttachRolePolicy);
+pub(crate) const OF_IAM_API: ActionSet = ActionSet::beginning_with(Action::AddRoleToInstanceProfile);
 
 /// All but the actions of the account, of custom key stores, and of other services.
 pub(crate) const ON_KEYS: ActionSet = OF_IAM_API

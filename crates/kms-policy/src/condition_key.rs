@@ -6,12 +6,13 @@
 //! [`ConditionKey::is_unsupplied`] finds the remaining keys that a statement seems to test but never gets.
 
 mod claim;
+mod iam;
 mod table;
 
 pub(crate) use claim::Claim;
 pub(crate) use table::NamedKey;
 
-use crate::action::{ActionSet, OF_IAM_API, ON_ROLES};
+use crate::action::{ActionSet, ON_ROLES};
 use crate::document::DocumentKind;
 use std::borrow::Cow;
 
@@ -28,7 +29,7 @@ pub(crate) enum ConditionKey {
     RequestTag(Box<str>),
     /// `aws:ResourceTag/…`, with the tag key in lower case.
     ResourceTag(Box<str>),
-    /// `iam:ResourceTag/…`, a tag of the role to assume or of the resource of IAM, with the tag key in lower case.
+    /// `iam:ResourceTag/…`, a tag of the user or role that a request concerns, with the tag key in lower case.
     RoleTag(Box<str>),
     /// `kms:RecipientAttestation:…`, with the name of the measurement in lower case.
     RecipientAttestation(Box<str>),
@@ -101,7 +102,7 @@ impl ConditionKey {
     }
 
     /// Returns whether requests for these actions never have the key although they could: a claim that sessions do not
-    /// keep, or a key of `sts:` that is misspelt or belongs to other operations.
+    /// keep, a misspelt key of `sts:` or `iam:`, or a key of `sts:` that belongs to other operations.
     pub(crate) fn is_unsupplied(&self, kind: DocumentKind, actions: ActionSet) -> bool {
         match self {
             Self::Claim(claim) if claim.is_of_provider() && !claim.stays_with_session() => {
@@ -110,7 +111,9 @@ impl ConditionKey {
             // AWS has it for other operations only, but it looks like a limit on `DurationSeconds` of AssumeRole.
             Self::Elsewhere(name) if &**name == "sts:durationseconds" => actions.meets(ON_ROLES),
             Self::Elsewhere(name) => {
-                !actions.is_empty() && name.strip_prefix("sts:").is_some_and(table::is_unknown_to_sts)
+                let is_unknown = name.strip_prefix("sts:").is_some_and(table::is_unknown_to_sts)
+                    || name.strip_prefix("iam:").is_some_and(|name| iam::actions_with(name).is_none());
+                is_unknown && !actions.is_empty()
             }
             _ => false,
         }
@@ -142,10 +145,14 @@ impl ConditionKey {
         match self {
             Self::Named(named) => named.actions(),
             Self::EncryptionContext(_) => table::WITH_ENCRYPTION_CONTEXT,
-            Self::PrincipalTag(_) | Self::Claim(_) | Self::Elsewhere(_) => table::EVERY_ACTION,
+            Self::PrincipalTag(_) | Self::Claim(_) => table::EVERY_ACTION,
+            Self::Elsewhere(name) => match name.strip_prefix("iam:") {
+                Some(name) => iam::actions_with(name).unwrap_or_default(),
+                None => table::EVERY_ACTION,
+            },
             Self::RequestTag(_) => table::WITH_TAGS,
             Self::ResourceTag(_) => table::WITH_RESOURCE_TAGS,
-            Self::RoleTag(_) => ON_ROLES.union(OF_IAM_API),
+            Self::RoleTag(_) => iam::WITH_RESOURCE_TAGS,
             Self::RecipientAttestation(_) => table::WITH_RECIPIENT,
             Self::Unknown(_) => ActionSet::of(&[]),
         }

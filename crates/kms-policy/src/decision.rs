@@ -39,8 +39,8 @@ pub struct CallerPolicies<'a> {
     pub identity: &'a [NamedPolicy],
     /// The permission boundary, if one is set.
     pub boundary: Option<&'a NamedPolicy>,
-    /// The policy that a role session was started with, if any.
-    pub session: Option<&'a NamedPolicy>,
+    /// The policies that a role session was started with. If there are any, one of them must allow a request.
+    pub session: &'a [NamedPolicy],
 }
 
 /// The key that a request is about.
@@ -228,7 +228,7 @@ pub(crate) struct Caller {
 impl Caller {
     pub(crate) fn judge(request: &AccessRequest<'_>, resource: Option<&str>) -> Self {
         let CallerPolicies { identity, boundary, session } = request.policies;
-        let mut caller = Self { deny: None, identity: None, boundary_allows: true, session_allows: true };
+        let mut caller = Self { deny: None, identity: None, boundary_allows: true, session_allows: session.is_empty() };
         for policy in identity {
             let judgement =
                 judge(request, &policy.document, resource, || PolicySource::Identity(Arc::clone(&policy.name)));
@@ -241,11 +241,11 @@ impl Caller {
             caller.deny = caller.deny.or(judgement.deny);
             caller.boundary_allows = judgement.allow.is_some();
         }
-        if let Some(policy) = session {
+        for policy in session {
             let judgement =
                 judge(request, &policy.document, resource, || PolicySource::Session(Arc::clone(&policy.name)));
             caller.deny = caller.deny.or(judgement.deny);
-            caller.session_allows = judgement.allow.is_some();
+            caller.session_allows |= judgement.allow.is_some();
         }
         caller
     }

@@ -73,7 +73,7 @@ pub enum PolicyError {
          no request. Sessions keep only the claims sub, aud and amr; test other claims in the role's trust policy."
     )]
     UnsuppliedClaim(String),
-    /// A guard with a key of `sts:` that does not exist, or not for the statement's actions.
+    /// A guard with a key of `sts:` or `iam:` that does not exist, or not for the statement's actions.
     #[error("Requests for the actions of this statement never have the condition key {0}.")]
     UnsuppliedKey(String),
     /// A condition key that has no effect in a key policy.

@@ -37,7 +37,7 @@ pub use document::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument};
 pub use error::PolicyError;
 pub use grant::{GrantConstraints, GrantTerms};
 pub use lockout::may_put_next_policy;
-pub use principal::{Principal, PrincipalKind};
+pub use principal::{FormerName, Principal, PrincipalKind};
 pub use principal_text::with_principals;
 pub use request::{Facts, KeyFacts, MultiRegionKeyType, Names, Pairs, RequestContext, TokenFacts};
 pub use retirement::{RetirableGrant, decide_on_retirement};

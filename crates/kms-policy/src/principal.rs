@@ -5,6 +5,7 @@ use crate::decision::AccessRequest;
 use crate::json::Json;
 use crate::statement::Effect;
 use kms_types::{AccountId, NameEpoch, Partition};
+use std::ops::Range;
 
 /// An authenticated principal as policies see it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +18,17 @@ pub struct Principal<'a> {
     pub kind: PrincipalKind<'a>,
     /// The epoch since which `arn` means this principal and not an earlier one of the same name.
     pub named_since: NameEpoch,
+    /// The names that a renamed user has had.
+    pub former_names: &'a [FormerName],
+}
+
+/// An ARN that a user had before a rename.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FormerName {
+    /// The ARN.
+    pub arn: String,
+    /// The epochs of the policies and grants in which the ARN means this user.
+    pub epochs: Range<NameEpoch>,
 }
 
 /// The kinds of principal.
@@ -65,8 +77,11 @@ impl<'a> Principal<'a> {
         self.named_by_arn(name, names).or_else(by_account)
     }
 
-    /// Returns how an ARN names this principal itself, or its role.
+    /// Returns how an ARN names this principal itself, by its present or a former name, or its role.
     fn named_by_arn(&self, arn: &str, names: NameEpoch) -> Option<Named> {
+        if self.former_names.iter().any(|former| former.arn == arn && former.epochs.contains(&names)) {
+            return Some(Named::Exactly);
+        }
         match self.kind {
             _ if arn == self.arn && names >= self.named_since => Some(Named::Exactly),
             PrincipalKind::Session { role_arn, role_named_since } if arn == role_arn && names >= role_named_since => {

@@ -17,6 +17,7 @@ pub(crate) fn ada() -> Principal<'static> {
         account,
         kind: PrincipalKind::User,
         named_since: NameEpoch::FIRST,
+        former_names: &[],
     }
 }
 

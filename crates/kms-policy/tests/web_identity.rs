@@ -20,8 +20,13 @@ fn is_trusted(statements: &str) -> bool {
         .with("ci.example.com/group:sub", ["repo:shop:main"])
         .with("ci.example.com/group:aud", ["sts.amazonaws.com"])
         .with("ci.example.com/group:amr", ["job", "protected"]);
-    let principal =
-        Principal { arn: PROVIDER, account, kind: PrincipalKind::Federated, named_since: Default::default() };
+    let principal = Principal {
+        arn: PROVIDER,
+        account,
+        kind: PrincipalKind::Federated,
+        named_since: Default::default(),
+        former_names: &[],
+    };
     let context = RequestContext::new(Action::AssumeRoleWithWebIdentity, principal).other(&facts);
     let request = AccessRequest { context: &context, policies: CallerPolicies::default() };
     decide_on_role(&request, ROLE, &account, &trust).is_allowed()

@@ -26,6 +26,7 @@
 //! | 0x2f | | format level |
 //! | 0x30 | | operators and revoked certificates |
 //! | 0x31 | key ID | Regions that a key has left |
+//! | 0x50 | account, name | instance profile |
 //!
 //! Numbers are big endian.
 
@@ -141,9 +142,7 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<ControlChange, FormatEr
         Some(&REGION_PREFIX) => decode_region(value)?,
         Some(&KEY_SET_PREFIX) => ControlChange::PutKeySet(Arc::new(key_set::decode(value)?)),
         Some(&RECENT_PREFIX) => decode_recent(value)?,
-        Some(&prefix) if identity::PREFIXES.contains(&prefix) => {
-            ControlChange::Identity(identity::decode(prefix, value)?)
-        }
+        Some(&prefix) if identity::has_prefix(prefix) => ControlChange::Identity(identity::decode(prefix, value)?),
         Some(&RESIDENCY_PREFIX) => ControlChange::PutResidencyRules(Arc::new(residency::decode_rules(value)?)),
         Some(&HISTORY_PREFIX) => ControlChange::PutKeyHistory(Arc::new(residency::decode_history(value)?)),
         Some(&operators::PREFIX) => operators::parse_row(value)?,

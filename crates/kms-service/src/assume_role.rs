@@ -2,7 +2,7 @@
 //! takes part, because the token contains the session.
 
 use crate::authorise::Resource;
-use crate::{Authenticated, Caller, IdentityKind, KmsError, KnownRole, Service, Sessions};
+use crate::{Authenticated, Caller, Identities, IdentityKind, KmsError, KnownRole, Service, Sessions};
 use kms_crypto::{FederatedClaims, SESSION_TOKEN_BYTES_MAX, SecretAccessKey, SessionClaims, SessionTags};
 use kms_policy::{Action, DocumentKind, Facts, Pairs, PolicyDocument};
 use kms_types::Timestamp;
@@ -28,6 +28,7 @@ pub struct AssumeRoleRequest {
     pub role_session_name: String,
     pub duration_seconds: Option<u32>,
     pub policy: Option<String>,
+    pub policy_arns: Vec<String>,
     pub external_id: Option<String>,
     pub source_identity: Option<String>,
     pub tags: SessionTags,
@@ -129,7 +130,8 @@ impl Service {
             audience: identity.audience().to_owned(),
             methods: identity.methods().to_vec(),
         });
-        let packed_policy_size = packed_size(&request, federated.as_ref())?;
+        let managed_policies = managed_policies(identities, &role, &request.policy_arns)?;
+        let packed_policy_size = packed_size(&request, &managed_policies, federated.as_ref())?;
         let keys = identities.session_keys();
         let (epoch, key) = keys.last_key_value().ok_or(AssumeRoleError::Unconfirmed)?;
         let internal = |_| AssumeRoleError::Internal;
@@ -145,6 +147,7 @@ impl Service {
             session_name,
             source_identity,
             policy,
+            managed_policies,
             tags,
             transitive_tags: transitive_tag_keys,
             issued_at,
@@ -262,9 +265,23 @@ fn duration(request: &AssumeRoleRequest, role_max: u32, chained: bool) -> Result
     Err(AssumeRoleError::Validation(text.to_owned()))
 }
 
-/// Checks the session policy. Returns the used part of the space for policy and tags, in percent.
+/// Returns the unique IDs of the managed session policies. They must belong to the role's account (STS API Reference).
+fn managed_policies(
+    identities: &Identities,
+    role: &KnownRole,
+    arns: &[String],
+) -> Result<Vec<String>, AssumeRoleError> {
+    let unique_id = |arn: &String| match identities.session_policy_by_arn(arn) {
+        Some(policy) if policy.entry.id.account == role.entry.id.account => Ok(policy.entry.unique_id.clone()),
+        _ => Err(AssumeRoleError::MalformedPolicy(format!("The policy {arn} does not exist in the role's account."))),
+    };
+    arns.iter().map(unique_id).collect()
+}
+
+/// Checks the session policy. Returns the used part of the space for policies and tags, in percent.
 fn packed_size(
     request: &AssumeRoleRequest,
+    managed_policies: &[String],
     federated: Option<&FederatedClaims>,
 ) -> Result<Option<u64>, AssumeRoleError> {
     if let Some(text) = &request.policy {
@@ -276,7 +293,8 @@ fn packed_size(
     let claims = federated.map_or(0, |FederatedClaims { provider, subject, audience, methods }| {
         [provider, subject, audience].into_iter().chain(methods).map(|text| text.len() + 4).sum::<usize>()
     });
-    let policy = request.policy.as_ref().map_or(0, String::len);
+    let managed: usize = managed_policies.iter().map(|id| id.len() + 4).sum();
+    let policy = request.policy.as_ref().map_or(0, String::len) + managed;
     let bytes = tags.sum::<usize>() + policy + claims.saturating_sub(FEDERATED_BYTES);
     let percent = u64::try_from((bytes * 100).div_ceil(PACKED_BYTES_MAX)).unwrap_or(u64::MAX);
     if percent > 100 {

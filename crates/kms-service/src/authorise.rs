@@ -64,9 +64,12 @@ pub(crate) enum Resource<'a> {
 impl Service {
     /// Creates the access for an action of a caller in this Region, with the condition keys of its request.
     pub(crate) fn access<'a>(&'a self, caller: &'a Caller, action: Action) -> Access<'a> {
+        // AWS has one IAM for all Regions, so a permission that is limited to another Region does not include it.
+        let is_global = action.is_of_iam_api() || caller.origin.is_global;
+        let region = if is_global { self.partition().global_region() } else { self.region().as_str() };
         let context = RequestContext::new(action, caller.identity.principal())
             .time(self.now())
-            .requested_region(self.region().as_str())
+            .requested_region(region)
             .secure_transport(caller.origin.secure_transport);
         let context = with_origin(with_identity(context, &caller.identity), caller);
         Access { caller, context, config: self.config() }
@@ -245,9 +248,8 @@ impl<'a> Access<'a> {
     }
 
     fn request<'r>(&'r self, context: &'r RequestContext<'r>) -> AccessRequest<'r> {
-        let Identity { policies, boundary, session_policy, .. } = &*self.caller.identity;
-        let policies =
-            CallerPolicies { identity: policies, boundary: boundary.as_ref(), session: session_policy.as_ref() };
+        let Identity { policies, boundary, session_policies, .. } = &*self.caller.identity;
+        let policies = CallerPolicies { identity: policies, boundary: boundary.as_ref(), session: session_policies };
         AccessRequest { context, policies }
     }
 

@@ -5,11 +5,13 @@ use crate::{Committed, RequestId};
 use kms_attestation::Attestation;
 use kms_audit::Member;
 use kms_core::control::{ControlOutcome, Refusal};
-use kms_policy::{Decision, DocumentKind, NamedPolicy, PolicyDocument, Principal, PrincipalKind, TokenFacts};
+use kms_policy::{
+    Decision, DocumentKind, FormerName, NamedPolicy, PolicyDocument, Principal, PrincipalKind, TokenFacts,
+};
 use kms_types::{AccountId, GrantId, KeyMaterialId, NameEpoch, Partition, Timestamp};
 use kms_web_identity::WebIdentity;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -41,6 +43,8 @@ pub struct Identity {
     pub kind: IdentityKind,
     /// The epoch since which `arn` means this principal and not an earlier one of the same name.
     pub named_since: NameEpoch,
+    /// The names that a renamed user has had.
+    pub former_names: Vec<FormerName>,
     /// The unique ID (`AIDA…`; for a session the role's `AROA…`, a colon and the session's name).
     pub principal_id: Arc<str>,
     /// The access key that signs; `None` for mutual TLS. It is an identifier, not a secret.
@@ -49,8 +53,8 @@ pub struct Identity {
     pub policies: Vec<NamedPolicy>,
     /// The permission boundary, if one is set.
     pub boundary: Option<NamedPolicy>,
-    /// The policy that a role session was started with, if any.
-    pub session_policy: Option<NamedPolicy>,
+    /// The inline and managed policies that a role session was started with.
+    pub session_policies: Vec<NamedPolicy>,
     /// Tags of the user, or of the role and its session.
     pub tags: BTreeMap<String, String>,
     /// The condition keys of the web identity token that the caller shows, or that started its session.
@@ -94,6 +98,8 @@ pub struct Origin {
     pub user_agent: Option<Arc<str>>,
     /// `Referer`, which only conditions use.
     pub referer: Option<Arc<str>>,
+    /// Whether the request is signed for the global endpoint of STS, which every Region serves.
+    pub is_global: bool,
 }
 
 /// The negotiated parameters of a TLS connection, with the names of IANA's registry.
@@ -196,12 +202,13 @@ impl Identity {
             kind,
             // A principal of the file has no history, so its name always means the same principal.
             named_since: NameEpoch::FIRST,
+            former_names: Vec::new(),
             // The file has no unique IDs.
             principal_id: arn.into(),
             access_key_id: access_key_id.map(Into::into),
             policies: if administrator { vec![administrator_access()] } else { Vec::new() },
             boundary: None,
-            session_policy: None,
+            session_policies: Vec::new(),
             tags: BTreeMap::new(),
             token: None,
         }
@@ -219,22 +226,26 @@ impl Identity {
             account,
             kind: IdentityKind::Federated(identity),
             named_since: NameEpoch::FIRST,
+            former_names: Vec::new(),
             access_key_id: None,
             policies: Vec::new(),
             boundary: None,
-            session_policy: None,
+            session_policies: Vec::new(),
             tags: BTreeMap::new(),
             token: Some(token),
         }
     }
 
-    /// Returns the ARNs by which a policy or grant can name the principal: its own, and for a session the role's.
+    /// Returns the ARNs by which a policy or grant can name the principal: its own, former ones, and for a session the
+    /// role's. None occurs twice.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
         let role = match &self.kind {
             IdentityKind::Session { role_arn, .. } => Some(&**role_arn),
             IdentityKind::Root | IdentityKind::User | IdentityKind::Federated(_) => None,
         };
-        std::iter::once(&*self.arn).chain(role)
+        let former = self.former_names.iter().map(|former| former.arn.as_str());
+        let former: BTreeSet<&str> = former.filter(|arn| *arn != &*self.arn).collect();
+        std::iter::once(&*self.arn).chain(role).chain(former)
     }
 
     /// Returns whether the principal's policies and boundary have an Allow for an action of the IAM API. Conditions and
@@ -257,7 +268,13 @@ impl Identity {
             }
             IdentityKind::Federated(_) => PrincipalKind::Federated,
         };
-        Principal { arn: &self.arn, account: self.account, kind, named_since: self.named_since }
+        Principal {
+            arn: &self.arn,
+            account: self.account,
+            kind,
+            named_since: self.named_since,
+            former_names: &self.former_names,
+        }
     }
 }
 

@@ -134,17 +134,19 @@ impl Service {
                 )
             });
             let mut notes: Vec<String> = unclaimed.collect();
-            for arn in identity.names() {
+            let is_former = |arn: &str| arn != &*identity.arn && identity.former_names.iter().any(|it| it.arn == arn);
+            for arn in identity.names().filter(|arn| !is_former(arn)) {
                 let is_named = policy.principal_arns().any(|named| named == arn);
-                if let Some(earlier) = self.gone(arn, policy.names(), directory).filter(|_| is_named) {
+                if let Some(earlier) = self.shown_instead(arn, policy.names(), directory).filter(|_| is_named) {
+                    let fate = if earlier.starts_with("arn:") { "had this name" } else { "was deleted" };
                     notes.push(format!(
-                        "The key policy names {arn} and means {earlier}, which was deleted. Put the policy again to name the \
+                        "The key policy names {arn} and means {earlier}, which {fate}. Put the policy again to name the \
                          present principal."
                     ));
                 }
                 let mut earlier = 0_usize;
                 let _all = entry.live.grants.walk(arn, &mut |grant| {
-                    earlier += usize::from(self.gone(arn, grant.names, directory).is_some());
+                    earlier += usize::from(self.shown_instead(arn, grant.names, directory).is_some());
                     ControlFlow::Continue(())
                 });
                 if earlier > 0 {
@@ -247,14 +249,14 @@ fn missing(access: &Access<'_>, resource: &str, denied: &Denied) -> String {
 
 /// Returns the warnings about the policies of a principal.
 fn doubts_about_policies_of(identity: &Identity) -> impl Iterator<Item = String> {
-    let Identity { policies, boundary, session_policy, .. } = identity;
+    let Identity { policies, boundary, session_policies, .. } = identity;
     let of = |source: fn(Arc<str>) -> PolicySource| {
         move |policy: &NamedPolicy| doubts(&source(Arc::clone(&policy.name)), &policy.document)
     };
     let identity = policies.iter().flat_map(of(PolicySource::Identity));
     identity
         .chain(boundary.iter().flat_map(of(PolicySource::Boundary)))
-        .chain(session_policy.iter().flat_map(of(PolicySource::Session)))
+        .chain(session_policies.iter().flat_map(of(PolicySource::Session)))
 }
 
 /// Warnings about one policy, each with the policy's name.

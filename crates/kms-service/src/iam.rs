@@ -1,12 +1,15 @@
 //! Users, roles and managed policies as IAM presents them, for callers of the IAM API and for operators.
 //!
 //! A change is authorised and planned on one state of the directory. The control log refuses it if the directory has
-//! changed since, and it is then authorised and planned again (`docs/adr/0030-iam-api.md`).
+//! changed since, and it is then authorised and planned again (`docs/adr/0030-iam-api.md`). Operators' changes have the
+//! same plan, and most of them a command that depends on no state (`command.rs`).
 
 mod change;
+mod command;
 mod entity;
 mod permission;
 mod plan;
+mod tags;
 
 pub use change::{Change, NewEntity};
 pub use entity::{AccountDirectory, Entity, EntityKind, EntityName, PolicyUsage};
@@ -17,7 +20,7 @@ use futures::lock::Mutex;
 use kms_core::control::identity::{AccessKeyEntry, DirectoryEdit, IdentityBody, IdentityChange};
 use kms_core::control::{FormatLevel, Refusal};
 use kms_crypto::SecretAccessKey;
-use kms_types::AccountId;
+use kms_types::{AccessKeyId, AccountId};
 use plan::Planner;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +49,31 @@ pub struct IamCall<'a> {
     pub action: Action,
 }
 
+/// What a call of the IAM API concerns.
+#[derive(Clone, Debug)]
+pub enum IamTarget {
+    /// The account as a whole.
+    Account,
+    /// The entities of a kind below a path, as in ARNs: `user/shop/`.
+    Path(String),
+    /// One entity.
+    Entity(EntityName),
+    /// The user of an access key.
+    AccessKey(AccessKeyId),
+}
+
+/// Decides whether a change is allowed in a state of the directory.
+type Permit<'a> = &'a (dyn Fn(AccountDirectory<'_>, &Change) -> Result<(), IdentityError> + Sync);
+
+/// One attempt of a change.
+struct Attempt {
+    /// The entity before the change.
+    before: Option<Entity>,
+    edit: DirectoryEdit,
+    /// The secret of a new access key.
+    secret: Option<SecretAccessKey>,
+}
+
 /// The result of a change.
 #[derive(Debug, Default)]
 pub struct Changed {
@@ -69,17 +97,32 @@ impl Service {
     pub fn read_iam<T>(
         &self,
         call: IamCall<'_>,
-        name: Option<&EntityName>,
+        target: &IamTarget,
         read: impl FnOnce(AccountDirectory<'_>, Option<Entity>) -> T,
     ) -> Result<T, IdentityError> {
         self.read_account(call.caller.account(), |directory| {
-            let of_file = |name| directory.user_of_file(name).filter(|_| call.action == Action::GetUser);
-            let found = name.and_then(|name| directory.find(name).or_else(|| of_file(name)));
-            directory.authorise(call, name, found.as_ref(), None)?;
-            match name {
-                Some(name) if found.is_none() => Err(directory.not_found(name)),
-                Some(_) | None => Ok(read(directory, found)),
-            }
+            let name = match target {
+                IamTarget::Entity(name) => name.clone(),
+                IamTarget::AccessKey(id) => {
+                    let Some(user) = directory.user_of_access_key(id) else {
+                        directory.authorise_list(call, None)?;
+                        // The API model has no `NoSuchEntity` for this operation.
+                        return Err(IdentityError::Denied(format!(
+                            "the access key {id} belongs to no user of this account"
+                        )));
+                    };
+                    user
+                }
+                IamTarget::Account => return directory.authorise_list(call, None).map(|()| read(directory, None)),
+                IamTarget::Path(path) => {
+                    return directory.authorise_list(call, Some(path)).map(|()| read(directory, None));
+                }
+            };
+            let of_file = || directory.user_of_file(&name).filter(|_| call.action == Action::GetUser);
+            let found = directory.find(&name).or_else(of_file);
+            directory.authorise(call, &name, found.as_ref(), None)?;
+            let found = found.ok_or_else(|| directory.not_found(&name))?;
+            Ok(read(directory, Some(found)))
         })
     }
 
@@ -96,7 +139,7 @@ impl Service {
     ) -> Result<Changed, IdentityError> {
         let IamCall { caller, action } = call;
         let authorise = |caller: &Caller, directory: AccountDirectory<'_>, change: &Change| {
-            directory.authorise(IamCall { caller, action }, Some(name), directory.find(name).as_ref(), Some(change))
+            directory.authorise(IamCall { caller, action }, name, directory.find(name).as_ref(), Some(change))
         };
         // A caller without permission takes no turn, and causes no work in other Regions.
         self.read_account(caller.account(), |directory| authorise(caller, directory, &change))?;
@@ -149,7 +192,7 @@ impl Service {
         name: &EntityName,
         change: Change,
         details: &AuditDetails,
-        permit: &(dyn Fn(AccountDirectory<'_>, &Change) -> Result<(), IdentityError> + Sync),
+        permit: Permit<'_>,
     ) -> Result<Changed, IdentityError> {
         let change = self.checked_change(name.kind, change)?;
         let turns = Arc::clone(&self.turns().0);
@@ -160,28 +203,81 @@ impl Service {
         for _ in 0..ATTEMPTS_MAX {
             // After the barrier, authentication too has every change up to `seen`.
             let seen = self.published().read(|_, control| control.journal_end());
-            self.control().read_barrier(CATCH_UP_DEADLINE).await.map_err(|_unreachable| IdentityError::NoMajority)?;
-            let drawn = matches!(change, Change::CreateAccessKey).then(|| self.draw_access_key()).transpose()?;
-            let (new_key, secret) = drawn.map(|(id, boxes, secret)| ((id, boxes), secret)).unzip();
-            let random = self.draw_id("", 17)?;
-            let edit = self.read_account(account, |directory| {
-                permit(directory, &change)?;
-                Planner { directory, now: self.now(), random, new_key }.plan(name, &change)
-            })?;
-            match self.propose_identity_for(details, IdentityBody::Edit { seen, edit: edit.clone() }).await? {
-                Ok(()) => return Ok(self.finish_change(edit, secret).await),
-                Err(Refusal::DirectoryChanged | Refusal::BoxesMismatch | Refusal::AccessKeyExists) => {}
-                Err(refusal) => return Err(refused(&name.to_string(), &refusal)),
+            self.catch_up_with_directory().await?;
+            let attempt = self.attempt(account, name, &change, permit)?;
+            if self.commit(name, details, IdentityBody::Edit { seen, edit: attempt.edit.clone() }).await? {
+                return Ok(self.finish_change(attempt).await);
             }
         }
         Err(IdentityError::Busy)
     }
 
-    async fn finish_change(&self, edit: DirectoryEdit, secret: Option<SecretAccessKey>) -> Changed {
+    /// Makes an operator's change with a command of `command.rs`, without waiting for its turn.
+    pub(crate) async fn change_at_once(
+        &self,
+        account: AccountId,
+        name: &EntityName,
+        change: Change,
+    ) -> Result<Changed, IdentityError> {
+        let change = self.checked_change(name.kind, change)?;
+        let attempt = || self.attempt(account, name, &change, &|_, _| Ok(()));
+        for _ in 0..ATTEMPTS_MAX {
+            // The control log checks the command again, so only a refusal needs the newest state.
+            let attempt = match attempt() {
+                Ok(attempt) => attempt,
+                Err(_outdated) => self.catch_up_with_directory().await.and_then(|()| attempt())?,
+            };
+            let body = command::of(&change, attempt.before.as_ref(), &attempt.edit).ok_or(IdentityError::Internal)?;
+            // The operator's request has its own audit record.
+            if self.commit(name, &AuditDetails::default(), body).await? {
+                return Ok(self.finish_change(attempt).await);
+            }
+        }
+        Err(IdentityError::Busy)
+    }
+
+    async fn catch_up_with_directory(&self) -> Result<(), IdentityError> {
+        self.control().read_barrier(CATCH_UP_DEADLINE).await.map(drop).map_err(|_unreachable| IdentityError::NoMajority)
+    }
+
+    /// Draws the random values of a change, and authorises and plans it on one state of the directory.
+    fn attempt(
+        &self,
+        account: AccountId,
+        name: &EntityName,
+        change: &Change,
+        permit: Permit<'_>,
+    ) -> Result<Attempt, IdentityError> {
+        let drawn = matches!(change, Change::CreateAccessKey).then(|| self.draw_access_key()).transpose()?;
+        let (new_key, secret) = drawn.map(|(id, boxes, secret)| ((id, boxes), secret)).unzip();
+        let random = self.draw_id("", 17)?;
+        self.read_account(account, |directory| {
+            permit(directory, change)?;
+            let edit = Planner { directory, now: self.now(), random, new_key }.plan(name, change)?;
+            Ok(Attempt { before: directory.find(name), edit, secret })
+        })
+    }
+
+    /// Proposes a command. Returns `false` if the change must be planned again.
+    async fn commit(
+        &self,
+        name: &EntityName,
+        details: &AuditDetails,
+        body: IdentityBody,
+    ) -> Result<bool, IdentityError> {
+        match self.propose_identity_for(details, body).await? {
+            Ok(()) => Ok(true),
+            Err(Refusal::DirectoryChanged | Refusal::BoxesMismatch | Refusal::AccessKeyExists) => Ok(false),
+            Err(refusal) => Err(refused(&name.to_string(), &refusal)),
+        }
+    }
+
+    async fn finish_change(&self, Attempt { edit, secret, .. }: Attempt) -> Changed {
         let DirectoryEdit::Put(row) = edit else { return Changed::default() };
         let entity = match row {
             IdentityChange::PutPrincipal(user) => Entity::User(user),
             IdentityChange::PutPolicy(policy) => Entity::Policy(policy),
+            IdentityChange::PutProfile(profile) => Entity::Profile(profile),
             IdentityChange::PutRole(role) => {
                 // The first role needs a session token key. After a failure the background work creates it.
                 if let Err(error) = self.renew_session_key().await {
@@ -189,7 +285,11 @@ impl Service {
                 }
                 Entity::Role(role)
             }
-            IdentityChange::PutAccessKey(key) => return Changed { entity: None, access_key: Some(key).zip(secret) },
+            IdentityChange::PutAccessKey(key) => {
+                // The stored key can have the time of its command in place of that of the plan.
+                let stored = self.published().read(|_, control| control.identities().access_key(&key.id).cloned());
+                return Changed { entity: None, access_key: Some(stored.unwrap_or(key)).zip(secret) };
+            }
             _ => return Changed::default(),
         };
         Changed { entity: Some(entity), access_key: None }

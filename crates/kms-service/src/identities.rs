@@ -4,9 +4,11 @@
 
 mod managed;
 mod roles;
+mod session_policies;
 mod users;
 
 pub use roles::KnownRole;
+pub(crate) use session_policies::SessionPolicy;
 pub use users::DirectoryKey;
 
 use crate::policy_warnings::log_warnings;
@@ -18,6 +20,7 @@ use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
 use kms_types::{Partition, Timestamp};
 use managed::KnownPolicies;
 use roles::KnownRoles;
+use session_policies::SessionPolicies;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use users::KnownUsers;
@@ -34,6 +37,7 @@ pub struct Identities {
     policies: KnownPolicies,
     users: KnownUsers,
     roles: ArcSwap<KnownRoles>,
+    session_policies: ArcSwap<SessionPolicies>,
     session_keys: ArcSwap<BTreeMap<u64, Arc<SessionTokenKey>>>,
     lease: Arc<Lease>,
 }
@@ -46,6 +50,7 @@ impl Identities {
             policies: KnownPolicies::new(partition),
             users: KnownUsers::default(),
             roles: ArcSwap::default(),
+            session_policies: ArcSwap::default(),
             session_keys: ArcSwap::default(),
             lease,
         }
@@ -80,6 +85,16 @@ impl Identities {
     #[must_use]
     pub fn role_by_unique_id(&self, unique_id: &str) -> Option<Arc<KnownRole>> {
         self.roles.load().by_unique_id(unique_id)
+    }
+
+    /// Returns the managed policy with this unique ID (`ANPA…`).
+    pub(crate) fn session_policy(&self, unique_id: &str) -> Option<Arc<SessionPolicy>> {
+        self.session_policies.load().get(unique_id).cloned()
+    }
+
+    /// Returns the managed policy with this ARN, in any letter case.
+    pub(crate) fn session_policy_by_arn(&self, arn: &str) -> Option<Arc<SessionPolicy>> {
+        self.session_policies.load().values().find(|policy| policy.arn.eq_ignore_ascii_case(arn)).cloned()
     }
 
     /// Returns the session token keys that this Region can open, by epoch. The newest one seals tokens, all of them
@@ -120,6 +135,7 @@ impl Identities {
         users.extend(state.principals().map(|user| user.id.clone()));
         users.iter().for_each(|id| self.users.load(id, &self.policies, state, keyring));
         self.policies.forget_deleted(state);
+        self.load_session_policies(state);
         self.load_roles(state, keyring);
     }
 
@@ -139,8 +155,16 @@ impl Identities {
             | IdentityChange::DeleteRole(_)
             | IdentityChange::PutSessionKey(_)
             | IdentityChange::DeleteSessionKey(_) => self.load_roles(state, keyring),
-            IdentityChange::PutPolicy(policy) => self.load_holders(&policy.id, state, keyring),
-            IdentityChange::DeletePolicy(_) => self.policies.forget_deleted(state),
+            IdentityChange::PutPolicy(policy) => {
+                self.load_holders(&policy.id, state, keyring);
+                self.load_session_policies(state);
+            }
+            IdentityChange::DeletePolicy(_) => {
+                self.policies.forget_deleted(state);
+                self.load_session_policies(state);
+            }
+            // Instance profiles give no access.
+            IdentityChange::PutProfile(_) | IdentityChange::DeleteProfile(_) => {}
             // A former principal comes with the deletion of its user or role.
             IdentityChange::PutFormer(_) | IdentityChange::PutRestoredAsOf(_) | IdentityChange::PutIamApi(_) => {}
         }
@@ -163,6 +187,11 @@ impl Identities {
             self.users.load(&user.id, &self.policies, state, keyring);
         }
         self.load_roles(state, keyring);
+    }
+
+    fn load_session_policies(&self, state: &IdentityState) {
+        let loaded = session_policies::load(self.policies.partition, &self.session_policies.load(), state);
+        self.session_policies.store(Arc::new(loaded));
     }
 
     fn load_roles(&self, state: &IdentityState, keyring: &Keyring) {

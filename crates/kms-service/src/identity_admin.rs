@@ -1,7 +1,6 @@
-//! Operators' changes of the directory of principals. Every change goes through the control log. When the call returns,
-//! the change is effective in this Region.
+//! Operators' changes of the directory of principals. `iam` plans them, by the same rules as calls of the IAM API. When a
+//! call returns, the change is effective in this Region.
 
-pub(crate) mod bounds;
 mod reseal;
 mod roles;
 mod session_keys;
@@ -9,10 +8,8 @@ mod session_keys;
 pub use roles::NewRole;
 pub(crate) use roles::check_session_seconds;
 
-use crate::{AuditDetails, EntityKind, KmsError, Service};
-use kms_core::control::identity::{
-    AccessKeyEntry, CreatePrincipal, IdentityBody, PrincipalChange, PrincipalEntry, RecipientBoxes,
-};
+use crate::{AuditDetails, Change, Changed, Entity, EntityKind, EntityName, KmsError, NewEntity, Service};
+use kms_core::control::identity::{AccessKeyEntry, IdentityBody, PrincipalChange, PrincipalEntry, RecipientBoxes};
 use kms_core::control::{ControlBody, ControlState, FormatLevel, Refusal, RegionEntry, RegionRole};
 use kms_crypto::SecretAccessKey;
 use kms_policy::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument, PolicyError};
@@ -22,7 +19,7 @@ use std::sync::Arc;
 
 /// Characters of unique IDs and access key IDs: base32 of RFC 4648, as AWS's.
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-/// Most attempts to seal a new access key while the list of Regions changes.
+/// Most attempts to seal a new secret while the list of Regions changes.
 const SEAL_ATTEMPTS: usize = 3;
 
 /// Why the directory of principals was not changed.
@@ -82,25 +79,20 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn create_principal(&self, new: NewPrincipal) -> Result<Arc<PrincipalEntry>, IdentityError> {
-        let unique_id = self.draw_id("AIDA", 17)?;
         let NewPrincipal { id, path, certificate, tags } = new;
-        self.published().file_names().check_free(EntityKind::User, id.account, &id.name)?;
-        let body = CreatePrincipal { id: id.clone(), unique_id, path, certificate, tags };
-        let what = match &body.certificate {
-            None => id.to_string(),
-            Some(_) => format!("{id}, or another user with its certificate,"),
-        };
-        self.change(&what, IdentityBody::CreatePrincipal(Box::new(body))).await?;
+        self.change_user(&id, Change::Create(NewEntity { path, tags, certificate, ..NewEntity::default() })).await?;
         self.principal(&id)
     }
 
-    /// Returns a user.
+    /// Returns a user by its name in any letter case.
     ///
     /// # Errors
     /// [`IdentityError::NotFound`].
     pub fn principal(&self, id: &PrincipalId) -> Result<Arc<PrincipalEntry>, IdentityError> {
-        let found = self.published().read(|_, control| control.identities().principal(id).cloned());
-        found.ok_or_else(|| IdentityError::NotFound(format!("the {id}")))
+        match self.read_account(id.account, |directory| directory.require(&user_name(id)))? {
+            Entity::User(user) => Ok(user),
+            _ => Err(IdentityError::Internal),
+        }
     }
 
     /// Changes a user.
@@ -108,16 +100,15 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn change_principal(&self, id: PrincipalId, change: PrincipalChange) -> Result<(), IdentityError> {
-        let change = self.checked(change)?;
-        self.change(&id.clone(), IdentityBody::ChangePrincipal { id, change }).await
+        self.change_user(&id, change.into()).await.map(drop)
     }
 
-    /// Deletes a user with its access keys.
+    /// Deletes a user with its access keys and inline policies.
     ///
     /// # Errors
     /// [`IdentityError`].
     pub async fn delete_principal(&self, id: PrincipalId) -> Result<(), IdentityError> {
-        self.change(&id.clone(), IdentityBody::DeletePrincipal { id }).await
+        self.change_user(&id, Change::Delete { with_parts: true }).await.map(drop)
     }
 
     /// Creates an access key of a user. The secret is only in this response and cannot be read later.
@@ -127,25 +118,12 @@ impl Service {
     pub async fn create_access_key(
         &self,
         user: PrincipalId,
-        is_taken: impl Fn(&AccessKeyId) -> bool + Send,
     ) -> Result<(Arc<AccessKeyEntry>, SecretAccessKey), IdentityError> {
-        for _ in 0..SEAL_ATTEMPTS {
-            let (id, boxes, secret) = self.draw_access_key()?;
-            if is_taken(&id) {
-                continue;
-            }
-            let body = IdentityBody::CreateAccessKey { id: id.clone(), user: user.clone(), boxes };
-            match self.propose_identity(body).await? {
-                Ok(()) => {
-                    let entry = self.published().read(|_, control| control.identities().access_key(&id).cloned());
-                    return Ok((entry.ok_or(IdentityError::Internal)?, secret));
-                }
-                // Another Region has registered meanwhile, or the random ID is in use.
-                Err(Refusal::BoxesMismatch | Refusal::AccessKeyExists) => {}
-                Err(refusal) => return Err(refused(&user.to_string(), &refusal)),
-            }
-        }
-        Err(IdentityError::Internal)
+        self.change_user(&user, Change::CreateAccessKey).await?.access_key.ok_or(IdentityError::Internal)
+    }
+
+    async fn change_user(&self, id: &PrincipalId, change: Change) -> Result<Changed, IdentityError> {
+        self.change_at_once(id.account, &user_name(id), change).await
     }
 
     /// Creates the ID and the secret of an access key, and seals the secret to the Regions that serve requests.
@@ -189,22 +167,9 @@ impl Service {
         details: &AuditDetails,
         body: IdentityBody,
     ) -> Result<Result<(), Refusal>, IdentityError> {
-        let exceeded = bounds::exceeded(&body);
-        match (self.propose(details, ControlBody::Identity(body)).await, exceeded) {
-            (Ok(Err(Refusal::IdentityLimit)), Some(limit)) => Err(IdentityError::Limit(limit)),
-            (Ok(outcome), _) => Ok(outcome),
-            (Err(KmsError::DependencyTimeout | KmsError::OutcomeUnknown), _) => Err(IdentityError::NoMajority),
-            (Err(_), _) => Err(IdentityError::Internal),
-        }
-    }
-
-    /// Checks the policy in a change, if there is one.
-    fn checked(&self, change: PrincipalChange) -> Result<PrincipalChange, IdentityError> {
-        let checked = |text: &str| self.checked_document(text, DocumentKind::Identity).map(|(_, text)| text);
-        Ok(match change {
-            PrincipalChange::PutPolicy(name, text) => PrincipalChange::PutPolicy(name, checked(&text)?),
-            PrincipalChange::Boundary(Some(text)) => PrincipalChange::Boundary(Some(checked(&text)?)),
-            other => other,
+        self.propose(details, ControlBody::Identity(body)).await.map_err(|error| match error {
+            KmsError::DependencyTimeout | KmsError::OutcomeUnknown => IdentityError::NoMajority,
+            _ => IdentityError::Internal,
         })
     }
 
@@ -242,6 +207,10 @@ impl Service {
         let characters = random.iter().map(|byte| char::from(ALPHABET[usize::from(byte & 31)]));
         Ok(prefix.chars().chain(characters).collect())
     }
+}
+
+fn user_name(id: &PrincipalId) -> EntityName {
+    EntityName { kind: EntityKind::User, name: id.name.to_string() }
 }
 
 /// Returns the Regions that serve requests.

@@ -59,7 +59,8 @@ pub use error::{KeyMisuse, KmsError, Validation};
 pub use explain::{AccessExplanation, AccessQuestion, ExplainedDecision, source_words};
 pub use failover::{PromotedKeys, PromotionsPage};
 pub use iam::{
-    AccountDirectory, Change, Changed, Entity, EntityKind, EntityName, IamCall, NewEntity, PolicyUsage, Reauthenticate,
+    AccountDirectory, Change, Changed, Entity, EntityKind, EntityName, IamCall, IamTarget, NewEntity, PolicyUsage,
+    Reauthenticate,
 };
 pub use identities::{DirectoryKey, Identities, KnownRole};
 pub use identity_admin::{IdentityError, NewPrincipal, NewRole};
@@ -68,7 +69,7 @@ pub use keyring::{Keks, Keyring, KeyringError, SecretName};
 pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};
 pub use kms_core::StateFault;
 pub use kms_core::control::identity::{
-    AccessKeyEntry, ManagedPolicies, PolicyEntry, PolicyRef, PolicyVersion, PrincipalEntry, RoleEntry,
+    AccessKeyEntry, ManagedPolicies, PolicyEntry, PolicyRef, PolicyVersion, PrincipalEntry, ProfileEntry, RoleEntry,
 };
 pub use kms_crypto::SecretAccessKey;
 pub use kms_policy::Action;

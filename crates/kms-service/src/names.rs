@@ -123,7 +123,7 @@ impl Service {
         self.published().read(|_, control| {
             with_principals(&record.policy, |name| {
                 account_arn(self.partition(), name)
-                    .or_else(|| self.gone(name, record.policy_names, control.identities()))
+                    .or_else(|| self.shown_instead(name, record.policy_names, control.identities()))
             })
         })
     }
@@ -140,7 +140,7 @@ impl Service {
 
     /// Returns the trust policy of a role with the unique IDs of deleted principals, as AWS shows it.
     pub(crate) fn shown_trust(&self, role: &RoleEntry, directory: &IdentityState) -> String {
-        with_principals(&role.trust, |arn| self.gone(arn, role.trust_names, directory))
+        with_principals(&role.trust, |arn| self.shown_instead(arn, role.trust_names, directory))
     }
 
     /// Returns the names in a document that no principal has had since it was written.
@@ -153,11 +153,14 @@ impl Service {
         names.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns the unique ID of the deleted principal that a name in a document means.
-    pub(crate) fn gone(&self, arn: &str, names: NameEpoch, directory: &IdentityState) -> Option<String> {
-        match directory.meant(arn, names) {
-            Meant::Gone { unique_id } if !self.published().file_names().has(arn) => Some(unique_id),
-            Meant::Gone { .. } | Meant::Present | Meant::Unknown => None,
-        }
+    /// Returns what AWS shows in place of a name in a document: the unique ID of a deleted principal, or the new ARN of
+    /// a renamed user.
+    pub(crate) fn shown_instead(&self, arn: &str, names: NameEpoch, directory: &IdentityState) -> Option<String> {
+        let shown = match directory.meant(arn, names) {
+            Meant::Gone { unique_id } => unique_id,
+            Meant::Renamed(user) => user.id.arn(self.partition(), &user.path),
+            Meant::Present | Meant::Unknown => return None,
+        };
+        (!self.published().file_names().has(arn)).then_some(shown)
     }
 }

@@ -4,6 +4,7 @@
 //! that a change of the role is effective as soon as it is applied.
 
 use crate::caller::provider_arn;
+use crate::identities::SessionPolicy;
 use crate::{Identities, Identity, IdentityKind, Keyring, KnownRole};
 use kms_crypto::{FederatedClaims, SecretAccessKey, SessionClaims, SessionTokenKey, session_token_epoch};
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument, TokenFacts};
@@ -40,6 +41,8 @@ pub struct Session {
     /// The end of the session.
     pub expires_at: Timestamp,
     role: Arc<KnownRole>,
+    /// The managed session policies by unique ID; `None` for one that the directory lacks.
+    managed: Vec<(String, Option<Arc<SessionPolicy>>)>,
     epoch: u64,
     key: Arc<SessionTokenKey>,
 }
@@ -86,9 +89,16 @@ impl Sessions {
         {
             return Err(SessionFault::Invalid);
         }
-        let identity = Arc::new(identity_of(&claims, &role));
+        let managed = claims.managed_policies.iter().map(|id| (id.clone(), self.identities.session_policy(id)));
+        let managed: Vec<_> = managed.collect();
+        let mut identity = identity_of(&claims, &role);
+        identity.session_policies.extend(managed.iter().map(|(id, policy)| match policy {
+            Some(policy) => policy.compiled(),
+            // A deleted policy may have had a Deny.
+            None => NamedPolicy { name: id.as_str().into(), document: Arc::new(PolicyDocument::unreadable()) },
+        }));
         let SessionClaims { secret, expires_at, .. } = claims;
-        Ok(Session { identity, secret, expires_at, role, epoch, key: Arc::clone(key) })
+        Ok(Session { identity: Arc::new(identity), secret, expires_at, role, managed, epoch, key: Arc::clone(key) })
     }
 
     /// Returns whether the directory's data for this session is unchanged since it was opened. Otherwise the token must
@@ -96,7 +106,11 @@ impl Sessions {
     #[must_use]
     pub fn is_current(&self, session: &Session) -> bool {
         let role = self.identities.role_by_unique_id(&session.role.entry.unique_id);
+        let is_unchanged = |(id, policy): &(String, Option<Arc<SessionPolicy>>)| {
+            self.identities.session_policy(id).as_ref().map(Arc::as_ptr) == policy.as_ref().map(Arc::as_ptr)
+        };
         role.is_some_and(|role| Arc::ptr_eq(&role, &session.role))
+            && session.managed.iter().all(is_unchanged)
             && self.identities.session_keys().get(&session.epoch).is_some_and(|key| Arc::ptr_eq(key, &session.key))
     }
 
@@ -121,7 +135,7 @@ fn identity_of(claims: &SessionClaims, role: &KnownRole) -> Identity {
         *transitive_tags = tags.map(|(key, value)| (key.clone(), value.clone())).collect();
     }
     identity.access_key_id = Some(claims.access_key_id.as_str().into());
-    identity.session_policy = claims.policy.as_deref().map(session_policy);
+    identity.session_policies.extend(claims.policy.as_deref().map(session_policy));
     identity.token = claims.federated.as_ref().map(|FederatedClaims { provider, subject, audience, methods }| {
         let facts = TokenFacts::new(provider, &provider_arn(role.partition, claims.account, provider));
         facts.with("sub", slice::from_ref(subject)).with("aud", slice::from_ref(audience)).with("amr", methods)

@@ -60,10 +60,12 @@ pub enum SigningAlgorithm {
     MlDsaShake256,
     Ed25519Sha512,
     Ed25519PhSha512,
+    /// Not in the API model, and of no key. AWS accepts the value, and answers that it does not fit the key.
+    SymmetricDefault,
 }
 
 impl SigningAlgorithm {
-    /// Every value, in the API model's order.
+    /// Every value of the API model, in its order.
     pub const ALL: [Self; 13] = [
         Self::RsassaPssSha256,
         Self::RsassaPssSha384,
@@ -97,6 +99,7 @@ impl SigningAlgorithm {
             Self::MlDsaShake256 => "ML_DSA_SHAKE_256",
             Self::Ed25519Sha512 => "ED25519_SHA_512",
             Self::Ed25519PhSha512 => "ED25519_PH_SHA_512",
+            Self::SymmetricDefault => "SYMMETRIC_DEFAULT",
         }
     }
 
@@ -105,7 +108,8 @@ impl SigningAlgorithm {
     /// # Errors
     /// [`Invalid`] for any other text.
     pub fn parse(value: &str) -> Result<Self, Invalid> {
-        Self::ALL.into_iter().find(|v| v.as_str() == value).ok_or(Invalid("signing algorithm"))
+        let mut accepted = Self::ALL.into_iter().chain([Self::SymmetricDefault]);
+        accepted.find(|v| v.as_str() == value).ok_or(Invalid("signing algorithm"))
     }
 }
 

@@ -44,8 +44,10 @@ pub const ROLE_SESSION_SECONDS: std::ops::RangeInclusive<u32> = 3_600..=43_200;
 pub const ROLE_SESSION_SECONDS_DEFAULT: u32 = 3_600;
 /// Most session token keys kept at the same time.
 pub const SESSION_KEYS_MAX: usize = 32;
-/// Most identity policies of one user or role.
+/// Most inline policies of one user or role, whatever their size.
 pub const POLICIES_PER_PRINCIPAL_MAX: usize = 10;
+/// Most characters without white space that more inline policies can have together (AWS's quota for a role).
+pub const INLINE_POLICY_CHARS_MAX: usize = 10_240;
 /// Most tags of one user or role.
 pub const TAGS_PER_PRINCIPAL_MAX: usize = 50;
 /// Longest key of a tag of a user or role, in bytes: 128 characters of up to four bytes each.

@@ -67,6 +67,28 @@ impl Partition {
         partitions.all(|other| other == first).then_some(first)
     }
 
+    /// Returns the Region in which AWS has the partition's IAM (`endpoints.json` and `partitions.json` of the AWS SDKs).
+    #[must_use]
+    pub const fn global_region(self) -> &'static str {
+        match self {
+            Self::Aws => "us-east-1",
+            Self::Cn => "cn-north-1",
+            Self::UsGov => "us-gov-west-1",
+            Self::Eusc => "eusc-de-east-1",
+            Self::Iso => "us-iso-east-1",
+            Self::IsoB => "us-isob-east-1",
+            Self::IsoE => "eu-isoe-west-1",
+            Self::IsoF => "us-isof-south-1",
+        }
+    }
+
+    /// Returns whether a name is that of the global Region, or one that SDKs use in its place, such as `aws-global`.
+    #[must_use]
+    pub fn is_global(self, region: &str) -> bool {
+        region == self.global_region()
+            || region.strip_suffix("-global").is_some_and(|name| name == "aws" || name == self.as_str())
+    }
+
     /// Returns the name in ARNs.
     #[must_use]
     pub fn as_str(self) -> &'static str {
@@ -87,6 +109,16 @@ mod tests {
 
     fn region(name: &str) -> RegionName {
         RegionName::parse(name).unwrap()
+    }
+
+    #[test]
+    fn each_partition_has_a_global_region_of_its_own() {
+        for (partition, name, _) in Partition::ALL {
+            assert_eq!(Partition::of_region(&region(partition.global_region())), partition);
+            assert!(partition.is_global(&format!("{name}-global")) && partition.is_global("aws-global"));
+            assert_eq!(partition.is_global("us-east-1"), partition == Partition::Aws);
+            assert!(!partition.is_global("-global") && !partition.is_global("eu-west-1"));
+        }
     }
 
     #[test]

@@ -135,7 +135,7 @@ def algorithms_of_other_specs_are_refused():
     for kind in KINDS:
         if kind.usage == SIGN:
             key_id = create(us, **kind.arguments())
-            for algorithm in sorted(set(every) - set(kind.algorithms)):
+            for algorithm in sorted({*every, "SYMMETRIC_DEFAULT"} - set(kind.algorithms)):
                 text = f"Algorithm {algorithm} is incompatible with key spec {kind.spec}."
                 refused(
                     "InvalidKeyUsageException", text, us.sign, KeyId=key_id, Message=b"x", SigningAlgorithm=algorithm

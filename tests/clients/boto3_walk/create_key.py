@@ -75,7 +75,7 @@ def the_deprecated_name_of_the_spec_still_works_alone():
 def unsupported_specs_and_origins_are_refused():
     for usage in (ENCRYPT, SIGN, AGREE):
         refused(
-            "ValidationException",
+            "UnsupportedOperationException",
             "KeySpec SM2 is not supported in this Region",
             us.create_key,
             KeySpec="SM2",

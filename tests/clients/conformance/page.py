@@ -131,7 +131,12 @@ class Page:
 
     def _differences(self):
         yield "## Deliberate differences from the model\n"
-        for kind, what in (("probe", "request"), ("undeclared", "undeclared error"), ("value", "output")):
+        for kind, what in (
+            ("probe", "request"),
+            ("undeclared", "undeclared error"),
+            ("value", "output"),
+            ("wider", "accepts"),
+        ):
             for row in self.exceptions.tables.get(kind, ()):
                 operations = "every operation" if row["operations"] == ["*"] else ", ".join(row["operations"])
                 subjects = ", ".join(f"`{subject}`" for subject in row["subjects"])

@@ -83,4 +83,7 @@ def _is_valid(text: str, shape: Shape) -> bool:
         return False
     # Python has no classes of Unicode properties.
     pattern = shape.metadata.get("pattern", "\\p")
+    # AWS sends this value too, which its model lacks.
+    if (shape.name, text) == ("PermissionsBoundaryAttachmentType", "Policy"):
+        return True
     return text in shape.metadata.get("enum", [text]) and ("\\p" in pattern or re.fullmatch(pattern, text) is not None)

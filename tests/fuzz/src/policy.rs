@@ -19,7 +19,13 @@ static DEFAULT: LazyLock<PolicyDocument> =
 /// Decides a request of a user, with the document in the place of its kind.
 fn decide(document: &PolicyDocument, kind: DocumentKind, action: Action) -> Decision {
     let arn = "arn:aws:iam::111122223333:user/ada";
-    let ada = Principal { arn, account: *ACCOUNT, kind: PrincipalKind::User, named_since: NameEpoch::FIRST };
+    let ada = Principal {
+        arn,
+        account: *ACCOUNT,
+        kind: PrincipalKind::User,
+        named_since: NameEpoch::FIRST,
+        former_names: &[],
+    };
     let tags = |see: &mut dyn FnMut(&str, &str)| see("team", "blue");
     let pairs: EncryptionContext = [("tenant".to_owned(), "é*?".to_owned())].into_iter().collect();
     let context = RequestContext::new(action, ada)

@@ -3,7 +3,7 @@
 use super::{ApiOperation, Outcome, Protocol};
 use crate::cloudwatch::{CloudWatchFault, CloudWatchProtocol};
 use crate::iam::IamFault;
-use crate::sts::StsFault;
+use crate::sts::{Encoding, StsFault};
 use crate::{Fault, WireError};
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, EXPIRES, HeaderName, HeaderValue, PRAGMA};
@@ -37,9 +37,9 @@ impl Failure {
         Self { code: fault.row().code, status: fault.row().status, body: fault.body(), query_error: None, recorded }
     }
 
-    pub(super) fn of_query(fault: &StsFault, request_id: RequestId) -> Self {
+    pub(super) fn of_query(fault: &StsFault, encoding: Encoding, request_id: RequestId) -> Self {
         let (code, status) = fault.row();
-        Self { code, status, body: fault.body(request_id), query_error: None, recorded: fault.to_string() }
+        Self { code, status, body: fault.body(encoding, request_id), query_error: None, recorded: fault.to_string() }
     }
 
     pub(super) fn of_iam(fault: &IamFault, request_id: RequestId) -> Self {
@@ -63,7 +63,7 @@ impl Failure {
     pub(super) fn of_wire(error: WireError, protocol: Protocol, request_id: RequestId) -> Self {
         match protocol {
             Protocol::Json => Self::of_json(&error.into()),
-            Protocol::Query => Self::of_query(&error.into(), request_id),
+            Protocol::Query | Protocol::QueryJson => Self::of_query(&error.into(), protocol.encoding(), request_id),
             Protocol::CloudWatch(protocol) => Self::of_cloud_watch(&error.into(), protocol, request_id),
         }
     }
@@ -72,7 +72,7 @@ impl Failure {
     pub(super) fn internal(protocol: Protocol, request_id: RequestId) -> Self {
         match protocol {
             Protocol::Json => Self::of_json(&KmsError::Internal.into()),
-            Protocol::Query | Protocol::CloudWatch(_) => {
+            Protocol::Query | Protocol::QueryJson | Protocol::CloudWatch(_) => {
                 Self::of_wire(WireError::InternalFailure, protocol, request_id)
             }
         }

@@ -40,24 +40,20 @@ impl RequestKind {
     }
 }
 
+/// Imports count as management: their material is encrypted for the Region that answers.
 fn is_management(operation: KmsOperation) -> bool {
     use KmsOperation as O;
-    let has_secrets = matches!(
-        operation,
-        O::GenerateRandom
-            | O::GetParametersForImport
-            | O::ImportKeyMaterial
-            | O::CreateCustomKeyStore
-            | O::UpdateCustomKeyStore
-    );
+    let has_secrets = matches!(operation, O::GenerateRandom | O::CreateCustomKeyStore | O::UpdateCustomKeyStore);
     !has_secrets && !operation.uses_material()
 }
 
 impl Api {
-    /// Returns the Region for which a request claims to be signed, unless it is this one.
+    /// Returns the Region for which a request claims to be signed, unless this one serves it. Every Region serves IAM and
+    /// STS for the global Region.
     #[must_use]
     pub fn other_region(&self, parts: &Parts) -> Option<RegionName> {
-        sigv4::other_region(parts, self.service.region())
+        let other = sigv4::other_region(parts, self.service.region());
+        other.filter(|_| !self.gate.verifier(AwsService::of(parts)).is_signed_globally(parts))
     }
 
     /// Decides like [`Api::screen`] for a request to another Region, which may know a signer that this Region does not.
@@ -89,13 +85,13 @@ mod tests {
     }
 
     #[test]
-    fn cryptography_imports_passwords_and_credentials_are_secrets() {
+    fn cryptography_passwords_and_credentials_are_secrets() {
         let of_kms = |name: &str| content(("x-amz-target", &format!("TrentService.{name}")), "{}");
         let names = KmsOperation::ALL.map(KmsOperation::name);
         let secrets: Vec<&str> = names.into_iter().filter(|name| of_kms(name) == Content::Secrets).collect();
         let expected = "CreateCustomKeyStore Decapsulate Decrypt DeriveSharedSecret Encapsulate Encrypt GenerateDataKey \
                         GenerateDataKeyPair GenerateDataKeyPairWithoutPlaintext GenerateDataKeyWithoutPlaintext GenerateMac \
-                        GenerateRandom GetParametersForImport ImportKeyMaterial ReEncrypt Sign UpdateCustomKeyStore Verify \
+                        GenerateRandom ReEncrypt Sign UpdateCustomKeyStore Verify \
                         VerifyMac";
         assert_eq!(secrets.join(" "), expected);
         assert_eq!(of_kms("LaterOperation"), Content::Secrets);

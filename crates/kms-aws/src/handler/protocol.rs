@@ -5,7 +5,7 @@ use crate::cloudtrail::CloudTrailOperation;
 use crate::cloudwatch::{self, CloudWatchOperation, CloudWatchProtocol};
 use crate::iam::IamOperation;
 use crate::sigv4;
-use crate::sts::{StsOperation, is_query_request};
+use crate::sts::{Encoding, StsOperation, is_query_request};
 use http::Method;
 use http::header::HeaderName;
 use http::request::Parts;
@@ -67,6 +67,7 @@ impl AwsService {
     pub(super) fn protocol(self, parts: &Parts) -> Protocol {
         match self {
             Self::Kms | Self::CloudTrail => Protocol::Json,
+            Self::Sts if Encoding::accepted_by(parts) == Encoding::Json => Protocol::QueryJson,
             Self::Sts | Self::Iam => Protocol::Query,
             Self::CloudWatch => Protocol::CloudWatch(CloudWatchProtocol::of(parts)),
         }
@@ -132,6 +133,8 @@ pub enum Protocol {
     Json,
     /// AWS Query, of STS and IAM.
     Query,
+    /// AWS Query with responses in JSON, for callers of STS that ask for it.
+    QueryJson,
     /// One of CloudWatch's.
     CloudWatch(CloudWatchProtocol),
 }
@@ -143,10 +146,16 @@ impl Protocol {
         AwsService::of(parts).protocol(parts)
     }
 
+    /// Returns the encoding of a response of the Query protocol.
+    pub(super) const fn encoding(self) -> Encoding {
+        if matches!(self, Self::QueryJson) { Encoding::Json } else { Encoding::Xml }
+    }
+
     pub(super) const fn content_type(self) -> &'static str {
         match self {
             Self::Json => "application/x-amz-json-1.1",
             Self::Query => "text/xml",
+            Self::QueryJson => "application/json",
             Self::CloudWatch(protocol) => protocol.content_type(),
         }
     }

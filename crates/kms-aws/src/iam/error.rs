@@ -23,7 +23,7 @@ pub(crate) enum IamFault {
     /// An operation that Meridian does not have.
     #[error(
         "The IAM operation {0} is not supported. Meridian has users, access keys, roles, inline and managed policies, \
-         permissions boundaries and tags"
+         permissions boundaries, instance profiles and tags"
     )]
     Unsupported(String),
 }

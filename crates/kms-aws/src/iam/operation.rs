@@ -22,6 +22,12 @@ pub struct IamOperation {
 pub(super) enum Subject {
     /// It has none.
     Account,
+    /// By `PathPrefix`. The text is the kind of resource, as in ARNs.
+    Path(&'static str),
+    /// By `AccessKeyId`, which means the key's user.
+    AccessKey,
+    /// By `InstanceProfileName`.
+    Profile,
     /// By `UserName`.
     User,
     /// By `UserName`, whose default is the caller.
@@ -50,6 +56,10 @@ pub(super) enum Read {
     InlineNames,
     Attached,
     AccessKeys,
+    /// The user of an access key.
+    AccessKeyUser,
+    /// The instance profiles of a role.
+    Profiles,
     Version,
     Versions,
     /// The users and roles that refer to a managed policy.
@@ -84,6 +94,8 @@ pub(super) enum Write {
     CreateVersion,
     SetDefaultVersion,
     DeleteVersion,
+    AddRole,
+    RemoveRole,
 }
 
 const TABLE: &[(Action, Subject, Verb)] = {
@@ -92,7 +104,7 @@ const TABLE: &[(Action, Subject, Verb)] = {
     &[
         (A::CreateUser, Subject::User, W(Write::Create)),
         (A::GetUser, Subject::UserOrCaller, R(Read::Entity)),
-        (A::ListUsers, Subject::Account, R(Read::Entities(EntityKind::User))),
+        (A::ListUsers, Subject::Path("user"), R(Read::Entities(EntityKind::User))),
         (A::DeleteUser, Subject::User, W(Write::Delete)),
         (A::TagUser, Subject::User, W(Write::Tag)),
         (A::UntagUser, Subject::User, W(Write::Untag)),
@@ -111,9 +123,10 @@ const TABLE: &[(Action, Subject, Verb)] = {
         (A::ListAccessKeys, Subject::UserOrCaller, R(Read::AccessKeys)),
         (A::UpdateAccessKey, Subject::UserOrCaller, W(Write::EnableAccessKey)),
         (A::DeleteAccessKey, Subject::UserOrCaller, W(Write::DeleteAccessKey)),
+        (A::GetAccessKeyLastUsed, Subject::AccessKey, R(Read::AccessKeyUser)),
         (A::CreateRole, Subject::Role, W(Write::Create)),
         (A::GetRole, Subject::Role, R(Read::Entity)),
-        (A::ListRoles, Subject::Account, R(Read::Entities(EntityKind::Role))),
+        (A::ListRoles, Subject::Path("role"), R(Read::Entities(EntityKind::Role))),
         (A::DeleteRole, Subject::Role, W(Write::Delete)),
         (A::TagRole, Subject::Role, W(Write::Tag)),
         (A::UntagRole, Subject::Role, W(Write::Untag)),
@@ -132,7 +145,7 @@ const TABLE: &[(Action, Subject, Verb)] = {
         (A::UpdateAssumeRolePolicy, Subject::Role, W(Write::Trust)),
         (A::CreatePolicy, Subject::NewPolicy, W(Write::Create)),
         (A::GetPolicy, Subject::Policy, R(Read::Entity)),
-        (A::ListPolicies, Subject::Account, R(Read::Entities(EntityKind::Policy))),
+        (A::ListPolicies, Subject::Path("policy"), R(Read::Entities(EntityKind::Policy))),
         (A::DeletePolicy, Subject::Policy, W(Write::Delete)),
         (A::TagPolicy, Subject::Policy, W(Write::Tag)),
         (A::UntagPolicy, Subject::Policy, W(Write::Untag)),
@@ -143,12 +156,20 @@ const TABLE: &[(Action, Subject, Verb)] = {
         (A::SetDefaultPolicyVersion, Subject::Policy, W(Write::SetDefaultVersion)),
         (A::DeletePolicyVersion, Subject::Policy, W(Write::DeleteVersion)),
         (A::ListEntitiesForPolicy, Subject::Policy, R(Read::Holders)),
+        (A::CreateInstanceProfile, Subject::Profile, W(Write::Create)),
+        (A::GetInstanceProfile, Subject::Profile, R(Read::Entity)),
+        (A::ListInstanceProfiles, Subject::Path("instance-profile"), R(Read::Entities(EntityKind::Profile))),
+        (A::ListInstanceProfilesForRole, Subject::Role, R(Read::Profiles)),
+        (A::DeleteInstanceProfile, Subject::Profile, W(Write::Delete)),
+        (A::TagInstanceProfile, Subject::Profile, W(Write::Tag)),
+        (A::UntagInstanceProfile, Subject::Profile, W(Write::Untag)),
+        (A::ListInstanceProfileTags, Subject::Profile, R(Read::Tags)),
+        (A::AddRoleToInstanceProfile, Subject::Profile, W(Write::AddRole)),
+        (A::RemoveRoleFromInstanceProfile, Subject::Profile, W(Write::RemoveRole)),
         // What Meridian does not have. Tools ask for it before they delete a user or role.
         (A::ListAccountAliases, Subject::Account, R(Read::Empty("AccountAliases"))),
-        (A::ListGroups, Subject::Account, R(Read::Empty("Groups"))),
+        (A::ListGroups, Subject::Path("group"), R(Read::Empty("Groups"))),
         (A::ListGroupsForUser, Subject::User, R(Read::Empty("Groups"))),
-        (A::ListInstanceProfiles, Subject::Account, R(Read::Empty("InstanceProfiles"))),
-        (A::ListInstanceProfilesForRole, Subject::Role, R(Read::Empty("InstanceProfiles"))),
         (A::ListMfaDevices, Subject::UserOrCaller, R(Read::Empty("MFADevices"))),
         (A::ListSamlProviders, Subject::Account, R(Read::Empty("SAMLProviderList"))),
         (A::ListServiceSpecificCredentials, Subject::UserOrCaller, R(Read::Empty("ServiceSpecificCredentials"))),

@@ -3,9 +3,9 @@
 use super::IamFault;
 use super::operation::{Subject, Write};
 use crate::sts::{Form, StsFault, is_tag_character};
-use kms_service::{Caller, Change, EntityKind, EntityName, IdentityError, IdentityKind, NewEntity};
+use kms_service::{Caller, Change, EntityKind, EntityName, IamTarget, IdentityError, IdentityKind, NewEntity};
 use kms_types::{AccessKeyId, IamName, IamPath, limits};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 type Parsed<T> = Result<T, IamFault>;
 
@@ -71,10 +71,16 @@ impl Parameters<'_> {
         self.optional(name, rule)?.ok_or(IamFault::Constraint(name, "not be null"))
     }
 
-    /// Returns the entity that the request names.
-    pub(super) fn subject(self, subject: Subject, caller: &Caller) -> Parsed<Option<EntityName>> {
+    /// Returns what the request concerns.
+    pub(super) fn subject(self, subject: Subject, caller: &Caller) -> Parsed<IamTarget> {
         let (kind, name) = match subject {
-            Subject::Account => return Ok(None),
+            Subject::Account => return Ok(IamTarget::Account),
+            Subject::Path(kind) => {
+                let prefix = self.optional("PathPrefix", &PATH_PREFIX)?;
+                return Ok(IamTarget::Path(format!("{kind}{}", prefix.as_deref().unwrap_or("/"))));
+            }
+            Subject::AccessKey => return self.required("AccessKeyId", &ACCESS_KEY_ID).map(IamTarget::AccessKey),
+            Subject::Profile => (EntityKind::Profile, self.required("InstanceProfileName", &POLICY_NAME)?.to_string()),
             Subject::UserOrCaller if !self.0.has("UserName") => {
                 let own = caller.arn().rsplit_once('/').filter(|_| caller.identity().kind == IdentityKind::User);
                 let (_, name) =
@@ -88,7 +94,7 @@ impl Parameters<'_> {
             Subject::Policy => (EntityKind::Policy, self.required("PolicyArn", &POLICY_ARN)?),
             Subject::NewPolicy => (EntityKind::Policy, self.required("PolicyName", &POLICY_NAME)?.to_string()),
         };
-        Ok(Some(EntityName { kind, name }))
+        Ok(IamTarget::Entity(EntityName { kind, name }))
     }
 
     /// Returns the change that the request asks for.
@@ -99,7 +105,7 @@ impl Parameters<'_> {
         let version = || self.required("VersionId", &VERSION_ID);
         Ok(match write {
             Write::Create => Change::Create(self.new_entity(kind)?),
-            Write::Delete => Change::Delete { with_versions: false },
+            Write::Delete => Change::Delete { with_parts: false },
             Write::Tag if !self.0.has("Tags") => return Err(IamFault::Constraint("Tags", "not be null")),
             Write::Tag => Change::Tag(self.tags()?),
             Write::Untag if !self.0.has("TagKeys") => return Err(IamFault::Constraint("TagKeys", "not be null")),
@@ -130,16 +136,18 @@ impl Parameters<'_> {
             }
             Write::SetDefaultVersion => Change::SetDefaultVersion(version()?),
             Write::DeleteVersion => Change::DeleteVersion(version()?),
+            Write::AddRole => Change::AddRole(self.required("RoleName", &PRINCIPAL_NAME)?),
+            Write::RemoveRole => Change::RemoveRole(self.required("RoleName", &PRINCIPAL_NAME)?),
         })
     }
 
     fn new_entity(self, kind: EntityKind) -> Parsed<NewEntity> {
         let path = self.optional("Path", &PATH)?.unwrap_or_default();
         let mut new = NewEntity { path, tags: self.tags()?, ..NewEntity::default() };
-        if kind != EntityKind::Policy {
+        if matches!(kind, EntityKind::User | EntityKind::Role) {
             new.boundary = self.optional("PermissionsBoundary", &POLICY_ARN)?;
         }
-        if kind != EntityKind::User {
+        if matches!(kind, EntityKind::Role | EntityKind::Policy) {
             let name = if kind == EntityKind::Role { "AssumeRolePolicyDocument" } else { "PolicyDocument" };
             new.document = Some(self.required(name, &DOCUMENT)?);
             new.description = self.optional("Description", &DESCRIPTION)?;
@@ -163,20 +171,19 @@ impl Parameters<'_> {
                 return Err(StsFault::RepeatedParameter("Tags").into());
             }
         }
-        let (mut tags, mut seen) = (BTreeMap::new(), BTreeSet::new());
+        if listed.len() > limits::TAGS_PER_PRINCIPAL_MAX {
+            return Err(IamFault::Constraint("Tags", "have length less than or equal to 50"));
+        }
+        let mut tags = BTreeMap::new();
         for [key, value] in listed.into_values() {
             let (key, value) = key.zip(value).ok_or(IamFault::Constraint("Tags", "have a Key and a Value"))?;
             let (key, value) = (TAG_KEY.read("Tags", key)?, TAG_VALUE.read("Tags", value)?);
-            let lower = key.to_lowercase();
-            if lower.starts_with("aws:") {
+            if key.to_lowercase().starts_with("aws:") {
                 return Err(IdentityError::Invalid("the prefix aws: of tag keys is reserved".to_owned()).into());
             }
-            if !seen.insert(lower) {
-                return Err(
-                    IdentityError::Invalid("the keys of two tags differ at most in letter case".to_owned()).into()
-                );
+            if tags.insert(key, value).is_some() {
+                return Err(IdentityError::Invalid("the request has two tags with the same key".to_owned()).into());
             }
-            tags.insert(key, value);
         }
         Ok(tags)
     }

@@ -6,6 +6,7 @@ use super::parameters::{BOOLEAN, PATH_PREFIX, POLICY_NAME, Parameters, Rule, VER
 use super::{IamFault, IamOperation, shapes};
 use crate::sts::xml::Elements;
 use kms_service::{AccountDirectory, Entity, EntityKind, IdentityError, PolicyEntry};
+use std::collections::BTreeMap;
 
 /// Whether the policies of the account are asked for. Meridian has none of AWS.
 const SCOPE: Rule<bool> =
@@ -39,7 +40,7 @@ impl Reading<'_> {
                 paging.end(out, None);
             }
             (Read::Entities(kind), _) => self.entities(kind, &paging, out)?,
-            (Read::Entity, Some(entity)) => shapes::whole(out, directory, entity),
+            (Read::Entity, Some(entity)) => shapes::whole(out, directory, entity, true),
             (Read::Tags, Some(entity)) => {
                 let tags = entity.tags().iter().map(|tag| (tag.0.clone(), tag));
                 paging.list(out, "Tags", tags, |out, (key, value)| shapes::tag(out, key, value));
@@ -59,6 +60,20 @@ impl Reading<'_> {
                 let keys = directory.access_keys(entity).into_iter().map(|key| (key.id.to_string(), key));
                 paging.list(out, "AccessKeyMetadata", keys, |out, key| {
                     out.within("member", |out| shapes::access_key(out, key))
+                });
+            }
+            // Uses are not recorded. These are AWS's values for a key without a known use.
+            (Read::AccessKeyUser, Some(user)) => {
+                out.text("UserName", user.name());
+                out.within("AccessKeyLastUsed", |out| {
+                    out.text("ServiceName", "N/A");
+                    out.text("Region", "N/A");
+                });
+            }
+            (Read::Profiles, Some(role)) => {
+                let profiles = directory.profiles_of(role).map(|profile| (profile.name().to_owned(), profile));
+                paging.list(out, "InstanceProfiles", profiles, |out, profile| {
+                    out.within("member", |out| shapes::summary(out, directory, profile, &BTreeMap::new()));
                 });
             }
             (Read::Version, Some(named @ Entity::Policy(policy))) => {

@@ -12,20 +12,26 @@ pub(super) const fn word(kind: EntityKind) -> &'static str {
         EntityKind::User => "User",
         EntityKind::Role => "Role",
         EntityKind::Policy => "Policy",
+        EntityKind::Profile => "InstanceProfile",
     }
 }
 
-/// Writes `User`, `Role` or `Policy` with all its members.
-pub(super) fn whole(out: &mut Elements, directory: AccountDirectory<'_>, entity: &Entity) {
+/// Writes an entity with all its members. Like AWS's, only the response to a read has the last use of a role.
+pub(super) fn whole(out: &mut Elements, directory: AccountDirectory<'_>, entity: &Entity, is_read: bool) {
     let usage = if entity.kind() == EntityKind::Policy { directory.usage() } else { BTreeMap::new() };
     out.within(word(entity.kind()), |out| {
         summary(out, directory, entity, &usage);
         if let Entity::Policy(policy) = entity {
             description(out, &policy.description);
         }
+        if is_read && entity.kind() == EntityKind::Role {
+            // Uses are not recorded, so it is empty, as for an unused role.
+            out.within("RoleLastUsed", |_| {});
+        }
         if let Some(boundary) = &entity.managed().boundary {
             out.within("PermissionsBoundary", |out| {
-                out.text("PermissionsBoundaryType", "PermissionsBoundaryPolicy");
+                // AWS sends this value, although its model has only `PermissionsBoundaryPolicy`.
+                out.text("PermissionsBoundaryType", "Policy");
                 out.text("PermissionsBoundaryArn", &directory.referred_arn(boundary));
             });
         }
@@ -48,6 +54,11 @@ pub(super) fn summary(
     date(out, "CreateDate", entity.created_at());
     match entity {
         Entity::User(_) => {}
+        Entity::Profile(profile) => out.within("Roles", |out| {
+            if let Some(role) = directory.role_of(profile) {
+                out.within("member", |out| summary(out, directory, &role, usage));
+            }
+        }),
         Entity::Role(role) => {
             document(out, "AssumeRolePolicyDocument", &directory.trust(role));
             description(out, &role.description);

@@ -56,7 +56,7 @@ impl Object<'_> {
     }
 
     /// Writes the name of a member of the API model, which needs no escapes.
-    fn name(&mut self, name: &'static str) {
+    fn name(&mut self, name: &str) {
         self.comma();
         self.buffer.push(b'"');
         self.buffer.extend_from_slice(name.as_bytes());
@@ -132,7 +132,7 @@ impl Object<'_> {
         self.buffer.push(b']');
     }
 
-    pub(crate) fn object(&mut self, name: &'static str, write: impl FnOnce(&mut Object<'_>)) {
+    pub(crate) fn object(&mut self, name: &str, write: impl FnOnce(&mut Object<'_>)) {
         self.name(name);
         Object::write(self.buffer, write);
     }

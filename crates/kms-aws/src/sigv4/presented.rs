@@ -11,7 +11,7 @@ use std::time::Duration;
 
 pub(super) const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(super) const X_AMZ_DATE: HeaderName = HeaderName::from_static("x-amz-date");
-pub(super) const X_AMZ_SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
+const X_AMZ_SECURITY_TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 const TOKEN_PARAMETER: &str = "X-Amz-Security-Token";
 /// Longest validity of a presigned request: seven days.
 const EXPIRES_SECONDS_MAX: u64 = 604_800;

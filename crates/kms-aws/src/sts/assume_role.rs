@@ -1,8 +1,8 @@
 //! Requests and responses of `AssumeRole`.
 
 use super::operation::{Shown, StsOperation};
-use super::{Form, StsFault, parameters, xml};
-use crate::sigv4::AmzDate;
+use super::response::Members;
+use super::{Encoding, Form, StsFault, parameters};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -15,6 +15,7 @@ pub(super) fn run(
     sessions: Option<&Sessions>,
     caller: Caller,
     form: &Form,
+    encoding: Encoding,
     shown: &mut Shown,
 ) -> Result<Bytes, StsFault> {
     let request = parameters::assume_role(form)?;
@@ -23,11 +24,11 @@ pub(super) fn run(
     let sessions = sessions.ok_or(AssumeRoleError::Unconfirmed)?;
     let response = service.assume_role(sessions, Authenticated { caller, request })?;
     shown.response = shown_response(&response);
-    Ok(xml::response(StsOperation::AssumeRole.name(), request_id, |result| write_session(&response, result)))
+    Ok(encoding.response(StsOperation::AssumeRole.name(), request_id, |result| write_session(&response, result)))
 }
 
 /// Writes the response of the operations that begin a session.
-pub(super) fn write_session(response: &AssumeRoleResponse, result: &mut xml::Elements) {
+pub(super) fn write_session(response: &AssumeRoleResponse, result: &mut Members<'_, '_>) {
     let AssumeRoleResponse {
         access_key_id,
         secret,
@@ -42,14 +43,14 @@ pub(super) fn write_session(response: &AssumeRoleResponse, result: &mut xml::Ele
         credentials.text("AccessKeyId", access_key_id);
         credentials.text("SecretAccessKey", secret.expose());
         credentials.text("SessionToken", &BASE64_STANDARD.encode(session_token));
-        credentials.text("Expiration", &AmzDate::at(*expiration).extended());
+        credentials.time("Expiration", *expiration);
     });
     result.within("AssumedRoleUser", |user| {
         user.text("AssumedRoleId", assumed_role_id);
         user.text("Arn", arn);
     });
     if let Some(percent) = packed_policy_size {
-        result.text("PackedPolicySize", &percent.to_string());
+        result.integer("PackedPolicySize", u32::try_from(*percent).unwrap_or(u32::MAX));
     }
     if let Some(source) = source_identity {
         result.text("SourceIdentity", source);
@@ -72,6 +73,10 @@ pub(super) fn shown_request(request: &AssumeRoleRequest) -> Elements<'static> {
         if let Some(value) = value {
             shown = shown.text(member, value.clone());
         }
+    }
+    if !request.policy_arns.is_empty() {
+        let one = |arn: &String| Elements::new().text(Member::ARN, arn.clone());
+        shown = shown.objects(Member::POLICY_ARNS, request.policy_arns.iter().map(one));
     }
     if !request.tags.is_empty() {
         let pairs = request.tags.iter().map(|(key, value)| (key.clone(), value.clone()));

@@ -4,7 +4,7 @@
 
 #![deny(clippy::wildcard_enum_match_arm)]
 
-use super::xml;
+use super::Encoding;
 use crate::{SignatureFault, WireError};
 use bytes::Bytes;
 use http::StatusCode;
@@ -78,9 +78,9 @@ impl StsFault {
     }
 
     /// Returns the error body.
-    pub(crate) fn body(&self, request_id: RequestId) -> Bytes {
+    pub(crate) fn body(&self, encoding: Encoding, request_id: RequestId) -> Bytes {
         let (code, status) = self.row();
-        xml::error(code, status.is_server_error(), &self.to_string(), request_id)
+        encoding.error(code, status.is_server_error(), &self.to_string(), request_id)
     }
 }
 

@@ -60,9 +60,15 @@ impl Form {
 
     /// Returns whether there is a parameter with this name or below it, such as `PolicyArns.member.1.arn`.
     pub(crate) fn has(&self, name: &str) -> bool {
-        let within =
-            |known: &str| known.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-        self.0.iter().any(|(known, _)| within(known))
+        self.below(name).next().is_some()
+    }
+
+    /// Returns the parameters with this name or below it, each with its whole name.
+    pub(crate) fn below<'f>(&'f self, name: &'f str) -> impl Iterator<Item = (&'f str, &'f str)> {
+        let all = self.0.iter().map(|(known, value)| (known.as_str(), value.as_str()));
+        all.filter(move |(known, _)| {
+            known.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        })
     }
 
     /// Returns the parameters below a list such as `Tags.member.`, each with the number of the member, the rest of the

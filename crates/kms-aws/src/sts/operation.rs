@@ -1,7 +1,7 @@
 //! The supported operations of STS.
 
 use super::form::Form;
-use super::{StsFault, assume_role, web_identity, xml};
+use super::{Encoding, StsFault, assume_role, web_identity};
 use bytes::Bytes;
 use kms_audit::Elements;
 use kms_service::{Caller, Identity, IdentityKind, Service, Sessions};
@@ -68,24 +68,25 @@ impl StsOperation {
         sessions: Option<&Sessions>,
         caller: Caller,
         form: &Form,
+        encoding: Encoding,
         shown: &mut Shown,
     ) -> Result<Bytes, StsFault> {
         match self {
-            Self::AssumeRole => assume_role::run(service, sessions, caller, form, shown),
-            Self::AssumeRoleWithWebIdentity => web_identity::run(service, sessions, caller, form, shown),
-            Self::GetCallerIdentity => Ok(caller_identity(&caller)),
+            Self::AssumeRole => assume_role::run(service, sessions, caller, form, encoding, shown),
+            Self::AssumeRoleWithWebIdentity => web_identity::run(service, sessions, caller, form, encoding, shown),
+            Self::GetCallerIdentity => Ok(caller_identity(&caller, encoding)),
         }
     }
 }
 
 /// Executes `GetCallerIdentity`, which needs no permission (STS API Reference).
-fn caller_identity(caller: &Caller) -> Bytes {
+fn caller_identity(caller: &Caller, encoding: Encoding) -> Bytes {
     let Identity { arn, account, kind, principal_id, .. } = caller.identity();
     let user_id = match kind {
         IdentityKind::Root => account.as_str(),
         IdentityKind::User | IdentityKind::Session { .. } | IdentityKind::Federated(_) => principal_id,
     };
-    xml::response(StsOperation::GetCallerIdentity.name(), caller.request_id(), |result| {
+    encoding.response(StsOperation::GetCallerIdentity.name(), caller.request_id(), |result| {
         result.text("Arn", arn);
         result.text("UserId", user_id);
         result.text("Account", account.as_str());

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 const TAGS_MAX: usize = 50;
+const POLICY_ARNS_MAX: usize = 10;
 
 /// Length in characters, the regular expression of the API model, and the same rule as code.
 struct Constraint {
@@ -16,7 +17,7 @@ struct Constraint {
     legal: fn(char) -> bool,
 }
 
-const ROLE_ARN: Constraint = Constraint { length: 20..=2048, pattern: POLICY_PATTERN, legal: is_policy_character };
+const ARN: Constraint = Constraint { length: 20..=2048, pattern: POLICY_PATTERN, legal: is_policy_character };
 const SESSION_NAME: Constraint = Constraint { length: 2..=64, pattern: r"[\w+=,.@-]*", legal: is_name_character };
 const SOURCE_IDENTITY: Constraint = SESSION_NAME;
 /// The model has no pattern for it.
@@ -35,10 +36,10 @@ const POLICY_PATTERN: &str = r"[\u0009\u000A\u000D\u0020-\u00FF]+";
 const TAG_PATTERN: &str = r"[\p{L}\p{Z}\p{N}_.:/=+\-@]*";
 
 /// Unsupported parameters of AssumeRoleWithWebIdentity. `ProviderId` is for access tokens of two companies.
-const REFUSED_WITH_TOKEN: [&str; 2] = ["PolicyArns", "ProviderId"];
+const REFUSED_WITH_TOKEN: [&str; 1] = ["ProviderId"];
 
 /// Unsupported parameters of AssumeRole. They are refused, because ignoring them could grant too much.
-const REFUSED: [&str; 4] = ["PolicyArns", "SerialNumber", "TokenCode", "ProvidedContexts"];
+const REFUSED: [&str; 3] = ["SerialNumber", "TokenCode", "ProvidedContexts"];
 
 fn is_name_character(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '_' | '+' | '=' | ',' | '.' | '@' | '-')
@@ -49,7 +50,10 @@ fn is_policy_character(c: char) -> bool {
 }
 
 pub(crate) fn is_tag_character(c: char) -> bool {
-    c.is_alphanumeric() || matches!(c, ' ' | '_' | '.' | ':' | '/' | '=' | '+' | '-' | '@')
+    // White space without control characters is the category Z of Unicode.
+    c.is_alphanumeric()
+        || (c.is_whitespace() && !c.is_control())
+        || matches!(c, '_' | '.' | ':' | '/' | '=' | '+' | '-' | '@')
 }
 
 /// Reads the form.
@@ -61,10 +65,11 @@ pub(super) fn assume_role(form: &Form) -> Result<AssumeRoleRequest, StsFault> {
     let mut violations = Violations::default();
     let policy = form.only("Policy")?;
     let request = AssumeRoleRequest {
-        role_arn: violations.required(form.only("RoleArn")?, "roleArn", &ROLE_ARN),
+        role_arn: violations.required(form.only("RoleArn")?, "roleArn", &ARN),
         role_session_name: violations.required(form.only("RoleSessionName")?, "roleSessionName", &SESSION_NAME),
         duration_seconds: violations.seconds(form.only("DurationSeconds")?)?,
         policy: violations.optional(policy, "policy", &POLICY),
+        policy_arns: violations.policy_arns(form)?,
         external_id: violations.optional(form.only("ExternalId")?, "externalId", &EXTERNAL_ID),
         source_identity: violations.optional(form.only("SourceIdentity")?, "sourceIdentity", &SOURCE_IDENTITY),
         tags: violations.tags(listed_tags(form)?)?,
@@ -132,10 +137,11 @@ pub(super) fn with_web_identity(form: &Form) -> Result<(AccountId, &str, AssumeR
     let token = form.only("WebIdentityToken")?.map(str::trim);
     violations.required(token, "webIdentityToken", &TOKEN);
     let request = AssumeRoleRequest {
-        role_arn: violations.required(form.only("RoleArn")?, "roleArn", &ROLE_ARN),
+        role_arn: violations.required(form.only("RoleArn")?, "roleArn", &ARN),
         role_session_name: violations.required(form.only("RoleSessionName")?, "roleSessionName", &SESSION_NAME),
         duration_seconds: violations.seconds(form.only("DurationSeconds")?)?,
         policy: violations.optional(form.only("Policy")?, "policy", &POLICY),
+        policy_arns: violations.policy_arns(form)?,
         ..AssumeRoleRequest::default()
     };
     violations.finish()?;
@@ -217,6 +223,30 @@ impl Violations {
             self.add(&shown(text, "durationSeconds"), &format!("Member must have value less than or equal to {most}"));
         }
         Ok(Some(seconds))
+    }
+
+    fn policy_arns(&mut self, form: &Form) -> Result<Vec<String>, StsFault> {
+        let mut listed = BTreeMap::new();
+        for (name, arn) in form.below("PolicyArns") {
+            // SDKs send an empty list as the bare name.
+            if (name, arn) == ("PolicyArns", "") {
+                continue;
+            }
+            // Ignoring a misspelt parameter would give the session all permissions of the role.
+            let number = name.strip_prefix("PolicyArns.member.").and_then(|rest| rest.strip_suffix(".arn"));
+            let number = number.and_then(|number| number.parse::<u16>().ok());
+            let number = number.ok_or_else(|| invalid(format!("The parameter {name} is not supported.")))?;
+            if listed.insert(number, arn).is_some() {
+                return Err(StsFault::RepeatedParameter("PolicyArns"));
+            }
+        }
+        if listed.len() > POLICY_ARNS_MAX {
+            let text = format!("Member must have length less than or equal to {POLICY_ARNS_MAX}");
+            self.add("Value at 'policyArns'", &text);
+            return Ok(Vec::new());
+        }
+        let checked = |(number, arn)| self.required(Some(arn), &format!("policyArns.{number}.member.arn"), &ARN);
+        Ok(listed.into_iter().map(checked).collect())
     }
 
     fn transitive_keys(&mut self, form: &Form) -> Result<BTreeSet<String>, StsFault> {

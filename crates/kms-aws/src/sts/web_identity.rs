@@ -3,7 +3,7 @@
 
 use super::assume_role::{shown_request, shown_response, write_session};
 use super::operation::{Shown, StsOperation};
-use super::{Form, StsFault, parameters, xml};
+use super::{Encoding, Form, StsFault, parameters};
 use crate::Principals;
 use bytes::Bytes;
 use kms_audit::{Elements, Member};
@@ -50,6 +50,7 @@ pub(super) fn run(
     sessions: Option<&Sessions>,
     caller: Caller,
     form: &Form,
+    encoding: Encoding,
     shown: &mut Shown,
 ) -> Result<Bytes, StsFault> {
     let request = WebIdentityRequest::read(form)?;
@@ -69,7 +70,7 @@ pub(super) fn run(
     shown.response = shown_response(&response)
         .text(Member::PROVIDER, provider.clone())
         .text(Member::AUDIENCE, identity.audience().to_owned());
-    Ok(xml::response(StsOperation::AssumeRoleWithWebIdentity.name(), request_id, |result| {
+    Ok(encoding.response(StsOperation::AssumeRoleWithWebIdentity.name(), request_id, |result| {
         write_session(&response, result);
         result.text("SubjectFromWebIdentityToken", identity.subject());
         result.text("Provider", &provider);

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 /// Initial size of the buffer, enough for a long session token: a growing buffer would leave copies of a secret in
 /// memory.
-const ANSWER_BYTES: usize = 12 * 1024;
+pub(super) const ANSWER_BYTES: usize = 12 * 1024;
 
 /// The elements of a response.
 pub(crate) struct Elements(Writer<Vec<u8>>);

@@ -76,7 +76,12 @@ impl SharedBackup {
         let rules = self.rules.iter().map(|rules| Self { rules: Some(Arc::clone(rules)), ..Self::default() });
         let policies = directory.policies().map(|policy| part(IdentityChange::PutPolicy(Arc::clone(policy))));
         let switch = part(IdentityChange::PutIamApi(directory.serves_iam()));
-        [former.collect(), policies.chain([switch]).collect(), users.chain(roles).chain(rules).collect()]
+        let profiles = directory.profiles().map(|profile| part(IdentityChange::PutProfile(Arc::clone(profile))));
+        [
+            former.collect(),
+            policies.chain(profiles).chain([switch]).collect(),
+            users.chain(roles).chain(rules).collect(),
+        ]
     }
 
     /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the

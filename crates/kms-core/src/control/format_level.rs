@@ -4,12 +4,13 @@
 //! has been committed, and that requires every member to support the level. Once a higher level is committed, no member
 //! can return to a version that does not support it.
 
-use super::identity::IdentityBody;
+use super::identity::{DirectoryEdit, IdentityBody, IdentityChange};
 use super::{
     AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, MembershipBody,
     PutResidencyRules, RecoveryBody,
 };
-use kms_types::{NameEpoch, limits};
+use kms_types::{IamName, NameEpoch, limits};
+use std::collections::BTreeMap;
 
 /// A set of commands and rows of the control log. Each level includes all lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,6 +51,17 @@ impl FormatLevel {
         } else {
             limits::EARLIER_DIRECTORY_POLICY_BYTES_MAX
         }
+    }
+
+    /// Returns whether every member accepts these inline policies of one user or role at this level: a few of any size,
+    /// or any number within AWS's limit on their size.
+    #[must_use]
+    pub fn admits_inline_policies(self, policies: &BTreeMap<IamName, String>) -> bool {
+        let characters = policies.values().flat_map(|text| text.chars()).filter(|c| !c.is_whitespace());
+        policies.len() <= limits::POLICIES_PER_PRINCIPAL_MAX
+            || (self >= Self::STAMPS
+                && policies.values().map(String::len).sum::<usize>() <= limits::DIRECTORY_POLICY_BYTES_MAX
+                && characters.count() <= limits::INLINE_POLICY_CHARS_MAX)
     }
 
     /// Returns what the level switches on, as a sentence for operators. Empty for a level that this version does not
@@ -95,6 +107,13 @@ impl ControlBody {
     pub fn level(&self) -> FormatLevel {
         match self {
             Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.on_behalf_of.is_some() => FormatLevel::STAMPS,
+            Self::Identity(
+                IdentityBody::Restore(IdentityChange::PutProfile(_))
+                | IdentityBody::Edit {
+                    edit: DirectoryEdit::Put(IdentityChange::PutProfile(_)) | DirectoryEdit::DeleteProfile(_),
+                    ..
+                },
+            ) => FormatLevel::STAMPS,
             Self::Identity(IdentityBody::Restore(_) | IdentityBody::Edit { .. })
             | Self::Recovery(RecoveryBody::RestoreMaterial(_)) => FormatLevel::COPIES,
             Self::MovePrimaries(_) | Self::Operators(_) => FormatLevel::COPIES,

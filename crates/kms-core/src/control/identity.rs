@@ -4,6 +4,7 @@
 
 mod managed;
 mod names;
+mod profile;
 mod role;
 mod session_key;
 mod state;
@@ -12,7 +13,8 @@ pub use managed::{
     ATTACHED_MAX, DESCRIPTION_CHARS_MAX, ManagedPolicies, POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PolicyEntry,
     PolicyId, PolicyRef, PolicyVersion,
 };
-pub use names::{FormerPrincipal, Meant, NameId};
+pub use names::{FormerPrincipal, Meant, NameId, RENAMES_MAX};
+pub use profile::{PROFILES_PER_ACCOUNT_MAX, ProfileEntry, ProfileId};
 pub use role::{CreateRole, RoleChange, RoleEntry};
 pub use session_key::{SESSION_KEY_KEPT, SESSION_KEY_PERIOD, SessionKeyEntry};
 pub use state::IdentityState;
@@ -28,7 +30,8 @@ use std::sync::Arc;
 pub struct PrincipalEntry {
     /// Account and name.
     pub id: PrincipalId,
-    /// The unique ID, `AIDA…`; a user created later with the same name has another one.
+    /// The unique ID, `AIDA…`; a user created later with the same name has another one. After a rename it ends with a
+    /// slash and the number of renames, so that it identifies the user under one name. Callers see [`Self::user_id`].
     pub unique_id: String,
     /// The path.
     pub path: IamPath,
@@ -170,11 +173,11 @@ pub enum IdentityBody {
 /// See [`IdentityBody::Edit`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DirectoryEdit {
-    /// Creates or replaces a user, a role, a managed policy or the switch of the IAM API. Creates an access key, or sets
-    /// whether it is enabled.
+    /// Creates or replaces a user, a role, a managed policy, an instance profile or the switch of the IAM API. Creates an
+    /// access key, or sets whether it is enabled.
     Put(IdentityChange),
-    /// Gives a user another ARN. For texts that name principals, the user is deleted and another one is created, which
-    /// has its access keys, policies and tags.
+    /// Gives a user another ARN, and records the former one like that of a deleted user. The user keeps its access keys,
+    /// policies and tags.
     Rename {
         /// The user.
         user: PrincipalId,
@@ -182,7 +185,7 @@ pub enum DirectoryEdit {
         name: IamName,
         /// The new path.
         path: IamPath,
-        /// A new unique ID.
+        /// [`PrincipalEntry::unique_id_after_rename`]. Version 0.2 drew a new ID, which made the user another identity.
         unique_id: String,
     },
     /// Deletes a user with its access keys.
@@ -193,6 +196,8 @@ pub enum DirectoryEdit {
     DeleteAccessKey(AccessKeyId),
     /// Deletes a managed policy to which no user or role refers.
     DeletePolicy(PolicyId),
+    /// Deletes an instance profile. Needs [`FormatLevel::STAMPS`].
+    DeleteProfile(ProfileId),
 }
 
 /// See [`IdentityBody::CreatePrincipal`].
@@ -252,4 +257,8 @@ pub enum IdentityChange {
     DeletePolicy(PolicyId),
     /// The IAM API was switched on or off.
     PutIamApi(bool),
+    /// An instance profile is new or changed. Needs [`FormatLevel::STAMPS`].
+    PutProfile(Arc<ProfileEntry>),
+    /// An instance profile was deleted.
+    DeleteProfile(ProfileId),
 }

@@ -5,7 +5,7 @@ use super::Restorer;
 use crate::backup::SharedBackup;
 use crate::control::identity::{
     AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PolicyEntry, PolicyId,
-    PrincipalEntry, RoleEntry,
+    PrincipalEntry, ProfileEntry, ProfileId, RoleEntry,
 };
 use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
 use kms_types::AccessKeyId;
@@ -21,6 +21,8 @@ pub enum SharedItem {
     AccessKey(AccessKeyId),
     /// A managed policy.
     Policy(PolicyId),
+    /// An instance profile.
+    Profile(ProfileId),
     /// The switch of the IAM API, with the position that the backup has.
     IamApi(bool),
     /// The residency rules.
@@ -34,6 +36,7 @@ impl fmt::Display for SharedItem {
             Self::Principal(NameId::Role(id)) => write!(f, "role {}/{}", id.account, id.name),
             Self::AccessKey(id) => write!(f, "access key {id}"),
             Self::Policy(id) => write!(f, "managed policy {}/{}", id.account, id.name),
+            Self::Profile(id) => write!(f, "instance profile {}/{}", id.account, id.name),
             Self::IamApi(enabled) => {
                 write!(f, "IAM API (switched {} in the backup)", if *enabled { "on" } else { "off" })
             }
@@ -78,6 +81,7 @@ impl Restorer {
         let mut plans: Vec<_> = saved.former_principals().map(|former| plan_former(former, directory)).collect();
         plans.extend(saved.iam_api().and_then(|enabled| self.plan_iam_api(enabled, directory)));
         plans.extend(saved.policies().map(|policy| self.plan_policy(policy, directory)));
+        plans.extend(saved.profiles().map(|profile| self.plan_profile(profile, directory)));
         for user in saved.principals() {
             let plan = self.plan_user(user, directory);
             let is_same = !matches!(plan.fate, SharedFate::Taken | SharedFate::Skipped);
@@ -127,6 +131,19 @@ impl Restorer {
         let row = IdentityChange::PutPolicy(Arc::clone(policy));
         let body = matches!(fate, SharedFate::Returns | SharedFate::Replaced).then(|| restore(row));
         SharedPlan { item: SharedItem::Policy(policy.id.clone()), fate, body }
+    }
+
+    fn plan_profile(&self, profile: &Arc<ProfileEntry>, directory: &IdentityState) -> SharedPlan {
+        let fate = match directory.profile(&profile.id) {
+            Some(known) if known == profile || !self.decides(directory) => SharedFate::Unchanged,
+            Some(known) if known.unique_id != profile.unique_id => SharedFate::Taken,
+            Some(_) => SharedFate::Replaced,
+            None if self.decides(directory) => SharedFate::Returns,
+            None => SharedFate::Skipped,
+        };
+        let row = IdentityChange::PutProfile(Arc::clone(profile));
+        let body = matches!(fate, SharedFate::Returns | SharedFate::Replaced).then(|| restore(row));
+        SharedPlan { item: SharedItem::Profile(profile.id.clone()), fate, body }
     }
 
     fn plan_user(&self, user: &Arc<PrincipalEntry>, directory: &IdentityState) -> SharedPlan {

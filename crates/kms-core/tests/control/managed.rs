@@ -5,7 +5,7 @@ use super::{Log, a, at, b, move_primary};
 use kms_core::backup::{BackupOrigin, SharedBackup};
 use kms_core::control::identity::{
     CreatePrincipal, DirectoryEdit, IdentityBody, IdentityChange, ManagedPolicies, Meant, PolicyEntry, PolicyId,
-    PolicyVersion, PrincipalChange, PrincipalEntry,
+    PolicyVersion, PrincipalChange, PrincipalEntry, ProfileEntry,
 };
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, JOURNAL_MAX, Refusal};
 use kms_core::regional::RegionalState;
@@ -171,7 +171,7 @@ fn a_policy_in_use_stays_and_a_reference_needs_its_policy() {
 }
 
 #[test]
-fn a_renamed_user_keeps_its_access_keys_and_leaves_its_name_to_no_one() {
+fn a_user_that_version_0_2_has_renamed_keeps_its_access_keys_and_leaves_its_name_to_no_one() {
     let (mut log, key) = (new_cluster(), AccessKeyId::parse("AKIA0000000000000001").unwrap());
     log.changes(create("ada"));
     log.changes(create("bob"));
@@ -191,6 +191,53 @@ fn a_renamed_user_keeps_its_access_keys_and_leaves_its_name_to_no_one() {
     assert_eq!((keys_of("eve"), keys_of("ada")), (vec![key], Vec::new()));
     let meant = directory.meant("arn:aws:iam::111122223333:user/ada", NameEpoch::FIRST);
     assert_eq!(meant, Meant::Gone { unique_id: "AIDAada".to_owned() });
+}
+
+#[test]
+fn a_former_name_means_the_renamed_user_in_texts_of_its_time_also_after_a_restore() {
+    const ADA: &str = "arn:aws:iam::111122223333:user/ada";
+    let mut log = new_cluster();
+    let rename = |log: &mut Log, from: &str, to: &str| {
+        let unique_id = log.state.identities().principal(&name(from)).unwrap().unique_id_after_rename();
+        log.edits(DirectoryEdit::Rename { user: name(from), name: name(to).name, path: IamPath::default(), unique_id });
+    };
+    log.changes(create("ada"));
+    rename(&mut log, "ada", "eve");
+    log.changes(create("bob"));
+    rename(&mut log, "bob", "ada");
+    rename(&mut log, "ada", "bob");
+    let mut restored = new_cluster();
+    assert!(restored.restore(&SharedBackup::of(&log.state), 100).iter().all(|(.., is_done)| *is_done));
+    for mut log in [log, restored] {
+        let directory = log.state.identities().clone();
+        let [eve, bob] = ["eve", "bob"].map(|who| Arc::clone(directory.principal(&name(who)).unwrap()));
+        assert_eq!((eve.user_id(), bob.user_id()), ("AIDAada", "AIDAbob"));
+        let epochs: Vec<_> = directory.former_principals().map(|former| former.deleted).collect();
+        let names_of = |user| directory.former_names(user).into_iter().map(|(_, epochs)| epochs).collect::<Vec<_>>();
+        assert_eq!(names_of(&eve).as_slice(), std::slice::from_ref(&(NameEpoch::FIRST..epochs[0])));
+        assert_eq!(names_of(&bob), [NameEpoch::FIRST..epochs[1], epochs[0]..epochs[2]]);
+        let meant = [NameEpoch::FIRST, epochs[0], epochs[2]].map(|epoch| directory.meant(ADA, epoch));
+        assert_eq!(meant, [Meant::Renamed(eve), Meant::Renamed(bob), Meant::Unknown]);
+        log.changes(IdentityBody::DeletePrincipal { id: name("bob") });
+        assert_eq!(log.state.identities().meant(ADA, epochs[0]), Meant::Gone { unique_id: "AIDAbob".to_owned() });
+    }
+}
+
+#[test]
+fn instance_profiles_need_the_latest_level_and_return_from_a_backup() {
+    let PolicyEntry { id, unique_id, path, created_at, tags, .. } = policy("web", "AIPA1");
+    let profile = Arc::new(ProfileEntry { id, unique_id, path, created_at, role_id: Some("AROA1".to_owned()), tags });
+    let put = DirectoryEdit::Put(IdentityChange::PutProfile(Arc::clone(&profile)));
+    let [mut log, mut restored] = [new_cluster(), new_cluster()];
+    assert_eq!(ControlBody::Identity(log.guarded(put.clone())).level(), FormatLevel::STAMPS);
+    for log in [&mut log, &mut restored] {
+        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
+    }
+    log.edits(put);
+    restored.restore(&SharedBackup::of(&log.state), 100);
+    assert_eq!(restored.state.identities().profile(&profile.id), Some(&profile));
+    log.edits(DirectoryEdit::DeleteProfile(profile.id.clone()));
+    log.declines_edit(DirectoryEdit::DeleteProfile(profile.id.clone()), Refusal::PrincipalNotFound);
 }
 
 fn with_bounded_user(mut log: Log, limit: &PolicyEntry) -> SharedBackup {

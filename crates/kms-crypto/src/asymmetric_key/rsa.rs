@@ -205,6 +205,7 @@ impl Scheme {
             | A::EcdsaSha384
             | A::EcdsaSha512
             | A::Sm2Dsa
+            | A::SymmetricDefault
             | A::MlDsaShake256
             | A::Ed25519Sha512
             | A::Ed25519PhSha512 => Err(CryptoError::UnsupportedAlgorithm(algorithm.as_str())),

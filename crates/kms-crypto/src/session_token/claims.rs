@@ -3,7 +3,7 @@
 //! ```text
 //! 0      version of the claims, 1
 //! 1      flags: bit 0 is set if another session started this one, bit 1 if it has transitive tags, bit 2 if the token
-//!        of an identity provider started it; the others are 0
+//!        of an identity provider started it, bit 3 if it has managed session policies; the others are 0
 //! 2..10  start of the session, milliseconds since the Unix epoch, u64 big endian
 //! 10..18 expiry, in the same encoding
 //! 18..   fields, each preceded by its length (u32 big endian): access key ID, secret access key, account, role name,
@@ -11,8 +11,9 @@
 //! ```
 //! An empty source identity or session policy means none. Tags are ordered by key. If bit 1 is set, each tag has a third
 //! field: `1` for a transitive one, otherwise empty. If bit 2 is set, these fields come before the tags: provider,
-//! subject, audience, the number of authentication methods in decimal, and each method. A version that does not know a
-//! flag refuses the token, so it never decides without the claims that a Deny may name.
+//! subject, audience, the number of authentication methods in decimal, and each method. If bit 3 is set, the number of
+//! managed session policies and the unique ID of each follow. A version that does not know a flag refuses the token, so it
+//! never decides without a policy, or without the claims that a Deny may name.
 
 use crate::kdf::fields;
 use crate::{CryptoError, SecretAccessKey, Zeroizing};
@@ -23,6 +24,7 @@ const VERSION: u8 = 1;
 const CHAINED: u8 = 1;
 const TRANSITIVE: u8 = 2;
 const FEDERATED: u8 = 4;
+const MANAGED: u8 = 8;
 /// Fields before the tags.
 const FIXED_FIELDS: usize = 8;
 
@@ -48,6 +50,8 @@ pub struct SessionClaims {
     pub source_identity: Option<String>,
     /// The text of the session policy, if one was passed.
     pub policy: Option<String>,
+    /// The unique IDs of the managed policies that were passed as session policies.
+    pub managed_policies: Vec<String>,
     /// Session tags.
     pub tags: SessionTags,
     /// Keys of the tags that sessions started by this one inherit.
@@ -78,9 +82,8 @@ pub struct FederatedClaims {
 impl FederatedClaims {
     /// Reads the fields at the start of a list. Returns the remaining ones too.
     fn take<'a>(fields: &'a [&'a str]) -> Option<(Self, &'a [&'a str])> {
-        let (&[provider, subject, audience, count], rest) = fields.split_first_chunk()?;
-        let (methods, rest) = rest.split_at_checked(count.parse().ok()?)?;
-        let methods = methods.iter().map(|&method| method.to_owned()).collect();
+        let (&[provider, subject, audience], rest) = fields.split_first_chunk()?;
+        let (methods, rest) = take_counted(rest)?;
         Some((Self { provider: provider.into(), subject: subject.into(), audience: audience.into(), methods }, rest))
     }
 }
@@ -88,6 +91,7 @@ impl FederatedClaims {
 impl SessionClaims {
     pub(super) fn to_bytes(&self) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
         let method_count = self.federated.as_ref().map_or(0, |claims| claims.methods.len()).to_string();
+        let policy_count = self.managed_policies.len().to_string();
         let mut parts: Vec<&[u8]> = vec![
             self.access_key_id.as_bytes(),
             self.secret.expose().as_bytes(),
@@ -100,6 +104,10 @@ impl SessionClaims {
         ];
         if let Some(FederatedClaims { provider, subject, audience, methods }) = &self.federated {
             parts.extend([provider, subject, audience, &method_count].into_iter().chain(methods).map(String::as_bytes));
+        }
+        let has_managed = !self.managed_policies.is_empty();
+        if has_managed {
+            parts.extend([&policy_count].into_iter().chain(&self.managed_policies).map(String::as_bytes));
         }
         let has_transitive = !self.transitive_tags.is_empty();
         for (key, value) in &self.tags {
@@ -115,7 +123,7 @@ impl SessionClaims {
         let listed = Zeroizing::new(fields(&parts));
         let mut out = Zeroizing::new(Vec::with_capacity(listed.len().saturating_add(18)));
         let flag = |bit: u8, is_set: bool| if is_set { bit } else { 0 };
-        let flags = flag(CHAINED, self.chained) | flag(TRANSITIVE, has_transitive);
+        let flags = flag(CHAINED, self.chained) | flag(TRANSITIVE, has_transitive) | flag(MANAGED, has_managed);
         out.extend_from_slice(&[VERSION, flags | flag(FEDERATED, self.federated.is_some())]);
         out.extend_from_slice(&self.issued_at.millis().to_be_bytes());
         out.extend_from_slice(&self.expires_at.millis().to_be_bytes());
@@ -126,7 +134,7 @@ impl SessionClaims {
     /// Decodes claims. Returns `None` for an unknown version or trailing bytes.
     pub(super) fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (&[version, flags], rest) = bytes.split_first_chunk()?;
-        if version != VERSION || flags & !(CHAINED | TRANSITIVE | FEDERATED) != 0 {
+        if version != VERSION || flags & !(CHAINED | TRANSITIVE | FEDERATED | MANAGED) != 0 {
             return None;
         }
         let (issued_at, rest) = rest.split_first_chunk()?;
@@ -140,6 +148,7 @@ impl SessionClaims {
             0 => (None, tags),
             _ => FederatedClaims::take(tags).map(|(claims, rest)| (Some(claims), rest))?,
         };
+        let (managed_policies, tags) = if flags & MANAGED == 0 { (Vec::new(), tags) } else { take_counted(tags)? };
         let tags: Vec<[&str; 3]> = if flags & TRANSITIVE == 0 {
             let (pairs, odd) = tags.as_chunks::<2>();
             odd.is_empty().then(|| pairs.iter().map(|&[key, value]| [key, value, ""]).collect())?
@@ -161,6 +170,7 @@ impl SessionClaims {
             session_name: session_name.to_owned(),
             source_identity: given(source_identity),
             policy: given(policy),
+            managed_policies,
             transitive_tags: transitive.collect(),
             tags: tags.iter().map(|[key, value, _]| ((*key).to_owned(), (*value).to_owned())).collect(),
             issued_at: Timestamp::from_millis(u64::from_be_bytes(*issued_at)),
@@ -169,6 +179,13 @@ impl SessionClaims {
             federated,
         })
     }
+}
+
+/// Reads a number and as many fields at the start of a list. Returns the remaining ones too.
+fn take_counted<'a>(fields: &'a [&'a str]) -> Option<(Vec<String>, &'a [&'a str])> {
+    let (count, rest) = fields.split_first()?;
+    let (taken, rest) = rest.split_at_checked(count.parse().ok()?)?;
+    Some((taken.iter().map(|&field| field.to_owned()).collect(), rest))
 }
 
 /// Splits a list into all its fields.

@@ -16,7 +16,7 @@ fn digest(algorithm: SigningAlgorithm, message: &[u8]) -> Option<Vec<u8>> {
         A::RsassaPssSha256 | A::RsassaPkcs1V15Sha256 | A::EcdsaSha256 => Some(Sha256::digest(message).to_vec()),
         A::RsassaPssSha384 | A::RsassaPkcs1V15Sha384 | A::EcdsaSha384 => Some(Sha384::digest(message).to_vec()),
         A::RsassaPssSha512 | A::RsassaPkcs1V15Sha512 | A::EcdsaSha512 => Some(Sha512::digest(message).to_vec()),
-        A::Sm2Dsa | A::MlDsaShake256 | A::Ed25519Sha512 | A::Ed25519PhSha512 => None,
+        A::Sm2Dsa | A::SymmetricDefault | A::MlDsaShake256 | A::Ed25519Sha512 | A::Ed25519PhSha512 => None,
     }
 }
 

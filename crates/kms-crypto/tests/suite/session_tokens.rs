@@ -26,6 +26,7 @@ fn claims() -> SessionClaims {
         session_name: "ci".to_owned(),
         source_identity: None,
         policy: None,
+        managed_policies: Vec::new(),
         tags: [].into(),
         transitive_tags: [].into(),
         issued_at: Timestamp::from_millis(1_800_000_000_000),
@@ -97,6 +98,16 @@ fn transitive_tags_differ_from_others() {
         let claims = SessionClaims { transitive_tags, ..full_claims() };
         let opened = open_session_token(&key, &CLUSTER, &seal(&key, 1, &claims, "nonce")).unwrap();
         assert_eq!(shown(&opened), shown(&claims));
+    }
+}
+
+#[test]
+fn managed_policies_fit_between_the_other_claims() {
+    let (key, managed_policies) = (key("one"), vec!["ANPA1".to_owned(), "ANPA2".to_owned()]);
+    for others in [claims(), full_claims(), federated_claims()] {
+        let claims = SessionClaims { managed_policies: managed_policies.clone(), ..others };
+        let opened = open_session_token(&key, &CLUSTER, &seal(&key, 1, &claims, "nonce")).unwrap();
+        assert_eq!((shown(&opened), &opened.managed_policies), (shown(&claims), &managed_policies));
     }
 }
 

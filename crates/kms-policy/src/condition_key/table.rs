@@ -276,18 +276,25 @@ pub(super) const WITH_RECIPIENT: ActionSet = ActionSet::of(&[
 pub(super) const WITH_TAGS: ActionSet = ActionSet::of(&[
     Action::AssumeRole,
     Action::AssumeRoleWithWebIdentity,
+    Action::CreateInstanceProfile,
     Action::CreateKey,
     Action::CreatePolicy,
     Action::CreateRole,
     Action::CreateUser,
+    Action::TagInstanceProfile,
     Action::TagPolicy,
     Action::TagResource,
     Action::TagRole,
     Action::TagSession,
     Action::TagUser,
 ]);
-const WITH_TAG_KEYS: ActionSet =
-    WITH_TAGS.with(&[Action::UntagPolicy, Action::UntagResource, Action::UntagRole, Action::UntagUser]);
+const WITH_TAG_KEYS: ActionSet = WITH_TAGS.with(&[
+    Action::UntagInstanceProfile,
+    Action::UntagPolicy,
+    Action::UntagResource,
+    Action::UntagRole,
+    Action::UntagUser,
+]);
 
 impl NamedKey {
     /// Looks up a key by its name in lower case.

@@ -53,7 +53,7 @@ pub(crate) fn decide(table: &Table, scenario: &Scenario, case: &Case, change: Ch
         None => PrincipalKind::User,
     };
     let (account_of_person, named_since) = (account(&person.arn), NameEpoch::FIRST);
-    let principal = Principal { arn: &person.arn, account: account_of_person, kind, named_since };
+    let principal = Principal { arn: &person.arn, account: account_of_person, kind, named_since, former_names: &[] };
     let action = Action::kms(&case.does).or_else(|| Action::parse(&case.does)).unwrap();
 
     let nothing = BTreeMap::new();
@@ -74,7 +74,7 @@ pub(crate) fn decide(table: &Table, scenario: &Scenario, case: &Case, change: Ch
     };
     let boundary = narrower(&scenario.boundary, Change::BoundaryForAll, Change::BoundaryForNothing);
     let session = narrower(&scenario.session, Change::SessionForAll, Change::SessionForNothing);
-    let policies = CallerPolicies { identity: &identity, boundary: boundary.as_ref(), session: session.as_ref() };
+    let policies = CallerPolicies { identity: &identity, boundary: boundary.as_ref(), session: session.as_slice() };
 
     let key = scenario.key.as_ref().map(|name| &table.keys[name]);
     let like = case.with.like_key.as_ref().map(|name| &table.keys[name]);

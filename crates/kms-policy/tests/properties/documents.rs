@@ -24,7 +24,8 @@ pub(crate) fn parse_and_decide(text: &str) {
 fn decide(document: &PolicyDocument, encryption_context: &EncryptionContext) {
     let account = AccountId::parse("111122223333").unwrap();
     let arn = "arn:aws:iam::111122223333:user/ada";
-    let principal = Principal { arn, account, kind: PrincipalKind::User, named_since: NameEpoch::FIRST };
+    let principal =
+        Principal { arn, account, kind: PrincipalKind::User, named_since: NameEpoch::FIRST, former_names: &[] };
     for action in Action::all() {
         let context = RequestContext::new(action, principal)
             .encryption_context(encryption_context)
@@ -212,7 +213,8 @@ fn the_worst_documents_and_requests_are_decided_in_bounded_time() {
 fn decide_once(document: &PolicyDocument, encryption_context: &EncryptionContext) {
     let account = AccountId::parse("111122223333").unwrap();
     let arn = "arn:aws:iam::111122223333:user/ada";
-    let principal = Principal { arn, account, kind: PrincipalKind::User, named_since: NameEpoch::FIRST };
+    let principal =
+        Principal { arn, account, kind: PrincipalKind::User, named_since: NameEpoch::FIRST, former_names: &[] };
     let context = RequestContext::new(Action::Encrypt, principal).encryption_context(encryption_context);
     let request = AccessRequest { context: &context, policies: CallerPolicies::default() };
     let key = KeyResource { arn: KEY, account: &account, policy: document };

@@ -71,7 +71,7 @@ impl Caller {
             }
             Self::Eve => (Name::Eve, other, PrincipalKind::User),
         };
-        Principal { arn: name.text(), account, kind, named_since: NameEpoch::FIRST }
+        Principal { arn: name.text(), account, kind, named_since: NameEpoch::FIRST, former_names: &[] }
     }
 }
 
@@ -303,7 +303,7 @@ impl World {
         let encryption_context: EncryptionContext = pairs.into_iter().collect();
         let context = RequestContext::new(self.ask.action(), self.caller.principal());
         let context = context.secure_transport(self.is_secure).encryption_context(&encryption_context);
-        let policies = CallerPolicies { identity: &identity, boundary: boundary.as_ref(), session: session.as_ref() };
+        let policies = CallerPolicies { identity: &identity, boundary: boundary.as_ref(), session: session.as_slice() };
         let account = AccountId::parse("111122223333").unwrap();
         let key = KeyResource { arn: KEY, account: &account, policy: &policy };
         let grants = self.grants.iter().map(|grant| {

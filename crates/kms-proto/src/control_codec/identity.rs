@@ -3,6 +3,7 @@
 mod edit;
 mod former;
 mod managed;
+mod profile;
 mod role;
 mod session_key;
 
@@ -17,7 +18,6 @@ use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, Timestamp};
 use pb::control_command::Body;
 use prost::Message;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 const PRINCIPAL_PREFIX: u8 = 0x20;
@@ -27,8 +27,10 @@ const ACCESS_KEY_PREFIX: u8 = 0x21;
 const RESTORED_PREFIX: u8 = 0x25;
 const IAM_API_PREFIX: u8 = 0x27;
 
-/// First bytes of the rows of the directory.
-pub(super) const PREFIXES: RangeInclusive<u8> = PRINCIPAL_PREFIX..=IAM_API_PREFIX;
+/// Returns whether rows with this first byte belong to the directory.
+pub(super) const fn has_prefix(prefix: u8) -> bool {
+    matches!(prefix, PRINCIPAL_PREFIX..=IAM_API_PREFIX | profile::PREFIX)
+}
 
 const PRINCIPAL: Format = Format("principal");
 const ACCESS_KEY: Format = Format("access key");
@@ -84,7 +86,7 @@ fn carried_row(change: &IdentityChange) -> pb::RestoreDirectoryRow {
 }
 
 fn parse_carried_row(f: Format, row: &pb::RestoreDirectoryRow) -> Result<IdentityChange, FormatError> {
-    let prefix = row.key.first().filter(|prefix| PREFIXES.contains(prefix));
+    let prefix = row.key.first().filter(|prefix| has_prefix(**prefix));
     decode(*f.required(prefix, "kind of row")?, &row.value)
 }
 
@@ -160,6 +162,10 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             Row { key: managed::row_key(&entry.id), value: Some(managed::encode(entry)) }
         }
         IdentityChange::DeletePolicy(id) => Row { key: managed::row_key(id), value: None },
+        IdentityChange::PutProfile(entry) => {
+            Row { key: profile::row_key(&entry.id), value: Some(profile::encode(entry)) }
+        }
+        IdentityChange::DeleteProfile(id) => Row { key: profile::row_key(id), value: None },
         IdentityChange::PutIamApi(enabled) => {
             let message = pb::IamApiSwitch { format: VERSION, enabled: Some(*enabled) };
             Row { key: vec![IAM_API_PREFIX], value: Some(message.encode_to_vec()) }
@@ -177,6 +183,7 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         session_key::PREFIX => session_key::decode(value),
         former::PREFIX => former::decode(value),
         managed::PREFIX => managed::decode(value),
+        profile::PREFIX => profile::decode(value),
         IAM_API_PREFIX => {
             let message: pb::IamApiSwitch = IAM_API.message(value)?;
             IAM_API.version(message.format)?;

@@ -4,7 +4,7 @@ use super::{access_key, alice, any_time, at, document, name, path, principal_id,
 use kms_core::control::FormatLevel;
 use kms_core::control::identity::{
     DirectoryEdit, IdentityBody, IdentityChange, ManagedPolicies, PolicyEntry, PolicyId, PolicyVersion, PrincipalEntry,
-    RoleEntry,
+    ProfileEntry, RoleEntry,
 };
 use kms_types::{IamName, IamPath, PrincipalId, RoleId};
 use proptest::collection::btree_map;
@@ -27,6 +27,12 @@ fn policy() -> PolicyEntry {
     }
 }
 
+fn profile() -> ProfileEntry {
+    let PolicyEntry { id, path, created_at, tags, .. } = policy();
+    let role_id = Some("AROAIOSFODNN7EXAMPLE".to_owned());
+    ProfileEntry { id, unique_id: "AIPAIOSFODNN7EXAMPLE".to_owned(), path, created_at, role_id, tags }
+}
+
 pub(super) fn bodies() -> Vec<(&'static str, IdentityBody)> {
     let edit = |edit| IdentityBody::Edit { seen: 41, edit };
     let (name, path) = (IamName::parse("ada").unwrap(), IamPath::parse("/team/").unwrap());
@@ -40,6 +46,7 @@ pub(super) fn bodies() -> Vec<(&'static str, IdentityBody)> {
         ("edit-delete-role", edit(DirectoryEdit::DeleteRole(role))),
         ("edit-delete-access-key", edit(DirectoryEdit::DeleteAccessKey(access_key("AKIAIOSFODNN7EXAMPLE")))),
         ("edit-delete-policy", edit(DirectoryEdit::DeletePolicy(policy().id))),
+        ("edit-delete-instance-profile", edit(DirectoryEdit::DeleteProfile(policy().id))),
     ]
 }
 
@@ -63,6 +70,7 @@ pub(super) fn rows() -> Vec<(&'static str, IdentityChange)> {
     };
     vec![
         ("managed-policy", IdentityChange::PutPolicy(Arc::new(policy()))),
+        ("instance-profile", IdentityChange::PutProfile(Arc::new(profile()))),
         ("iam-api", IdentityChange::PutIamApi(true)),
         ("role-with-managed-policies", IdentityChange::PutRole(Arc::new(role))),
         ("user-with-managed-policies", IdentityChange::PutPrincipal(Arc::new(user))),

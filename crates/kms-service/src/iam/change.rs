@@ -24,6 +24,8 @@ pub struct NewEntity {
     pub description: Option<String>,
     /// For a role, the longest session in seconds.
     pub max_session_seconds: Option<u32>,
+    /// For a user, the SPIFFE URI in its certificate. Only operators set it.
+    pub certificate: Option<String>,
 }
 
 /// A change of one entity. Managed policies are given by name or ARN.
@@ -31,14 +33,16 @@ pub struct NewEntity {
 pub enum Change {
     /// Creates the entity.
     Create(NewEntity),
-    /// Deletes an entity on which nothing depends.
+    /// Deletes an entity. No user or role may refer to it.
     Delete {
-        /// Whether the other versions of a managed policy are deleted with it. IAM refuses that.
-        with_versions: bool,
+        /// Whether its access keys, policies and versions are deleted with it. Operators may do that, and IAM refuses it.
+        with_parts: bool,
     },
-    /// Adds tags, or replaces those whose keys differ only in letter case.
+    /// Enables or disables a user or role. Only operators do that.
+    Enable(bool),
+    /// Adds tags, or replaces those with the same keys.
     Tag(BTreeMap<String, String>),
-    /// Removes the tags with these keys in any letter case.
+    /// Removes the tags with these keys.
     Untag(Vec<String>),
     /// Adds or replaces an inline policy of a user or role.
     PutInline(IamName, String),
@@ -50,6 +54,8 @@ pub enum Change {
     Detach(String),
     /// Makes a managed policy the permissions boundary of a user or role, or removes the boundary.
     Boundary(Option<String>),
+    /// Makes a document the permissions boundary of a user or role. Only operators do that.
+    BoundaryDocument(String),
     /// Gives a user a new name, a new path, or both.
     Rename(Option<IamName>, Option<IamPath>),
     /// Creates an access key of a user.
@@ -68,6 +74,10 @@ pub enum Change {
     SetDefaultVersion(u32),
     /// Deletes a version that is not in force.
     DeleteVersion(u32),
+    /// Adds the role of this name to an instance profile.
+    AddRole(IamName),
+    /// Removes the role of this name from an instance profile.
+    RemoveRole(IamName),
 }
 
 impl EntityName {
@@ -77,6 +87,7 @@ impl EntityName {
         let member = match self.kind {
             EntityKind::User => Member::USER_NAME,
             EntityKind::Role => Member::ROLE_NAME,
+            EntityKind::Profile => Member::INSTANCE_PROFILE_NAME,
             EntityKind::Policy if self.name.starts_with("arn:") => Member::POLICY_ARN,
             EntityKind::Policy => Member::POLICY_NAME,
         };
@@ -90,14 +101,25 @@ impl Change {
     pub fn shown(&self, name: &EntityName) -> Elements<'static> {
         let shown = name.shown();
         match self.clone() {
-            Self::Create(NewEntity { path, tags, boundary, document, description, max_session_seconds }) => {
+            Self::Create(NewEntity {
+                path,
+                tags,
+                boundary,
+                document,
+                description,
+                max_session_seconds,
+                certificate,
+            }) => {
                 let is_role = name.kind == EntityKind::Role;
                 let member = if is_role { Member::ASSUME_ROLE_POLICY_DOCUMENT } else { Member::POLICY_DOCUMENT };
                 let shown = shown.text(Member::PATH, path.as_str().to_owned()).pairs(Member::TAGS, tags);
                 let shown = with(with(shown, member, document), Member::PERMISSIONS_BOUNDARY, boundary);
-                of_role(shown, description, max_session_seconds)
+                of_role(with(shown, Member::CERTIFICATE, certificate), description, max_session_seconds)
             }
             Self::Delete { .. } | Self::CreateAccessKey => shown,
+            Self::Enable(enabled) => shown.flag(Member::ENABLED, enabled),
+            Self::BoundaryDocument(document) => shown.text(Member::PERMISSIONS_BOUNDARY, document),
+            Self::AddRole(role) | Self::RemoveRole(role) => shown.text(Member::ROLE_NAME, role.to_string()),
             Self::Tag(tags) => shown.pairs(Member::TAGS, tags),
             Self::Untag(keys) => shown.texts(Member::TAG_KEYS, keys),
             Self::PutInline(name, document) => {
@@ -139,13 +161,14 @@ fn of_role(shown: Elements<'static>, description: Option<String>, seconds: Optio
 impl Service {
     /// Checks the values of a change that depend on no entity. Returns it with the texts to store.
     pub(super) fn checked_change(&self, kind: EntityKind, mut change: Change) -> Result<Change, IdentityError> {
-        let is_trust = kind == EntityKind::Role && !matches!(change, Change::PutInline(..));
+        let is_trust = kind == EntityKind::Role && matches!(change, Change::Create(_) | Change::Trust(_));
         let (document, description, seconds) = match &mut change {
             Change::Create(new) => (new.document.as_mut(), new.description.as_ref(), new.max_session_seconds),
             Change::UpdateRole(description, seconds) => (None, description.as_ref(), *seconds),
-            Change::PutInline(_, document) | Change::Trust(document) | Change::CreateVersion(document, _) => {
-                (Some(document), None, None)
-            }
+            Change::PutInline(_, document)
+            | Change::BoundaryDocument(document)
+            | Change::Trust(document)
+            | Change::CreateVersion(document, _) => (Some(document), None, None),
             _ => (None, None, None),
         };
         seconds.into_iter().try_for_each(check_session_seconds)?;

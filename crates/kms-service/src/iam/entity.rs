@@ -3,9 +3,9 @@
 use crate::{IdentityError, Service};
 use kms_core::control::ControlState;
 use kms_core::control::identity::{
-    AccessKeyEntry, IdentityState, ManagedPolicies, PolicyEntry, PolicyRef, PrincipalEntry, RoleEntry,
+    AccessKeyEntry, IdentityState, ManagedPolicies, PolicyEntry, PolicyRef, PrincipalEntry, ProfileEntry, RoleEntry,
 };
-use kms_types::{AccountId, IamName, IamPath, PrincipalId, Timestamp};
+use kms_types::{AccessKeyId, AccountId, IamName, IamPath, PrincipalId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -19,6 +19,8 @@ pub enum EntityKind {
     Role,
     /// A managed policy.
     Policy,
+    /// An instance profile.
+    Profile,
 }
 
 /// An entity as a request names it.
@@ -30,7 +32,7 @@ pub struct EntityName {
     pub name: String,
 }
 
-/// A user, a role or a managed policy.
+/// A user, a role, a managed policy or an instance profile.
 #[derive(Clone, Debug)]
 pub enum Entity {
     /// A user.
@@ -39,6 +41,8 @@ pub enum Entity {
     Role(Arc<RoleEntry>),
     /// A managed policy.
     Policy(Arc<PolicyEntry>),
+    /// An instance profile.
+    Profile(Arc<ProfileEntry>),
 }
 
 /// How many users and roles refer to a managed policy.
@@ -65,6 +69,7 @@ impl fmt::Display for EntityKind {
             Self::User => "user",
             Self::Role => "role",
             Self::Policy => "policy",
+            Self::Profile => "instance-profile",
         })
     }
 }
@@ -90,6 +95,7 @@ macro_rules! of_entry {
             Entity::User($entry) => $value,
             Entity::Role($entry) => $value,
             Entity::Policy($entry) => $value,
+            Entity::Profile($entry) => $value,
         }
     };
 }
@@ -102,6 +108,7 @@ impl Entity {
             Self::User(_) => EntityKind::User,
             Self::Role(_) => EntityKind::Role,
             Self::Policy(_) => EntityKind::Policy,
+            Self::Profile(_) => EntityKind::Profile,
         }
     }
 
@@ -120,7 +127,10 @@ impl Entity {
     /// Returns its unique ID.
     #[must_use]
     pub fn unique_id(&self) -> &str {
-        of_entry!(self, entry => &entry.unique_id)
+        match self {
+            Self::User(user) => user.user_id(),
+            _ => of_entry!(self, entry => &entry.unique_id),
+        }
     }
 
     /// Returns when it was created.
@@ -135,14 +145,14 @@ impl Entity {
         of_entry!(self, entry => &entry.tags)
     }
 
-    /// Returns the inline policies of a user or role. A policy has none.
+    /// Returns the inline policies of a user or role. Other entities have none.
     #[must_use]
     pub fn inline(&self) -> &BTreeMap<IamName, String> {
         static NONE: BTreeMap<IamName, String> = BTreeMap::new();
         match self {
             Self::User(user) => &user.policies,
             Self::Role(role) => &role.policies,
-            Self::Policy(_) => &NONE,
+            Self::Policy(_) | Self::Profile(_) => &NONE,
         }
     }
 
@@ -156,14 +166,19 @@ impl Entity {
         self.inline().get_key_value(name).or_else(like).ok_or_else(missing)
     }
 
-    /// Returns the managed policies of a user or role. A policy has none.
+    /// Returns the name of an inline policy as the entity spells it, or else as it is given.
+    pub(super) fn inline_name(&self, name: &IamName) -> IamName {
+        self.inline_policy(name).map_or(name, |(known, _)| known).clone()
+    }
+
+    /// Returns the managed policies of a user or role. Other entities have none.
     #[must_use]
     pub fn managed(&self) -> &ManagedPolicies {
         static NONE: ManagedPolicies = ManagedPolicies { attached: BTreeSet::new(), boundary: None };
         match self {
             Self::User(user) => &user.managed,
             Self::Role(role) => &role.managed,
-            Self::Policy(_) => &NONE,
+            Self::Policy(_) | Self::Profile(_) => &NONE,
         }
     }
 
@@ -200,6 +215,9 @@ impl<'a> AccountDirectory<'a> {
             EntityKind::Policy => {
                 Box::new(state.policies().filter(move |it| it.id.account == own).cloned().map(Entity::Policy))
             }
+            EntityKind::Profile => {
+                Box::new(state.profiles().filter(move |it| it.id.account == own).cloned().map(Entity::Profile))
+            }
         }
     }
 
@@ -227,7 +245,7 @@ impl<'a> AccountDirectory<'a> {
         } else if name.name.contains(":iam::aws:") {
             format!("Meridian has no AWS managed policies, so the {name}")
         } else {
-            format!("the {name}")
+            format!("the {name} of account {}", self.account)
         })
     }
 
@@ -257,7 +275,12 @@ impl<'a> AccountDirectory<'a> {
     }
 
     pub(super) fn arn_at(self, kind: EntityKind, path: &IamPath, name: &str) -> String {
-        format!("arn:{}:iam::{}:{kind}{}{name}", self.service.partition(), self.account, path.as_str())
+        self.arn_of(&format!("{kind}{}{name}", path.as_str()))
+    }
+
+    /// Returns the ARN of a resource of this account, such as `user/shop/`.
+    pub(super) fn arn_of(self, resource: &str) -> String {
+        format!("arn:{}:iam::{}:{resource}", self.service.partition(), self.account)
     }
 
     /// Returns the managed policy to which a user or role refers.
@@ -289,6 +312,25 @@ impl<'a> AccountDirectory<'a> {
     pub fn access_keys(self, entity: &Entity) -> Vec<Arc<AccessKeyEntry>> {
         let Entity::User(user) = entity else { return Vec::new() };
         self.state().access_keys_of(&user.id).cloned().collect()
+    }
+
+    /// Returns the name of the user of an access key of this account.
+    pub(super) fn user_of_access_key(self, id: &AccessKeyId) -> Option<EntityName> {
+        let key = self.state().access_key(id).filter(|key| key.user.account == self.account)?;
+        Some(EntityName { kind: EntityKind::User, name: key.user.name.to_string() })
+    }
+
+    /// Returns the role of an instance profile.
+    #[must_use]
+    pub fn role_of(self, profile: &ProfileEntry) -> Option<Entity> {
+        let unique_id = profile.role_id.as_ref()?;
+        self.state().roles().find(|role| role.unique_id == *unique_id).cloned().map(Entity::Role)
+    }
+
+    /// Returns the instance profiles that have a role.
+    pub fn profiles_of(self, role: &Entity) -> impl Iterator<Item = Entity> {
+        let own = self.state().profiles().filter(|profile| profile.role_id.as_deref() == Some(role.unique_id()));
+        own.cloned().map(Entity::Profile)
     }
 
     /// Returns the trust policy of a role, with the unique IDs of deleted principals in place of their ARNs.

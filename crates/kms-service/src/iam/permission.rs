@@ -1,42 +1,50 @@
 //! Authorisation of calls of the IAM API, with the resources and condition keys of the Service Authorization Reference.
 
-use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, IamCall};
+use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, IamCall, tags};
 use crate::authorise::Resource;
 use crate::{Action, Caller, IdentityError, KmsError};
 use kms_core::control::FormatLevel;
 use kms_policy::{Decision, Denied, Facts, Names, Pairs};
 use kms_types::IamPath;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const SWITCHED_OFF: &str = "The IAM API is switched off in this cluster. An operator can switch it on with `meridian \
                             identity iam-api enable`.";
 
 impl AccountDirectory<'_> {
+    /// Decides about a call that concerns no entity, and records the decision. A list is authorised on the ARN of its
+    /// path, as AWS's denials show.
+    pub(super) fn authorise_list(self, call: IamCall<'_>, path: Option<&str>) -> Result<(), IdentityError> {
+        self.check_is_served()?;
+        let arn = path.map(|path| self.arn_of(path));
+        let resource = arn.as_deref().map_or(Resource::Account, Resource::Principal);
+        self.service.access(call.caller, call.action).authorise(resource).map_err(from_denial)
+    }
+
+    fn check_is_served(self) -> Result<(), IdentityError> {
+        if self.state().serves_iam() {
+            Ok(())
+        } else if self.control.format_level() == FormatLevel::FIRST {
+            Err(IdentityError::Starting)
+        } else {
+            Err(IdentityError::Denied(SWITCHED_OFF.to_owned()))
+        }
+    }
+
     /// Decides about a call and records the decision. `found` is the entity that `name` means, if it exists.
     pub(super) fn authorise(
         self,
         IamCall { caller, action }: IamCall<'_>,
-        name: Option<&EntityName>,
+        name: &EntityName,
         found: Option<&Entity>,
         change: Option<&Change>,
     ) -> Result<(), IdentityError> {
-        if !self.state().serves_iam() {
-            let may_be_new = self.control.format_level() == FormatLevel::FIRST;
-            return Err(if may_be_new {
-                IdentityError::Starting
-            } else {
-                IdentityError::Denied(SWITCHED_OFF.to_owned())
-            });
-        }
-        let Some(name) = name else {
-            return self.service.access(caller, action).authorise(Resource::Account).map_err(from_denial);
-        };
-        let (facts, no_tags) = (self.facts(found, change), BTreeMap::new());
-        let (request_tags, tag_keys) = match change {
-            Some(Change::Create(new)) => (&new.tags, None),
-            Some(Change::Tag(tags)) => (tags, None),
-            Some(Change::Untag(keys)) => (&no_tags, Some(Names::of(keys))),
-            _ => (&no_tags, None),
+        self.check_is_served()?;
+        let (facts, tag_keys, no_tags) = (self.facts(found, change), tag_keys(found, change), BTreeMap::new());
+        let request_tags = match change {
+            Some(Change::Create(new)) => &new.tags,
+            Some(Change::Tag(tags)) => tags,
+            _ => &no_tags,
         };
         let resource_tags = match change {
             Some(Change::Create(new)) => &new.tags,
@@ -45,9 +53,8 @@ impl AccountDirectory<'_> {
         for (action, arn) in self.needs(action, name, found, change) {
             let access = self.service.access(caller, action).with(|context| {
                 let context = context.other(&facts).resource_tags(Pairs::of_map(resource_tags));
-                tag_keys
-                    .into_iter()
-                    .fold(context.request_tags(Pairs::of_map(request_tags)), |it, keys| it.tag_keys(keys))
+                let context = context.request_tags(Pairs::of_map(request_tags));
+                if tag_keys.is_empty() { context } else { context.tag_keys(Names::of(&tag_keys)) }
             });
             access.authorise(Resource::Principal(&arn)).map_err(from_denial)?;
         }
@@ -75,6 +82,7 @@ impl AccountDirectory<'_> {
                     EntityKind::User => Action::TagUser,
                     EntityKind::Role => Action::TagRole,
                     EntityKind::Policy => Action::TagPolicy,
+                    EntityKind::Profile => Action::TagInstanceProfile,
                 };
                 let actions = [action].into_iter().chain((!new.tags.is_empty()).then_some(tagging));
                 actions.map(|action| (action, self.arn_at(name.kind, &new.path, &name.name))).collect()
@@ -94,7 +102,8 @@ impl AccountDirectory<'_> {
     }
 
     /// Returns `iam:PermissionsBoundary`, which is the requested boundary or else the present one, and `iam:PolicyARN`.
-    /// Both are spelt as the policy is, so that another letter case evades no condition.
+    /// Both are spelt as the policy is, so that another letter case evades no condition. `kms_policy` knows the actions
+    /// that have each key.
     fn facts(self, found: Option<&Entity>, change: Option<&Change>) -> Facts {
         let arn = |text: &String| self.find(&EntityName::policy(text)).map_or_else(|| text.clone(), |it| self.arn(&it));
         let boundary = match change {
@@ -121,6 +130,19 @@ impl AccountDirectory<'_> {
             _ => false,
         }
     }
+}
+
+/// Returns `aws:TagKeys`: the keys of the request, and the stored spelling of each tag that it replaces or removes. So
+/// another letter case evades no condition.
+fn tag_keys(found: Option<&Entity>, change: Option<&Change>) -> Vec<String> {
+    let mut keys: BTreeSet<String> = match change {
+        Some(Change::Create(new)) => return new.tags.keys().cloned().collect(),
+        Some(Change::Tag(tags)) => tags.keys().cloned().collect(),
+        Some(Change::Untag(keys)) => keys.iter().cloned().collect(),
+        _ => return Vec::new(),
+    };
+    keys.extend(found.map(|entity| tags::affected(entity, &keys)).unwrap_or_default());
+    keys.into_iter().collect()
 }
 
 fn from_denial(error: KmsError) -> IdentityError {

@@ -1,14 +1,15 @@
 //! Turns a change into the edit for the control log, by the rules of IAM. Pure: time and random values are given.
 
-use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, NewEntity};
+use super::{AccountDirectory, Change, Entity, EntityKind, EntityName, NewEntity, tags};
 use crate::IdentityError;
-use crate::identity_admin::bounds;
+use kms_core::control::FormatLevel;
 use kms_core::control::identity::{
     ATTACHED_MAX, AccessKeyEntry, DirectoryEdit, IdentityChange, ManagedPolicies, POLICIES_PER_ACCOUNT_MAX,
-    POLICY_VERSIONS_MAX, PolicyEntry, PolicyId, PolicyRef, PolicyVersion, PrincipalEntry, RecipientBoxes, RoleEntry,
+    POLICY_VERSIONS_MAX, PROFILES_PER_ACCOUNT_MAX, PolicyEntry, PolicyId, PolicyRef, PolicyVersion, PrincipalEntry,
+    ProfileEntry, ProfileId, RENAMES_MAX, RecipientBoxes, RoleEntry,
 };
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RoleId, Timestamp, limits};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -31,13 +32,14 @@ impl Planner<'_> {
         }
         let entity = self.directory.require(name)?;
         match (change, &entity) {
-            (Change::Delete { with_versions }, _) => self.delete(&entity, *with_versions),
-            (Change::Tag(tags), _) => {
-                let mut all = without(entity.tags(), tags.keys());
-                all.extend(tags.clone());
-                Ok(put(entity.with_tags(checked_tags(all)?)))
+            (Change::Delete { with_parts }, _) => self.delete(&entity, *with_parts),
+            (Change::Tag(new), _) => {
+                Ok(put(entity.with_tags(tags::joined(name.kind, tags::without(&entity, new.keys()), new)?)))
             }
-            (Change::Untag(keys), _) => Ok(put(entity.with_tags(without(entity.tags(), keys)))),
+            (Change::Untag(keys), _) => Ok(put(entity.with_tags(tags::without(&entity, keys)))),
+            (Change::Enable(enabled), Entity::User(user)) => {
+                Ok(put(Entity::User(Arc::new(PrincipalEntry { enabled: *enabled, ..PrincipalEntry::clone(user) }))))
+            }
             (Change::Rename(to, path), Entity::User(user)) => self.rename(user, to.as_ref(), path.as_ref()),
             (Change::CreateAccessKey, Entity::User(user)) => {
                 check_room(
@@ -68,16 +70,21 @@ impl Planner<'_> {
             (_, Entity::Policy(policy)) => {
                 Ok(put(Entity::Policy(Arc::new(self.versions(&entity, PolicyEntry::clone(policy), change)?))))
             }
+            (_, Entity::Profile(profile)) => {
+                let role_id = self.role_of_profile(&entity, profile, change)?;
+                Ok(put(Entity::Profile(Arc::new(ProfileEntry { role_id, ..ProfileEntry::clone(profile) }))))
+            }
         }
     }
 
     fn create(&self, named: &EntityName, new: NewEntity) -> Planned<Entity> {
-        let NewEntity { path, tags, boundary, document, description, max_session_seconds } = new;
+        let NewEntity { path, tags, boundary, document, description, max_session_seconds, certificate } = new;
         let (kind, account, created_at) = (named.kind, self.directory.account, self.now);
         let (parsed, longest, limit) = match kind {
             EntityKind::User => (IamName::parse_principal(&named.name), 64, limits::USERS_PER_ACCOUNT_MAX),
             EntityKind::Role => (IamName::parse_principal(&named.name), 64, limits::ROLES_PER_ACCOUNT_MAX),
             EntityKind::Policy => (IamName::parse(&named.name), 128, POLICIES_PER_ACCOUNT_MAX),
+            EntityKind::Profile => (IamName::parse(&named.name), 128, PROFILES_PER_ACCOUNT_MAX),
         };
         let name = parsed.map_err(|_invalid| {
             IdentityError::Invalid(format!(
@@ -85,10 +92,18 @@ impl Planner<'_> {
             ))
         })?;
         self.check_free(kind, &name, None)?;
+        if certificate.as_ref().is_some_and(|uri| self.directory.state().has_certificate(uri)) {
+            return Err(IdentityError::Exists("another user with this certificate".to_owned()));
+        }
+        match kind {
+            EntityKind::Policy => check_policy_path(&path)?,
+            EntityKind::Profile => self.check_level("have instance profiles")?,
+            EntityKind::User | EntityKind::Role => {}
+        }
         check_room(&"account", self.directory.all(kind).count(), limit, "of this kind")?;
         let boundary = boundary.map(|policy| self.reference(&policy)).transpose()?;
         let managed = ManagedPolicies { boundary, ..ManagedPolicies::default() };
-        let (tags, description) = (checked_tags(tags)?, description.unwrap_or_default());
+        let (tags, description) = (tags::joined(kind, BTreeMap::new(), &tags)?, description.unwrap_or_default());
         let document = || document.ok_or_else(|| IdentityError::Invalid(format!("a new {kind} needs a document")));
         Ok(match kind {
             EntityKind::User => Entity::User(Arc::new(PrincipalEntry {
@@ -97,7 +112,7 @@ impl Planner<'_> {
                 path,
                 created_at,
                 enabled: true,
-                certificate: None,
+                certificate,
                 policies: BTreeMap::new(),
                 boundary: None,
                 managed,
@@ -129,37 +144,65 @@ impl Planner<'_> {
                 last_version: 1,
                 tags,
             })),
+            EntityKind::Profile => Entity::Profile(Arc::new(ProfileEntry {
+                id: ProfileId { account, name },
+                unique_id: format!("AIPA{}", self.random),
+                path,
+                created_at,
+                role_id: None,
+                tags,
+            })),
         })
+    }
+
+    /// Refuses a change that Regions of version 0.2 would not understand.
+    fn check_level(&self, ability: &str) -> Planned<()> {
+        if self.directory.control.format_level() >= FormatLevel::STAMPS {
+            return Ok(());
+        }
+        Err(IdentityError::Limit(format!("the cluster cannot {ability} until `meridian upgrade finish` has run")))
     }
 
     /// Refuses a name that an entity other than `own` or a principal of the principals file has, in any letter case.
     fn check_free(&self, kind: EntityKind, name: &IamName, own: Option<&IamName>) -> Planned<()> {
         let mut others = self.directory.all(kind).filter(|it| own.is_none_or(|own| it.name() != own.as_str()));
         match others.find(|other| other.name().eq_ignore_ascii_case(name.as_str())) {
-            Some(other) => Err(IdentityError::Exists(format!("the {other}"))),
+            Some(other) => Err(IdentityError::Exists(format!("the {other} of account {}", self.directory.account))),
             None => self.directory.service.published().file_names().check_free(kind, self.directory.account, name),
         }
     }
 
-    fn delete(&self, entity: &Entity, with_versions: bool) -> Planned<DirectoryEdit> {
-        let (has_versions, is_in_use, edit) = match entity {
-            Entity::User(user) => (false, false, DirectoryEdit::DeleteUser(user.id.clone())),
-            Entity::Role(role) => (false, false, DirectoryEdit::DeleteRole(role.id.clone())),
+    fn delete(&self, entity: &Entity, with_parts: bool) -> Planned<DirectoryEdit> {
+        let (own, edit) = match entity {
+            Entity::User(user) => (None, DirectoryEdit::DeleteUser(user.id.clone())),
+            Entity::Role(role) => {
+                let is_in_profile = self.directory.profiles_of(entity).next().is_some();
+                (
+                    is_in_profile.then_some("is in an instance profile; remove it there first"),
+                    DirectoryEdit::DeleteRole(role.id.clone()),
+                )
+            }
+            Entity::Policy(policy) if self.directory.usage().contains_key(&policy.reference()) => {
+                let obstacle = "is attached to a user or role, or is a permissions boundary; remove it there first";
+                return Err(IdentityError::Conflict(format!("the {entity} {obstacle}")));
+            }
             Entity::Policy(policy) => (
-                policy.versions.len() > 1 && !with_versions,
-                self.directory.usage().contains_key(&policy.reference()),
+                (policy.versions.len() > 1).then_some("has other versions than its default version; delete them first"),
                 DirectoryEdit::DeletePolicy(policy.id.clone()),
+            ),
+            Entity::Profile(profile) => (
+                self.directory.role_of(profile).map(|_| "has a role; remove it first"),
+                DirectoryEdit::DeleteProfile(profile.id.clone()),
             ),
         };
         let obstacles = [
-            (!self.directory.access_keys(entity).is_empty(), "has access keys; delete them first"),
-            (!entity.inline().is_empty(), "has inline policies; delete them first"),
-            (!entity.managed().attached.is_empty(), "has attached policies; detach them first"),
-            (is_in_use, "is attached to a user or role, or is a permissions boundary; remove it there first"),
-            (has_versions, "has other versions than its default version; delete them first"),
+            (!self.directory.access_keys(entity).is_empty()).then_some("has access keys; delete them first"),
+            (!entity.inline().is_empty()).then_some("has inline policies; delete them first"),
+            (!entity.managed().attached.is_empty()).then_some("has attached policies; detach them first"),
+            own,
         ];
-        match obstacles.into_iter().find(|(applies, _)| *applies) {
-            Some((_, obstacle)) => Err(IdentityError::Conflict(format!("the {entity} {obstacle}"))),
+        match obstacles.into_iter().flatten().next().filter(|_| !with_parts) {
+            Some(obstacle) => Err(IdentityError::Conflict(format!("the {entity} {obstacle}"))),
             None => Ok(edit),
         }
     }
@@ -179,7 +222,13 @@ impl Planner<'_> {
             // A user from 0.1 may have the name of a principal of the file, and must not get its path too.
             self.directory.service.published().file_names().check_free(EntityKind::User, user.id.account, &name)?;
         }
-        Ok(DirectoryEdit::Rename { user: user.id.clone(), name, path, unique_id: format!("AIDA{}", self.random) })
+        // A Region of version 0.2 would drop the Denies that name the user.
+        self.check_level("rename a user")?;
+        if user.renames() >= RENAMES_MAX {
+            let text = format!("the user {} has been renamed {RENAMES_MAX} times, which is the limit", user.id.name);
+            return Err(IdentityError::Limit(text));
+        }
+        Ok(DirectoryEdit::Rename { user: user.id.clone(), name, path, unique_id: user.unique_id_after_rename() })
     }
 
     fn access_key(&self, user: &Entity, id: &AccessKeyId) -> Planned<Arc<AccessKeyEntry>> {
@@ -190,7 +239,7 @@ impl Planner<'_> {
     fn reference(&self, policy: &str) -> Planned<PolicyRef> {
         match self.directory.require(&EntityName::policy(policy))? {
             Entity::Policy(policy) => Ok(policy.reference()),
-            Entity::User(_) | Entity::Role(_) => Err(IdentityError::Internal),
+            _ => Err(IdentityError::Internal),
         }
     }
 
@@ -200,6 +249,7 @@ impl Planner<'_> {
                 role.description = description.clone().unwrap_or(role.description);
                 role.max_session_seconds = seconds.unwrap_or(role.max_session_seconds);
             }
+            Change::Enable(enabled) => role.enabled = *enabled,
             Change::Trust(document) => {
                 role.trust.clone_from(document);
                 role.trust_names = self.directory.state().latest_epoch();
@@ -219,11 +269,8 @@ impl Planner<'_> {
         let missing = |what: &str| IdentityError::NotFound(format!("the {what} of the {entity}"));
         match change {
             Change::PutInline(name, document) => {
-                let known = entity.inline_policy(name).ok().map(|(known, _)| known);
-                if known.is_none() {
-                    check_room(entity, inline.len(), limits::POLICIES_PER_PRINCIPAL_MAX, "inline policies")?;
-                }
-                inline.insert(known.unwrap_or(name).clone(), document.clone());
+                inline.insert(entity.inline_name(name), document.clone());
+                self.check_inline(entity, inline)?;
             }
             Change::DeleteInline(name) => drop(inline.remove(entity.inline_policy(name)?.0)),
             Change::Attach(policy) => {
@@ -239,6 +286,7 @@ impl Planner<'_> {
             Change::Boundary(None) if boundary.is_none() && managed.boundary.is_none() => {
                 return Err(missing("permissions boundary"));
             }
+            Change::BoundaryDocument(document) => (*boundary, managed.boundary) = (Some(document.clone()), None),
             Change::Boundary(policy) => {
                 managed.boundary = policy.as_deref().map(|policy| self.reference(policy)).transpose()?;
                 *boundary = None;
@@ -246,6 +294,35 @@ impl Planner<'_> {
             _ => return Err(misplaced(entity)),
         }
         Ok(())
+    }
+
+    fn check_inline(&self, entity: &Entity, inline: &BTreeMap<IamName, String>) -> Planned<()> {
+        if !FormatLevel::LATEST.admits_inline_policies(inline) {
+            let (count, few, size) =
+                (inline.len(), limits::POLICIES_PER_PRINCIPAL_MAX, limits::INLINE_POLICY_CHARS_MAX);
+            return Err(IdentityError::Limit(format!(
+                "the {entity} would have {count} inline policies, and more than {few} can have {size} characters \
+                 together, without white space"
+            )));
+        }
+        if self.directory.control.format_level().admits_inline_policies(inline) {
+            return Ok(());
+        }
+        self.check_level(&format!("give the {entity} more than {} inline policies", limits::POLICIES_PER_PRINCIPAL_MAX))
+    }
+
+    /// Returns the unique ID of the role that an instance profile has after a change.
+    fn role_of_profile(&self, entity: &Entity, profile: &ProfileEntry, change: &Change) -> Planned<Option<String>> {
+        let (Change::AddRole(name) | Change::RemoveRole(name)) = change else { return Err(misplaced(entity)) };
+        let role = self.directory.require(&EntityName { kind: EntityKind::Role, name: name.to_string() })?;
+        if matches!(change, Change::AddRole(_)) {
+            check_room(entity, usize::from(self.directory.role_of(profile).is_some()), 1, "role")?;
+            Ok(Some(role.unique_id().to_owned()))
+        } else if profile.role_id.as_deref() == Some(role.unique_id()) {
+            Ok(None)
+        } else {
+            Err(IdentityError::NotFound(format!("the {role} in the {entity}")))
+        }
     }
 
     fn versions(&self, entity: &Entity, mut policy: PolicyEntry, change: &Change) -> Planned<PolicyEntry> {
@@ -282,7 +359,18 @@ fn put(entity: Entity) -> DirectoryEdit {
         Entity::User(user) => IdentityChange::PutPrincipal(user),
         Entity::Role(role) => IdentityChange::PutRole(role),
         Entity::Policy(policy) => IdentityChange::PutPolicy(policy),
+        Entity::Profile(profile) => IdentityChange::PutProfile(profile),
     })
+}
+
+/// Refuses a path that IAM refuses for a managed policy. A wildcard in its ARN would widen the conditions that name it.
+fn check_policy_path(path: &IamPath) -> Planned<()> {
+    let is_legal = |c: char| c.is_ascii_alphanumeric() || "/+=,.@_-".contains(c);
+    if path.as_str().chars().all(is_legal) && !path.as_str().contains("//") {
+        return Ok(());
+    }
+    let text = "the path of a managed policy has letters, digits and any of + = , . @ _ - between its slashes";
+    Err(IdentityError::Invalid(text.to_owned()))
 }
 
 fn misplaced(entity: &Entity) -> IdentityError {
@@ -295,21 +383,4 @@ fn check_room(owner: &dyn Display, count: usize, limit: usize, items: &str) -> P
         return Ok(());
     }
     Err(IdentityError::Limit(format!("the {owner} has {count} {items} already, and the limit is {limit}")))
-}
-
-fn checked_tags(tags: BTreeMap<String, String>) -> Planned<BTreeMap<String, String>> {
-    let (count, limit) = (tags.len(), limits::TAGS_PER_PRINCIPAL_MAX);
-    let too_many = (count > limit).then(|| format!("that would be {count} tags, and the limit is {limit}"));
-    too_many.or_else(|| bounds::of_tags(&tags)).map_or(Ok(tags), |text| Err(IdentityError::Limit(text)))
-}
-
-/// Returns the tags without these keys. Letter case does not distinguish keys, as in conditions.
-fn without<'k>(
-    tags: &BTreeMap<String, String>,
-    keys: impl IntoIterator<Item = &'k String>,
-) -> BTreeMap<String, String> {
-    let keys: BTreeSet<String> = keys.into_iter().map(|key| key.to_lowercase()).collect();
-    let mut kept = tags.clone();
-    kept.retain(|key, _| !keys.contains(&key.to_lowercase()));
-    kept
 }

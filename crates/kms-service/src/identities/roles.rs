@@ -49,11 +49,12 @@ impl KnownRole {
                 transitive_tags: BTreeMap::new(),
             },
             named_since: self.sessions_named_since,
+            former_names: Vec::new(),
             principal_id: format!("{unique_id}:{name}").into(),
             access_key_id: None,
             policies: self.policies.clone(),
             boundary: self.boundary.clone(),
-            session_policy: None,
+            session_policies: Vec::new(),
             tags: tags.clone(),
             token: None,
         }

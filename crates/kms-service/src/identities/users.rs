@@ -5,7 +5,8 @@ use super::{BOUNDARY_NAME, compiled};
 use crate::{Identity, IdentityKind, Keyring};
 use kms_core::control::identity::{AccessKeyEntry, IdentityState, NameId, PrincipalEntry};
 use kms_crypto::SecretAccessKey;
-use kms_types::PrincipalId;
+use kms_policy::FormerName;
+use kms_types::{Partition, PrincipalId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,7 +102,7 @@ impl KnownUser {
         let managed = policies.resolve(user.id.account, &user.managed, state);
         let identity = match old.filter(|old| Arc::ptr_eq(&old.entry, user) && old.managed.is_same(&managed)) {
             Some(same) => Arc::clone(&same.identity),
-            None => Arc::new(user_identity(user, &user.id.arn(policies.partition, &user.path), &managed, state)),
+            None => Arc::new(user_identity(user, policies.partition, &managed, state)),
         };
         let keys = state.access_keys_of(&user.id).filter(|entry| entry.enabled).filter_map(|entry| {
             let id = entry.id.as_str();
@@ -131,7 +132,9 @@ impl KnownUser {
 }
 
 /// Returns a user with compiled policies.
-fn user_identity(user: &PrincipalEntry, arn: &str, managed: &Resolved, state: &IdentityState) -> Identity {
+fn user_identity(user: &PrincipalEntry, partition: Partition, managed: &Resolved, state: &IdentityState) -> Identity {
+    let arn = &*user.id.arn(partition, &user.path);
+    let former = state.former_names(user).into_iter();
     let inline = user.policies.iter().map(|(name, text)| compiled(arn, name.as_str(), text));
     let boundary = user.boundary.as_ref().map(|text| compiled(arn, BOUNDARY_NAME, text));
     Identity {
@@ -139,11 +142,12 @@ fn user_identity(user: &PrincipalEntry, arn: &str, managed: &Resolved, state: &I
         account: user.id.account,
         kind: IdentityKind::User,
         named_since: state.named_since(&NameId::User(user.id.clone()), Some(&user.path)),
-        principal_id: user.unique_id.as_str().into(),
+        former_names: former.map(|(name, epochs)| FormerName { arn: name.arn(partition), epochs }).collect(),
+        principal_id: user.user_id().into(),
         access_key_id: None,
         policies: inline.chain(managed.attached.iter().cloned()).collect(),
         boundary: boundary.or_else(|| managed.boundary.clone()),
-        session_policy: None,
+        session_policies: Vec::new(),
         tags: user.tags.clone(),
         token: None,
     }

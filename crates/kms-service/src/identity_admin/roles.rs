@@ -1,8 +1,8 @@
 //! Operators' changes of roles.
 
 use super::IdentityError;
-use crate::{EntityKind, Service};
-use kms_core::control::identity::{CreateRole, IdentityBody, RoleChange, RoleEntry};
+use crate::{Change, Entity, EntityKind, EntityName, NewEntity, Service};
+use kms_core::control::identity::{RoleChange, RoleEntry};
 use kms_policy::{DocumentKind, PolicyError};
 use kms_types::{IamPath, RoleId, limits};
 use std::collections::BTreeMap;
@@ -30,27 +30,20 @@ impl Service {
     /// [`IdentityError`].
     pub async fn create_role(&self, new: NewRole) -> Result<Arc<RoleEntry>, IdentityError> {
         let NewRole { id, path, trust, max_session_seconds, tags } = new;
-        self.published().file_names().check_free(EntityKind::Role, id.account, &id.name)?;
-        let trust = self.checked_trust(&trust)?;
-        let max_session_seconds = max_session_seconds.unwrap_or(limits::ROLE_SESSION_SECONDS_DEFAULT);
-        check_session_seconds(max_session_seconds)?;
-        let unique_id = self.draw_id("AROA", 17)?;
-        let body = CreateRole { id: id.clone(), unique_id, path, trust, max_session_seconds, tags };
-        self.change(&id, IdentityBody::CreateRole(Box::new(body))).await?;
-        // The role exists in any case. After a failure the background work creates the key a few seconds later.
-        if let Err(error) = self.renew_session_key().await {
-            tracing::debug!(%error, "the session token key of a new role could not be created yet");
-        }
+        let new = NewEntity { path, tags, document: Some(trust), max_session_seconds, ..NewEntity::default() };
+        self.change_at_once(id.account, &role_name(&id), Change::Create(new)).await?;
         self.role(&id)
     }
 
-    /// Returns a role.
+    /// Returns a role by its name in any letter case.
     ///
     /// # Errors
     /// [`IdentityError::NotFound`].
     pub fn role(&self, id: &RoleId) -> Result<Arc<RoleEntry>, IdentityError> {
-        let found = self.published().read(|_, control| control.identities().role(id).cloned());
-        found.ok_or_else(|| IdentityError::NotFound(format!("the {id}")))
+        match self.read_account(id.account, |directory| directory.require(&role_name(id)))? {
+            Entity::Role(role) => Ok(role),
+            _ => Err(IdentityError::Internal),
+        }
     }
 
     /// Changes a role.
@@ -58,15 +51,7 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn change_role(&self, id: RoleId, change: RoleChange) -> Result<(), IdentityError> {
-        let change = match change {
-            RoleChange::Principal(change) => RoleChange::Principal(self.checked(change)?),
-            RoleChange::Trust(text) => RoleChange::Trust(self.checked_trust(&text)?),
-            RoleChange::MaxSessionSeconds(seconds) => {
-                check_session_seconds(seconds)?;
-                RoleChange::MaxSessionSeconds(seconds)
-            }
-        };
-        self.change(&id.clone(), IdentityBody::ChangeRole { id, change }).await
+        self.change_at_once(id.account, &role_name(&id), change.into()).await.map(drop)
     }
 
     /// Checks a new trust policy and the names in it. Returns the text to store.
@@ -83,8 +68,12 @@ impl Service {
     /// # Errors
     /// [`IdentityError`].
     pub async fn delete_role(&self, id: RoleId) -> Result<(), IdentityError> {
-        self.change(&id.clone(), IdentityBody::DeleteRole { id }).await
+        self.change_at_once(id.account, &role_name(&id), Change::Delete { with_parts: true }).await.map(drop)
     }
+}
+
+fn role_name(id: &RoleId) -> EntityName {
+    EntityName { kind: EntityKind::Role, name: id.name.to_string() }
 }
 
 pub(crate) fn check_session_seconds(seconds: u32) -> Result<(), IdentityError> {

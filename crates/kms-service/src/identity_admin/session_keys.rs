@@ -54,6 +54,13 @@ impl Service {
             .new_session_key()
             .and_then(|key| self.keyring().seal_session_key(epoch, &key, regions.iter().map(AsRef::as_ref)));
         let boxes = sealed.map_err(|_told_by_the_keyring| IdentityError::Internal)?;
-        self.propose_identity(IdentityBody::CreateSessionKey { epoch, boxes, end_sessions }).await
+        match self.propose_identity(IdentityBody::CreateSessionKey { epoch, boxes, end_sessions }).await? {
+            Err(Refusal::IdentityLimit) => {
+                let limit = kms_types::limits::SESSION_KEYS_MAX;
+                let text = format!("the cluster has {limit} session token keys already, and the limit is {limit}");
+                Err(IdentityError::Limit(text))
+            }
+            outcome => Ok(outcome),
+        }
     }
 }

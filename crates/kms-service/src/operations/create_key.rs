@@ -252,7 +252,7 @@ fn check_kind(request: &CreateKeyRequest) -> Result<Kind, KmsError> {
     }
     let spec = request.key_spec.or(request.customer_master_key_spec).unwrap_or(KeySpec::SymmetricDefault);
     if spec == KeySpec::Sm2 {
-        return Err(KmsError::service("KeySpec SM2 is not supported in this Region"));
+        return Err(KmsError::UnsupportedOperation(Some("KeySpec SM2 is not supported in this Region".to_owned())));
     }
     let usage = match request.key_usage {
         Some(usage) => usage,

@@ -5,6 +5,7 @@ use kms_core::control::identity::IdentityState;
 use kms_core::regional::GrantRecord;
 pub use kms_core::regional::{GrantConstraints, GrantPrincipal};
 use kms_types::{AccountId, GrantId, GrantOperation, KeyArn, Partition, Timestamp};
+use std::collections::BTreeSet;
 
 /// The API's `GrantListEntry`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,11 +28,19 @@ pub struct GrantListEntry {
 }
 
 impl Service {
-    /// Returns the list entry of a grant. A deleted principal appears with its unique ID, as on AWS.
+    /// Returns the names under which grants to a principal can be stored: the given one, and a user's former ones.
+    pub(crate) fn stored_names(&self, given: &GrantPrincipal, directory: &IdentityState) -> BTreeSet<GrantPrincipal> {
+        let user = given.arn().and_then(|arn| directory.user_with_arn(arn));
+        let former = user.into_iter().flat_map(|user| directory.former_names(user));
+        former.map(|(name, _)| GrantPrincipal::Arn(name.arn(self.partition()))).chain([given.clone()]).collect()
+    }
+
+    /// Returns the list entry of a grant. A deleted principal appears with its unique ID and a renamed user with its
+    /// new ARN, as on AWS.
     pub(crate) fn grant_entry(&self, grant: &GrantRecord, directory: &IdentityState) -> GrantListEntry {
         let shown = |principal: &GrantPrincipal| {
-            let gone = principal.arn().and_then(|arn| self.gone(arn, grant.names, directory));
-            gone.map_or_else(|| principal.clone(), GrantPrincipal::Arn)
+            let other = principal.arn().and_then(|arn| self.shown_instead(arn, grant.names, directory));
+            other.map_or_else(|| principal.clone(), GrantPrincipal::Arn)
         };
         GrantListEntry {
             key: self.key_arn(grant.account, grant.key_id),

@@ -67,8 +67,13 @@ impl Service {
                     (found.into_iter().collect(), None)
                 }
                 (None, Some(grantee)) => {
-                    let grants = regional.grants_of_grantee(&key_id, grantee, after).map(entry);
-                    pages.take(size, grants.filter(is_wanted), name)
+                    let mut grants = Vec::new();
+                    for stored in self.stored_names(grantee, directory) {
+                        let own = regional.grants_of_grantee(&key_id, &stored, after).map(entry).filter(is_wanted);
+                        grants.extend(own.take(size + 1));
+                    }
+                    grants.sort_by_key(|grant| grant.grant_id);
+                    pages.take(size, grants.into_iter(), name)
                 }
                 (None, None) => pages.take(size, regional.grants_of(&key_id, after).map(entry), name),
             }

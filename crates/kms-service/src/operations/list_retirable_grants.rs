@@ -64,12 +64,15 @@ impl Service {
             None => None,
         };
         let (grants, next_marker) = self.published().read(|regional, control| {
-            let grants = regional.grants_retirable_by(&principal, after);
-            let grants = grants.map(|grant| self.grant_entry(grant, control.identities()));
-            // Leaves out grants that name an earlier principal of the same name.
-            let grants = grants.filter(|grant| grant.retiring.as_ref() == Some(&principal));
+            let (directory, mut grants) = (control.identities(), Vec::new());
+            for stored in self.stored_names(&principal, directory) {
+                let own = regional.grants_retirable_by(&stored, after).map(|grant| self.grant_entry(grant, directory));
+                // Leaves out grants that mean another principal of the same name.
+                grants.extend(own.filter(|grant| grant.retiring.as_ref() == Some(&principal)).take(size + 1));
+            }
+            grants.sort_by_key(|grant| (grant.key.key_id, grant.grant_id));
             let place = |grant: &GrantListEntry| format!("{}/{}", grant.key.key_id, grant.grant_id);
-            pages.take(size, grants, place)
+            pages.take(size, grants.into_iter(), place)
         });
         Ok(ListRetirableGrantsResponse { grants, next_marker })
     }

@@ -47,6 +47,6 @@ const fn digest_bytes(algorithm: SigningAlgorithm) -> Option<usize> {
         A::RsassaPssSha256 | A::RsassaPkcs1V15Sha256 | A::EcdsaSha256 | A::Sm2Dsa => Some(32),
         A::RsassaPssSha384 | A::RsassaPkcs1V15Sha384 | A::EcdsaSha384 => Some(48),
         A::RsassaPssSha512 | A::RsassaPkcs1V15Sha512 | A::EcdsaSha512 | A::Ed25519PhSha512 => Some(64),
-        A::MlDsaShake256 | A::Ed25519Sha512 => None,
+        A::MlDsaShake256 | A::Ed25519Sha512 | A::SymmetricDefault => None,
     }
 }

@@ -35,7 +35,7 @@ async fn put_indented(cluster: &Cluster, name: usize, bytes: usize, indentation:
 #[tokio::test]
 async fn a_refusal_names_the_limit_and_the_size() {
     let cluster = Cluster::new(&[HERE]);
-    assert_eq!(create(&cluster, 51).await.unwrap_err(), "the request has 51 tags, and the limit is 50");
+    assert_eq!(create(&cluster, 51).await.unwrap_err(), "that would be 51 tags, and the limit is 50");
     create(&cluster, 50).await.unwrap();
     put(&cluster, 0, 32_768).await.unwrap();
     let early = put(&cluster, 0, 32_769).await.unwrap_err();
@@ -46,7 +46,25 @@ async fn a_refusal_names_the_limit_and_the_size() {
     }
     put_indented(&cluster, 0, 262_144, 100_000).await.unwrap();
     assert!(put(&cluster, 0, 262_145).await.unwrap_err().ends_with("262145 bytes, and the limit is 262144."));
-    assert_eq!(put(&cluster, 10, 200).await.unwrap_err(), "the user has 10 policies already, and the limit is 10");
+    let many = put(&cluster, 10, 200).await.unwrap_err();
+    assert!(many.contains("would have 11 inline policies, and more than 10 can have 10240 characters"), "{many}");
+}
+
+#[tokio::test]
+async fn more_than_ten_inline_policies_are_limited_by_their_size() {
+    let cluster = Cluster::new(&[HERE]);
+    create(&cluster, 0).await.unwrap();
+    for name in 0..10 {
+        put_indented(&cluster, name, 512, 1_000).await.unwrap();
+    }
+    assert!(put(&cluster, 10, 512).await.unwrap_err().ends_with("until `meridian upgrade finish` has run"));
+    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::STAMPS)));
+    for name in 10..20 {
+        put(&cluster, name, 512).await.unwrap();
+    }
+    for (name, bytes) in [(0, 513), (20, 200)] {
+        assert!(put(&cluster, name, bytes).await.unwrap_err().contains("10240 characters"));
+    }
 }
 
 #[tokio::test]

@@ -85,7 +85,7 @@ async fn an_invalid_combination_is_refused_with_the_recorded_text_of_aws() {
 async fn sm2_is_not_supported() {
     let cluster = Cluster::new(&[HERE]);
     let error = refusal(&cluster, of_kind((KeySpec::Sm2, KeyUsage::SignVerify))).await;
-    assert_eq!(error, KmsError::service("KeySpec SM2 is not supported in this Region"));
+    assert_eq!(error, KmsError::UnsupportedOperation(Some("KeySpec SM2 is not supported in this Region".to_owned())));
 }
 
 #[tokio::test]

@@ -13,7 +13,8 @@ use kms_service::operations::list_retirable_grants::ListRetirableGrantsRequest;
 use kms_service::operations::put_key_policy::PutKeyPolicyRequest;
 use kms_service::operations::replicate_key::ReplicateKeyRequest;
 use kms_service::{
-    Authenticated, IdentityError, KmsError, NewPrincipal, NewRole, Origin, RequestId, UnknownPrincipals,
+    Authenticated, Change, EntityKind, EntityName, IdentityError, KmsError, NewPrincipal, NewRole, Origin, RequestId,
+    UnknownPrincipals,
 };
 use kms_types::{AccountId, GrantOperation, IamName, IamPath, Partition, PrincipalId, RoleId};
 use std::collections::BTreeMap;
@@ -248,6 +249,32 @@ async fn unknown_principals_are_refused_only_where_the_configuration_says_so() {
     assert_eq!(all(&strict).await, (None, None, None, None));
 }
 
+async fn rename(cluster: &Cluster, from: &str, to: &str) -> Result<(), IdentityError> {
+    let name = EntityName { kind: EntityKind::User, name: from.to_owned() };
+    let change = Change::Rename(IamName::parse(to).ok(), None);
+    cluster.at(US).change_entity(zoe().account, &name, change).await.map(drop)
+}
+
+#[tokio::test]
+async fn a_rename_waits_for_the_end_of_the_upgrade_and_has_a_limit() {
+    let cluster = cluster();
+    let first = create_zoe(&cluster).await;
+    assert!(cluster.propose(US, ControlBody::RaiseFormat(FormatLevel::COPIES)));
+    assert!(rename(&cluster, "zoe", "eve").await.unwrap_err().to_string().contains("meridian upgrade finish"));
+    assert!(cluster.propose(US, ControlBody::RaiseFormat(FormatLevel::STAMPS)));
+    let key = cluster.key(US).await;
+    put_policy(&cluster, US, &key, &policy_for(ZOE)).await.unwrap();
+    for _ in 0..50 {
+        rename(&cluster, "zoe", "eve").await.unwrap();
+        rename(&cluster, "eve", "zoe").await.unwrap();
+    }
+    assert!(rename(&cluster, "zoe", "eve").await.unwrap_err().to_string().contains("renamed 100 times"));
+    assert_eq!(cluster.at(US).principal(&zoe()).unwrap().user_id(), first.unique_id);
+    assert!(may_encrypt(&cluster, US, &key).await);
+    replace_zoe(&cluster).await;
+    assert!(!may_encrypt(&cluster, US, &key).await);
+}
+
 #[tokio::test]
 async fn credentials_follow_single_changes_and_whole_states() {
     const URI: &str = "spiffe://test/principal/shared";
@@ -264,8 +291,8 @@ async fn credentials_follow_single_changes_and_whole_states() {
         })
     };
     update(IdentityChange::PutPrincipal(create(zoe()).await.unwrap()));
-    let (first, _) = us.create_access_key(zoe(), |_| false).await.unwrap();
-    let (second, _) = us.create_access_key(zoe(), |_| false).await.unwrap();
+    let (first, _) = us.create_access_key(zoe()).await.unwrap();
+    let (second, _) = us.create_access_key(zoe()).await.unwrap();
     let accepted = || [&first, &second].map(|key| identities.access_key(key.id.as_str()).is_some());
     update(IdentityChange::PutAccessKey(Arc::clone(&second)));
     assert_eq!((accepted(), &*identities.by_certificate(URI).unwrap().arn), ([true, true], ZOE));

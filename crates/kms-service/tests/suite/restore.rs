@@ -440,7 +440,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     let service = before.at(HERE);
     create_user(&before, "alice").await;
     create_user(&before, "bob").await;
-    let (revoked, _) = service.create_access_key(user("bob"), |_| false).await.unwrap();
+    let (revoked, _) = service.create_access_key(user("bob")).await.unwrap();
     before.advance_days(1);
     let older = (in_new_cluster(&before), service.shared_for_backup());
     let key_id = before.key(HERE).await;
@@ -450,7 +450,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     create_user(&before, "alice").await;
     give_grant(&before, &key_id, &alice).await;
     service.delete_access_key(revoked.id.clone()).await.unwrap();
-    let (kept, _) = service.create_access_key(user("bob"), |_| false).await.unwrap();
+    let (kept, _) = service.create_access_key(user("bob")).await.unwrap();
     service.change_principal(user("bob"), PrincipalChange::Enabled(false)).await.unwrap();
     before.advance_days(1);
     let newer = (in_new_cluster(&before), service.shared_for_backup());

@@ -87,6 +87,7 @@ fn messages(algorithm: SigningAlgorithm) -> Vec<(MessageType, Vec<u8>)> {
         A::Ed25519PhSha512 => {
             vec![(MessageType::Raw, digest(9)), (MessageType::Digest, digest(64)), (MessageType::PreHash, digest(64))]
         }
+        A::SymmetricDefault => vec![raw],
         A::MlDsaShake256 => vec![raw, (MessageType::ExternalMu, digest(64))],
         A::RsassaPssSha256 | A::RsassaPkcs1V15Sha256 | A::EcdsaSha256 | A::Sm2Dsa => {
             vec![raw, (MessageType::Digest, digest(32))]

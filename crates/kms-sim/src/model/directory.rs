@@ -103,7 +103,7 @@ impl Model {
                 users.insert(to, moved);
             }
             // Never drawn.
-            DirectoryEdit::Put(_) | DirectoryEdit::DeletePolicy(_) => return None,
+            DirectoryEdit::Put(_) | DirectoryEdit::DeletePolicy(_) | DirectoryEdit::DeleteProfile(_) => return None,
         }
         Some(())
     }

@@ -92,12 +92,19 @@ async fn a_token_and_an_access_key_that_do_not_belong_together_are_not_recognise
 }
 
 #[tokio::test]
-async fn the_header_with_the_token_must_be_signed() {
+async fn an_unsigned_token_must_belong_to_the_access_key_that_has_signed() {
     let stage = Stage::new();
-    let mut loose = list_keys(&stage.session("").await);
-    loose.signed.retain(|name| *name != "x-amz-security-token");
-    let text = "'X-Amz-Security-Token' must be a 'SignedHeader' in the AWS Authorization.";
-    is_refused(&stage, loose.sign(), ("InvalidSignatureException", text)).await;
+    let (own, other) = (stage.session("").await, stage.session("").await);
+    let loose = |session: &Credentials| {
+        let mut draft = list_keys(session);
+        draft.signed.retain(|name| *name != "x-amz-security-token");
+        draft.sign()
+    };
+    is_accepted(&stage, loose(&own)).await;
+    is_accepted(&stage, loose(&other)).await;
+    is_refused(&stage, loose(&Credentials { token: other.token.clone(), ..own.clone() }), INVALID).await;
+    let answer = send(&stage.api, loose(&Credentials { secret: own.secret, ..other })).await;
+    assert_eq!(answer.outcome.code, Some("InvalidSignatureException"));
 }
 
 #[tokio::test]

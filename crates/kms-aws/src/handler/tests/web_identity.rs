@@ -42,6 +42,29 @@ async fn is_refused(stage: &Stage, token: &str, (status, code, message): (u16, &
 }
 
 #[tokio::test]
+async fn responses_and_errors_are_in_json_if_the_caller_asks_for_it_first() {
+    let (stage, cluster) = stage();
+    let token = cluster.token(POD, AUDIENCE, NOW / 1_000);
+    let accepting = async |accept: &str, more: &str| {
+        let mut request = form(&token, more).unsigned("/");
+        request.headers_mut().insert("accept", accept.parse().unwrap());
+        send(&stage.api, request).await
+    };
+    for accept in ["application/json", "text/plain, Application/JSON; charset=utf-8, text/xml"] {
+        let answer = accepting(accept, "&DurationSeconds=900&PolicyArns=").await.json();
+        let result = &answer["AssumeRoleWithWebIdentityResponse"]["AssumeRoleWithWebIdentityResult"];
+        assert_eq!(result["Credentials"]["Expiration"], NOW / 1_000 + 900, "{answer}");
+        assert!(result["Credentials"]["SessionToken"].is_string() && result["SubjectFromWebIdentityToken"] == POD);
+    }
+    let message = "The parameter PolicyArns.member.1.Arn is not supported.";
+    let refusal = accepting("application/json", "&PolicyArns.member.1.Arn=x").await.json();
+    assert_eq!(refusal["Error"], json!({"Code": "ValidationError", "Message": message, "Type": "Sender"}));
+    for accept in ["*/*", "text/xml, application/json"] {
+        assert_eq!(element(&accepting(accept, "").await, "Audience"), AUDIENCE);
+    }
+}
+
+#[tokio::test]
 async fn a_token_becomes_a_session_of_the_role() {
     let (stage, cluster) = stage();
     let token = cluster.token(POD, AUDIENCE, NOW / 1_000);

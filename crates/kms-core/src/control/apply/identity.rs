@@ -193,11 +193,10 @@ impl Common<'_> {
             PrincipalChange::Enabled(enabled) => *self.enabled = *enabled,
             PrincipalChange::PutPolicy(name, document) => {
                 check_document(document, level)?;
-                let is_new = !self.policies.contains_key(name);
-                if is_new && self.policies.len() >= limits::POLICIES_PER_PRINCIPAL_MAX {
+                self.policies.insert(name.clone(), document.clone());
+                if !level.admits_inline_policies(self.policies) {
                     return Err(Refusal::IdentityLimit);
                 }
-                self.policies.insert(name.clone(), document.clone());
             }
             PrincipalChange::DeletePolicy(name) => {
                 self.policies.remove(name).ok_or(Refusal::PolicyNotFound)?;

@@ -2,11 +2,44 @@
 //! that got it afterwards. Another principal created later under the same name gets nothing from the text.
 //!
 //! Every text keeps a [`NameEpoch`] for that, and the directory keeps a line for every principal that was deleted. Whom a
-//! name means follows from these two alone, in every Region and at any time.
+//! name means follows from these two alone, in every Region and at any time. A rename adds such a line too, and the unique
+//! ID in it leads to the user.
 
-use super::IdentityState;
-use kms_types::{AccountId, IamName, IamPath, NameEpoch, PrincipalId, RoleId};
+use super::{IdentityState, PrincipalEntry};
+use kms_types::{AccountId, IamName, IamPath, NameEpoch, Partition, PrincipalId, RoleId};
+use std::ops::Range;
 use std::sync::Arc;
+
+/// Most renames of one user. Each adds a name that decisions about the user compare.
+pub const RENAMES_MAX: u32 = 100;
+/// Separates a unique ID from the number of renames.
+const RENAMES_MARK: char = '/';
+
+/// Splits a stored unique ID into the ID that callers see and the number of renames.
+fn split(unique_id: &str) -> (&str, u32) {
+    let counted = unique_id.split_once(RENAMES_MARK).and_then(|(id, renames)| Some((id, renames.parse().ok()?)));
+    counted.unwrap_or((unique_id, 0))
+}
+
+impl PrincipalEntry {
+    /// Returns the unique ID that callers and policies see. A rename does not change it.
+    #[must_use]
+    pub fn user_id(&self) -> &str {
+        split(&self.unique_id).0
+    }
+
+    /// Returns how often the user has got another name or path.
+    #[must_use]
+    pub fn renames(&self) -> u32 {
+        split(&self.unique_id).1
+    }
+
+    /// Returns the value of [`Self::unique_id`] after one more rename.
+    #[must_use]
+    pub fn unique_id_after_rename(&self) -> String {
+        format!("{}{RENAMES_MARK}{}", self.user_id(), self.renames().saturating_add(1))
+    }
+}
 
 /// A user or a role by its name, which is unique within account and kind.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +58,7 @@ impl NameId {
     }
 }
 
-/// A user or role that was deleted.
+/// A user or role that was deleted, or a former name of a renamed user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerPrincipal {
     /// The control log index of its deletion. Texts of an earlier epoch that name it mean it.
@@ -38,11 +71,24 @@ pub struct FormerPrincipal {
     pub unique_id: String,
 }
 
+impl FormerPrincipal {
+    /// Returns the ARN that the user or role had.
+    #[must_use]
+    pub fn arn(&self, partition: Partition) -> String {
+        match &self.id {
+            NameId::User(id) => id.arn(partition, &self.path),
+            NameId::Role(id) => id.arn(partition, &self.path),
+        }
+    }
+}
+
 /// Whom a name in a text means.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Meant {
     /// The user or role that has the name now.
     Present,
+    /// A user that has another name or path now.
+    Renamed(Arc<PrincipalEntry>),
     /// A user or role that was deleted.
     Gone {
         /// Its unique ID; for a session, followed by a colon and the session's name.
@@ -126,14 +172,43 @@ impl IdentityState {
         self.former_of(id, None).find(|former| former.unique_id == unique_id).map(|former| former.deleted)
     }
 
+    /// Returns the user that has this ARN now.
+    #[must_use]
+    pub fn user_with_arn(&self, arn: &str) -> Option<&Arc<PrincipalEntry>> {
+        let Name { id: NameId::User(id), path, .. } = Name::parse(arn)? else { return None };
+        self.principal(&id).filter(|user| path.as_ref() == Some(&user.path))
+    }
+
+    /// Returns the former names of a user, each with the epochs of the texts in which it means that user.
+    #[must_use]
+    pub fn former_names(&self, user: &PrincipalEntry) -> Vec<(&FormerPrincipal, Range<NameEpoch>)> {
+        if user.renames() == 0 {
+            return Vec::new();
+        }
+        let since = |name: &FormerPrincipal| {
+            let before = self.former_of(&name.id, Some(&name.path)).rfind(|other| other.deleted < name.deleted);
+            before.map_or(NameEpoch::FIRST, |other| other.deleted)
+        };
+        let own = self.former.values().filter(|former| split(&former.unique_id).0 == user.user_id());
+        own.map(|name| (name.as_ref(), since(name)..name.deleted)).collect()
+    }
+
     /// Returns whom an ARN means in a text of this epoch.
     #[must_use]
     pub fn meant(&self, arn: &str, epoch: NameEpoch) -> Meant {
         let Some(Name { id, path, session }) = Name::parse(arn) else { return Meant::Unknown };
         let gone = self.former_of(&id, path.as_ref()).find(|former| former.deleted > epoch);
         if let Some(FormerPrincipal { unique_id, .. }) = gone.map(AsRef::as_ref) {
-            let unique_id = session.map_or_else(|| unique_id.clone(), |session| format!("{unique_id}:{session}"));
-            return Meant::Gone { unique_id };
+            let (unique_id, _) = split(unique_id);
+            return match self.renamed_users().find(|user| user.user_id() == unique_id) {
+                Some(user) if NameId::User(user.id.clone()) == id && path.as_ref() == Some(&user.path) => {
+                    Meant::Present
+                }
+                Some(user) => Meant::Renamed(Arc::clone(user)),
+                None => Meant::Gone {
+                    unique_id: session.map_or_else(|| unique_id.to_owned(), |it| format!("{unique_id}:{it}")),
+                },
+            };
         }
         if self.has(&id, path.as_ref()) { Meant::Present } else { Meant::Unknown }
     }

@@ -2,7 +2,7 @@
 
 use super::{
     AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, PolicyEntry, PolicyId, PolicyRef,
-    PrincipalEntry, RoleEntry, SessionKeyEntry,
+    PrincipalEntry, ProfileEntry, ProfileId, RoleEntry, SessionKeyEntry,
 };
 use kms_types::{AccessKeyId, AccountId, IamName, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,7 @@ pub struct IdentityState {
     access_keys: BTreeMap<AccessKeyId, Arc<AccessKeyEntry>>,
     roles: BTreeMap<RoleId, Arc<RoleEntry>>,
     policies: BTreeMap<PolicyId, Arc<PolicyEntry>>,
+    profiles: BTreeMap<ProfileId, Arc<ProfileEntry>>,
     /// Whether the IAM API is switched on; `None` if it was never switched.
     iam_api: Option<bool>,
     session_keys: BTreeMap<u64, Arc<SessionKeyEntry>>,
@@ -29,6 +30,8 @@ pub struct IdentityState {
     keys_of: BTreeMap<PrincipalId, BTreeSet<AccessKeyId>>,
     /// Certificates that identify a user; derived.
     certificates: BTreeSet<String>,
+    /// Users that have been renamed; derived.
+    renamed: BTreeSet<PrincipalId>,
 }
 
 impl IdentityState {
@@ -47,6 +50,11 @@ impl IdentityState {
     pub fn principals_after(&self, after: Option<&PrincipalId>) -> impl Iterator<Item = &Arc<PrincipalEntry>> {
         let from = after.map_or(Bound::Unbounded, |id| Bound::Excluded(id.clone()));
         self.principals.range((from, Bound::Unbounded)).map(|(_, entry)| entry)
+    }
+
+    /// Returns the users that have been renamed.
+    pub(super) fn renamed_users(&self) -> impl Iterator<Item = &Arc<PrincipalEntry>> {
+        self.renamed.iter().filter_map(|id| self.principals.get(id))
     }
 
     /// Returns an access key.
@@ -97,6 +105,17 @@ impl IdentityState {
     /// Returns all managed policies, ordered by account and name.
     pub fn policies(&self) -> impl Iterator<Item = &Arc<PolicyEntry>> {
         self.policies.values()
+    }
+
+    /// Returns an instance profile.
+    #[must_use]
+    pub fn profile(&self, id: &ProfileId) -> Option<&Arc<ProfileEntry>> {
+        self.profiles.get(id)
+    }
+
+    /// Returns all instance profiles, ordered by account and name.
+    pub fn profiles(&self) -> impl Iterator<Item = &Arc<ProfileEntry>> {
+        self.profiles.values()
     }
 
     /// Returns the managed policy to which a user or role of an account refers. It is missing only while a restore
@@ -169,12 +188,13 @@ impl IdentityState {
     pub(crate) fn absorb(&mut self, change: &IdentityChange) {
         match change {
             IdentityChange::PutPrincipal(entry) => {
-                self.forget_certificate(&entry.id);
+                self.forget_derived(&entry.id);
+                self.renamed.extend((entry.renames() > 0).then(|| entry.id.clone()));
                 self.certificates.extend(entry.certificate.clone());
                 self.principals.insert(entry.id.clone(), Arc::clone(entry));
             }
             IdentityChange::DeletePrincipal(id) => {
-                self.forget_certificate(id);
+                self.forget_derived(id);
                 self.principals.remove(id);
             }
             IdentityChange::PutAccessKey(entry) => {
@@ -188,6 +208,12 @@ impl IdentityState {
             }
             IdentityChange::DeletePolicy(id) => {
                 self.policies.remove(id);
+            }
+            IdentityChange::PutProfile(entry) => {
+                self.profiles.insert(entry.id.clone(), Arc::clone(entry));
+            }
+            IdentityChange::DeleteProfile(id) => {
+                self.profiles.remove(id);
             }
             IdentityChange::PutIamApi(enabled) => self.iam_api = Some(*enabled),
             IdentityChange::PutRole(entry) => {
@@ -224,6 +250,7 @@ impl IdentityState {
             .chain(self.restored_as_of.map(IdentityChange::PutRestoredAsOf))
             .chain(self.policies.values().map(|e| IdentityChange::PutPolicy(Arc::clone(e))))
             .chain(self.iam_api.map(IdentityChange::PutIamApi))
+            .chain(self.profiles.values().map(|e| IdentityChange::PutProfile(Arc::clone(e))))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.
@@ -278,7 +305,9 @@ impl IdentityState {
         }
     }
 
-    fn forget_certificate(&mut self, id: &PrincipalId) {
+    /// Removes a user from the derived sets.
+    fn forget_derived(&mut self, id: &PrincipalId) {
+        self.renamed.remove(id);
         if let Some(uri) = self.principals.get(id).and_then(|entry| entry.certificate.as_ref()) {
             self.certificates.remove(uri);
         }

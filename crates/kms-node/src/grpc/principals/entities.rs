@@ -52,7 +52,7 @@ pub(super) fn list(
         let left = directory.all(EntityKind::Policy).filter(|entity| entity.name() > request.after.as_str());
         let described = left.filter_map(|entity| match entity {
             Entity::Policy(policy) => Some(described(handles.service.partition(), &policy, &usage, false)),
-            Entity::User(_) | Entity::Role(_) => None,
+            _ => None,
         });
         page_or_all(described, true)
     })?;
@@ -63,7 +63,7 @@ pub(super) fn describe(handles: &Handles, name: &pb::EntityName) -> Result<pb::M
     let (account, name) = entity_name(Some(name))?;
     handles.service.read_account(account, |directory| match directory.require(&name) {
         Ok(Entity::Policy(policy)) => Ok(described(handles.service.partition(), &policy, &directory.usage(), true)),
-        Ok(Entity::User(_) | Entity::Role(_)) => Err(invalid("a managed policy is needed")),
+        Ok(_) => Err(invalid("a managed policy is needed")),
         Err(error) => Err(from_identity(&error)),
     })
 }
@@ -127,7 +127,7 @@ fn read_change(request: &pb::ChangeEntityRequest) -> Result<(&'static str, Accou
                 Change::Create(NewEntity { path, tags: new.tags, document, description, ..NewEntity::default() }),
             )
         }
-        (Asked::DeletePolicy(_), Policy) => ("DeletePolicy", Change::Delete { with_versions: true }),
+        (Asked::DeletePolicy(_), Policy) => ("DeletePolicy", Change::Delete { with_parts: true }),
         (Asked::CreateVersion(new), Policy) => {
             ("CreatePolicyVersion", Change::CreateVersion(new.document, new.set_as_default))
         }

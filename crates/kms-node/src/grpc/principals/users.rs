@@ -13,7 +13,7 @@ use kms_core::control::ControlState;
 use kms_core::control::identity::{AccessKeyEntry, PrincipalChange, PrincipalEntry};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::identity_server::Identity;
-use kms_service::{IdentityError, NewPrincipal};
+use kms_service::NewPrincipal;
 use kms_types::{AccessKeyId, Partition, PrincipalId};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -32,11 +32,9 @@ impl IdentityService {
     }
 
     fn describe(&self, id: &PrincipalId) -> Result<pb::User, Status> {
-        let found = self.handles.service.published().read(|_, control| {
-            let entry = control.identities().principal(id)?;
-            Some(user(self.handles.service.partition(), entry, control))
-        });
-        found.ok_or_else(|| from_identity(&IdentityError::NotFound(format!("the {id}"))))
+        let service = &self.handles.service;
+        let entry = service.principal(id).map_err(|error| from_identity(&error))?;
+        Ok(service.published().read(|_, control| user(service.partition(), &entry, control)))
     }
 
     async fn create(&self, request: pb::CreateUserRequest) -> Result<pb::User, Status> {
@@ -63,9 +61,7 @@ impl IdentityService {
 
     async fn create_key(&self, user: pb::UserName) -> Result<pb::CreateAccessKeyResponse, Status> {
         let id = user_id(Some(user))?;
-        let principals = Arc::clone(&self.handles.identity.principals);
-        let is_taken = move |id: &AccessKeyId| principals.is_bootstrap(id.as_str());
-        let created = self.handles.service.create_access_key(id, is_taken).await;
+        let created = self.handles.service.create_access_key(id).await;
         let (entry, secret) = created.map_err(|error| from_identity(&error))?;
         let described = self.handles.service.published().read(|_, control| access_key(&entry, control));
         Ok(pb::CreateAccessKeyResponse { access_key: Some(described), secret_access_key: secret.expose().to_owned() })
@@ -253,7 +249,7 @@ fn user(partition: Partition, entry: &PrincipalEntry, control: &ControlState) ->
     pb::User {
         user: Some(pb::UserName { account: entry.id.account.to_string(), name: entry.id.name.to_string() }),
         arn: entry.id.arn(partition, &entry.path),
-        unique_id: entry.unique_id.clone(),
+        unique_id: entry.user_id().to_owned(),
         path: entry.path.as_str().to_owned(),
         created_at_ms: entry.created_at.millis(),
         enabled: entry.enabled,

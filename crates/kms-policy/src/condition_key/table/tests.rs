@@ -3,7 +3,8 @@
 use super::*;
 use crate::condition_key::ConditionKey;
 
-const TAGGING_IN_IAM: &str = "iam:CreatePolicy iam:CreateRole iam:CreateUser iam:TagPolicy iam:TagRole iam:TagUser";
+const TAGGING_IN_IAM: &str = "iam:CreateInstanceProfile iam:TagInstanceProfile iam:CreatePolicy \
+                              iam:CreateRole iam:CreateUser iam:TagPolicy iam:TagRole iam:TagUser";
 
 #[test]
 fn table_is_in_the_order_of_the_enum() {
@@ -56,10 +57,7 @@ fn each_key_exists_for_its_actions_only() {
         ("kms:ValidTo", "ImportKeyMaterial".to_owned()),
         ("kms:WrappingAlgorithm", "GetParametersForImport".to_owned()),
         ("kms:WrappingKeySpec", "GetParametersForImport".to_owned()),
-        (
-            "iam:ResourceTag/a",
-            "sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:SetSourceIdentity sts:TagSession".to_owned(),
-        ),
+        ("iam:AWSServiceName", "iam:CreateServiceLinkedRole".to_owned()),
         (
             "aws:RequestTag/a",
             format!(
@@ -70,7 +68,7 @@ fn each_key_exists_for_its_actions_only() {
             "aws:TagKeys",
             format!(
                 "CreateKey TagResource UntagResource sts:AssumeRole sts:AssumeRoleWithWebIdentity sts:TagSession \
-                 {TAGGING_IN_IAM} iam:UntagPolicy iam:UntagRole iam:UntagUser"
+                 {TAGGING_IN_IAM} iam:UntagInstanceProfile iam:UntagPolicy iam:UntagRole iam:UntagUser"
             ),
         ),
     ];
@@ -78,12 +76,24 @@ fn each_key_exists_for_its_actions_only() {
         let key = ConditionKey::parse(key).unwrap();
         let mut expected: Vec<Action> =
             actions.split(' ').map(|name| Action::kms(name).or_else(|| Action::parse(name)).unwrap()).collect();
-        if matches!(key, ConditionKey::RoleTag(_)) {
-            expected.extend(Action::all().filter(|action| OF_IAM_API.contains(*action)));
-        }
         expected.sort_unstable();
         let found: Vec<Action> = Action::all().filter(|action| key.actions().contains(*action)).collect();
         assert_eq!(found, expected, "{key:?}");
+    }
+}
+
+#[test]
+fn keys_of_iam_exist_for_the_actions_of_the_service_authorization_reference() {
+    let table = include_str!("../../../../../tests/vectors/policy/iam-condition-keys.txt");
+    for action in Action::all().filter(|action| *action != Action::CreateServiceLinkedRole) {
+        let mut rows = table.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let row = rows.find(|row| action.as_str().strip_prefix("iam:") == Some(row[0]));
+        assert_eq!(row.is_some(), action.is_of_iam_api(), "{action}");
+        for key in ["iam:PermissionsBoundary", "iam:PolicyARN", "iam:ResourceTag/x", "iam:PassedToService"] {
+            let is_listed = row.as_ref().is_some_and(|row| row.contains(&key));
+            let expected = is_listed || (action.is_on_role() && key == "iam:ResourceTag/x");
+            assert_eq!(ConditionKey::parse(key).unwrap().actions().contains(action), expected, "{action} {key}");
+        }
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) fn command(seen: u64, edit: &DirectoryEdit) -> pb::EditDirectory {
         DirectoryEdit::DeleteRole(id) => Edit::DeleteRole(role::id(id)),
         DirectoryEdit::DeleteAccessKey(id) => Edit::DeleteAccessKey(id.to_string()),
         DirectoryEdit::DeletePolicy(id) => Edit::DeletePolicy(managed::id(id)),
+        DirectoryEdit::DeleteProfile(id) => Edit::DeleteInstanceProfile(managed::id(id)),
     };
     pb::EditDirectory { seen, edit: Some(edit) }
 }
@@ -39,6 +40,7 @@ pub(super) fn parse_command(f: Format, m: pb::EditDirectory) -> Result<IdentityB
         Edit::DeleteRole(id) => DirectoryEdit::DeleteRole(role::parse_id(f, Some(id))?),
         Edit::DeleteAccessKey(id) => DirectoryEdit::DeleteAccessKey(parse_access_key(f, &id)?),
         Edit::DeletePolicy(id) => DirectoryEdit::DeletePolicy(managed::parse_id(f, &id)?),
+        Edit::DeleteInstanceProfile(id) => DirectoryEdit::DeleteProfile(managed::parse_id(f, &id)?),
     };
     Ok(IdentityBody::Edit { seen: m.seen, edit })
 }

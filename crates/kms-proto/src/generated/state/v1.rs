@@ -884,7 +884,7 @@ pub struct EditDirectory {
     /// Index of the newest entry of the journal that the proposer has read.
     #[prost(uint64, tag = "1")]
     pub seen: u64,
-    #[prost(oneof = "edit_directory::Edit", tags = "2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "edit_directory::Edit", tags = "2, 3, 4, 5, 6, 7, 60")]
     pub edit: ::core::option::Option<edit_directory::Edit>,
 }
 /// Nested message and enum types in `EditDirectory`.
@@ -914,7 +914,31 @@ pub mod edit_directory {
         DeleteAccessKey(::prost::alloc::string::String),
         #[prost(message, tag = "7")]
         DeletePolicy(super::ManagedPolicyId),
+        /// Level 8.
+        #[prost(message, tag = "60")]
+        DeleteInstanceProfile(super::ManagedPolicyId),
     }
+}
+/// Row 0x50, then account and name. Level 8. The field numbers differ from those of other rows, so that none of them is read
+/// as this one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct InstanceProfileEntry {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, optional, tag = "60")]
+    pub id: ::core::option::Option<ManagedPolicyId>,
+    #[prost(string, tag = "61")]
+    pub unique_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "62")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "63")]
+    pub created_at_ms: u64,
+    /// The unique ID of its role.
+    #[prost(string, optional, tag = "64")]
+    pub role_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// By key, ascending.
+    #[prost(message, repeated, tag = "65")]
+    pub tags: ::prost::alloc::vec::Vec<TextPair>,
 }
 /// Row 0x23, then the epoch (8 bytes, big endian).
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -34,7 +34,7 @@ impl Person {
 
     /// Sets the session policy.
     pub(crate) fn in_session_with(mut self, statements: &str) -> Self {
-        self.identity.session_policy = Some(named("session", statements));
+        self.identity.session_policies = vec![named("session", statements)];
         self
     }
 

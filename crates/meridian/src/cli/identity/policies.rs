@@ -93,7 +93,9 @@ impl Target {
             PolicyCommand::Get { owner, policy } => {
                 let policies = self.policies(&owner).await?;
                 let kind = if owner.role { "role" } else { "user" };
-                let document = policies.get(&policy).ok_or_else(|| {
+                let like =
+                    || policies.iter().find_map(|(name, text)| name.eq_ignore_ascii_case(&policy).then_some(text));
+                let document = policies.get(&policy).or_else(like).ok_or_else(|| {
                     Failure::failed(format!("NoSuchEntity: {kind} {} has no policy {policy}", owner.name))
                 })?;
                 output::line(document);

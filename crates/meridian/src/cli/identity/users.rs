@@ -43,7 +43,7 @@ pub(super) enum UserCommand {
         /// Name.
         name: String,
     },
-    /// Give a user another name or path. Key policies, grants and trust policies that name its old ARN no longer mean it.
+    /// Give a user another name or path. Key policies, grants and trust policies that name its old ARN still mean it.
     #[command(group = clap::ArgGroup::new("new").required(true).multiple(true))]
     Rename {
         /// Name.

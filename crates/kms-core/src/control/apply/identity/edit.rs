@@ -23,6 +23,10 @@ impl ControlState {
             DirectoryEdit::DeleteRole(id) => self.delete_role(index, id),
             DirectoryEdit::DeleteAccessKey(id) => self.delete_access_key(id),
             DirectoryEdit::DeletePolicy(id) => self.delete_policy(id),
+            DirectoryEdit::DeleteProfile(id) => {
+                self.identities.profile(id).ok_or(Refusal::PrincipalNotFound)?;
+                Ok(vec![IdentityChange::DeleteProfile(id.clone())])
+            }
         }
     }
 
@@ -60,6 +64,7 @@ impl ControlState {
                 }
                 Some(_) | None => self.check_new_access_key_row(key)?,
             },
+            IdentityChange::PutProfile(profile) => self.check_profile_row(profile)?,
             IdentityChange::PutIamApi(_) => {}
             _ => return Err(Refusal::Malformed),
         }

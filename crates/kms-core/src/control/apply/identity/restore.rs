@@ -3,7 +3,8 @@
 use super::{CERTIFICATE_BYTES_MAX, Changes, check_document, check_tags, check_unique_id};
 use crate::control::identity::{
     ATTACHED_MAX, AccessKeyEntry, DESCRIPTION_CHARS_MAX, FormerPrincipal, IdentityChange, ManagedPolicies, NameId,
-    POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PolicyEntry, PrincipalEntry, RoleEntry,
+    POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PROFILES_PER_ACCOUNT_MAX, PolicyEntry, PrincipalEntry, ProfileEntry,
+    RoleEntry,
 };
 use crate::control::{ControlState, Refusal};
 use kms_types::{AccountId, limits};
@@ -16,6 +17,7 @@ impl ControlState {
             IdentityChange::PutRole(role) => self.check_role_row(role)?,
             IdentityChange::PutAccessKey(key) => self.check_new_access_key_row(key)?,
             IdentityChange::PutPolicy(policy) => self.check_policy_row(policy)?,
+            IdentityChange::PutProfile(profile) => self.check_profile_row(profile)?,
             IdentityChange::PutIamApi(_) => {}
             IdentityChange::PutFormer(former) => return self.restore_former(index, former),
             IdentityChange::PutRestoredAsOf(at) => {
@@ -43,7 +45,7 @@ impl ControlState {
             }
         }
         let is_full = known.is_none() && self.identities.users_of(&user.id.account) >= limits::USERS_PER_ACCOUNT_MAX;
-        if is_full || user.policies.len() > limits::POLICIES_PER_PRINCIPAL_MAX {
+        if is_full || !self.format_level.admits_inline_policies(&user.policies) {
             Err(Refusal::IdentityLimit)
         } else {
             Ok(())
@@ -64,7 +66,7 @@ impl ControlState {
             return Err(Refusal::PrincipalExists);
         }
         let is_full = known.is_none() && self.identities.roles_of(&role.id.account) >= limits::ROLES_PER_ACCOUNT_MAX;
-        if is_full || role.policies.len() > limits::POLICIES_PER_PRINCIPAL_MAX {
+        if is_full || !self.format_level.admits_inline_policies(&role.policies) {
             Err(Refusal::IdentityLimit)
         } else {
             Ok(())
@@ -85,6 +87,13 @@ impl ControlState {
             return Err(Refusal::IdentityLimit);
         }
         Ok(())
+    }
+
+    pub(super) fn check_profile_row(&self, profile: &ProfileEntry) -> Result<(), Refusal> {
+        profile.role_id.iter().chain([&profile.unique_id]).try_for_each(|id| check_unique_id(id))?;
+        check_tags(&profile.tags)?;
+        let others = self.identities.profiles().filter(|it| it.id.account == profile.id.account && it.id != profile.id);
+        if others.count() < PROFILES_PER_ACCOUNT_MAX { Ok(()) } else { Err(Refusal::IdentityLimit) }
     }
 
     fn check_managed(&self, account: AccountId, managed: &ManagedPolicies, has_document: bool) -> Result<(), Refusal> {
