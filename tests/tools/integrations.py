@@ -28,6 +28,7 @@ def run(binary: Path, _prefix: Path) -> None:
             in_replica = operations_of(f"{tool} through a replica", cluster, EU)
             holds(in_replica, f"{tool} has called {EU}")
             equal(used[tool] | in_replica, named_actions(tool), f"the actions that {tool} needs")
+        PAGE.follow("Vault's AWS secrets engine")
     PAGE.check_complete()
 
 

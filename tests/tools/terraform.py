@@ -59,4 +59,6 @@ def follow(page: Page, binary: Path) -> None:
         kms = cluster.kms(EU)
         states = [kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"]["KeyState"] for key in kms.list_keys()["Keys"]]
         equal(states, ["PendingDeletion"], "no key was replaced, and none is left")
+        for section in ("Imported material", "An existing access key"):
+            page.follow(section)
     page.check_complete()
