@@ -119,7 +119,7 @@ class Ledger:
             matching = [write for write in self._candidates(cell) if write and write.value == reading.value(cell)]
             if matching:
                 matching[-1].seen = reading.at
-        self.destroyed |= {(reading.region, key) for key in gone if self._is_due(reading, key)}
+        self.destroyed |= {(reading.region, key) for key in gone if self.is_due(reading.region, key, reading.at)}
 
     def _judged(self, reading: Reading, gone: set[str]) -> Iterator[Cell]:
         for cell in sorted({*self.writes, *reading.cells}):
@@ -137,14 +137,18 @@ class Ledger:
         """Returns the missing keys that may be missing."""
         states = (Cell(reading.region, key, STATE) for key in self.keys(reading.region) if key in reading.subjects)
         missing = (cell for cell in states if reading.value(cell) == ABSENT)
-        return {it.subject for it in missing if self._is_due(reading, it.subject) or None in self._candidates(it)}
+        return {
+            it.subject
+            for it in missing
+            if self.is_due(it.region, it.subject, reading.at) or None in self._candidates(it)
+        }
 
-    def _is_due(self, reading: Reading, key: str) -> bool:
+    def is_due(self, region: str, key: str, now: float) -> bool:
         """Returns whether a waiting period of the key has ended before a client cancelled it."""
-        cell = Cell(reading.region, key, STATE)
+        cell = Cell(region, key, STATE)
         writes = self.writes[cell]
         return any(
-            write.due <= reading.at
+            write.due <= now
             and not any(self._is_firm(cell, later) and later.answered < write.due for later in writes[place + 1 :])
             for place, write in enumerate(writes)
         )

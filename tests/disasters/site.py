@@ -106,13 +106,13 @@ class Site(Installed):
     def command(self, *arguments: str) -> Result:
         return self.finish(self.spawn(*arguments))
 
-    def insist(self, *arguments: str) -> str:
-        """Repeats a command while it ends with 69, which means "try again later". It must then end with 0."""
+    def insist(self, *arguments: str, advice: str | None = None) -> str:
+        """Repeats a command while it ends with 69 (try again later). It must end with 0 or give the advice."""
         end = time.monotonic() + DEADLINE_SECONDS
         while (result := self.command(*arguments)).code == 69 and time.monotonic() < end:
             self._check_processes()
             time.sleep(1)
-        if result.code != 0:
+        if result.code != 0 and not (result.code == 1 and advice and advice in result.errors):
             fail(f"meridian {' '.join(arguments)}: {result}")
         return result.output
 

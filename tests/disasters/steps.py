@@ -1,6 +1,5 @@
 """The disasters. Each begins in a healthy cluster and follows its runbook to the end."""
 
-import re
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -10,6 +9,7 @@ from harness.checks import fail
 from .ledger import SHARED, Gap
 from .reading import NoAnswer, read_keys
 from .run import Run, Snapshot, report
+from .runbooks import recover, restore_all_folders, restore_in_any_order
 from .site import REGIONS, copy
 
 # How long the operator waits for a leader before following the runbook for a lost majority.
@@ -18,49 +18,6 @@ ELECTION_SECONDS = 8
 
 def others(region: str) -> list[str]:
     return [other for other in REGIONS if other != region]
-
-
-def restore_arguments(run: Run, region: str, source: Path) -> list[str]:
-    return ["restore", str(source), "--identity", str(run.site.keys / "identity.key"), "--to", region, "--yes"]
-
-
-def restore(run: Run, region: str, source: Path) -> None:
-    run.say(f"{region}: restore {source.name}")
-    run.site.insist(*restore_arguments(run, region, source))
-
-
-def interrupt_restore(run: Run, region: str, source: Path) -> None:
-    """Kills the node or the command when the restore has begun to write."""
-    site, kills_node, delay = run.site, run.chance(0.7), run.random.uniform(0, 0.05)
-    run.say(f"{region}: restore {source.name}, and kill the {'node' if kills_node else 'command'}")
-
-    def size() -> int:
-        return sum(file.stat().st_size for file in site.folder(region).glob("*.changes"))
-
-    # Without the Region's client, only the restore makes the folder grow.
-    with run.traffic.keys[region].busy:
-        before, command = size(), site.spawn(*restore_arguments(run, region, source))
-        while command.poll() is None and size() == before:
-            time.sleep(0.001)
-        time.sleep(delay if delay > 0.025 else 0)
-        if kills_node:
-            site.kill(region)
-            site.launch(region)
-        else:
-            command.kill()
-    site.finish(command)
-    site.await_health()
-
-
-def restore_in_any_order(run: Run, region: str, needed: list[Path]) -> None:
-    """Restores the needed sources and some of the kept ones."""
-    kept = run.sources[region]
-    sources = needed + run.random.sample(kept, min(len(kept), run.random.randint(0 if needed else 1, 2)))
-    run.random.shuffle(sources)
-    for source in sources:
-        if run.chance(0.25):
-            interrupt_restore(run, region, source)
-        restore(run, region, source)
 
 
 def start_and_restore(run: Run, region: str, away: Path | None = None) -> None:
@@ -239,23 +196,6 @@ def lose_majority(run: Run, since: float, lost: list[str]) -> None:
     run.ledger.gaps.append(Gap(SHARED, since, run.site.now()))
 
 
-def recover(run: Run) -> None:
-    run.say("recover")
-    plan = re.search(r"recover apply --plan (\w+)", output := run.site.insist("recover", "plan"))
-    if plan is None:
-        fail(f"no Region leads, and `meridian recover plan` has no plan:\n{output}")
-    run.site.insist("recover", "apply", "--plan", plan[1], "--yes")
-
-
-def restore_all_folders(run: Run) -> None:
-    """Ends the runbooks after which the control log lacks changes."""
-    run.site.await_health()
-    for snapshots in run.snapshots.values():
-        snapshots.clear()
-    for region in run.random.sample(REGIONS, len(REGIONS)):
-        restore_in_any_order(run, region, [run.site.folder(region)])
-
-
 def lost_majority(run: Run, survivor: str) -> None:
     """Two machines or their disks are lost. The survivor may have been down, and lack their last changes."""
     site, lost, since = run.site, others(survivor), run.site.now()
@@ -281,7 +221,7 @@ def lost_majority(run: Run, survivor: str) -> None:
             site.await_health()
     elif not site.reaches(lambda: all(map(site.is_ready, REGIONS)) and site.has_leader(), ELECTION_SECONDS):
         recover(run)
-    restore_all_folders(run)
+    restore_all_folders(run, since)
 
 
 def restored_cluster(run: Run, last: str) -> None:
@@ -305,7 +245,7 @@ def restored_cluster(run: Run, last: str) -> None:
         run.try_work(others(last)[0])
         run.say(f"{last}: start")
         site.launch(last)
-    restore_all_folders(run)
+    restore_all_folders(run, since)
 
 
 # Each with its weight.

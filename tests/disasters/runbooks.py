@@ -1,0 +1,121 @@
+"""The operator's restores, and the way back after the control log has lost changes."""
+
+import re
+import time
+from pathlib import Path
+from typing import Any
+
+from harness.checks import fail
+
+from .ledger import ABSENT, ALIAS, MATERIAL, Cell
+from .reading import ask
+from .run import Run
+from .site import REGIONS
+from .traffic import ALIASES, Key, first_cells, policy
+
+
+def restore_arguments(run: Run, region: str, source: Path) -> list[str]:
+    return ["restore", str(source), "--identity", str(run.site.keys / "identity.key"), "--to", region, "--yes"]
+
+
+def restore(run: Run, region: str, source: Path, may_advise: bool = False) -> None:
+    """Restores a source. With `may_advise`, the command may end with the advice to replicate a key first."""
+    run.say(f"{region}: restore {source.name}")
+    run.site.insist(*restore_arguments(run, region, source), advice="replicate the key" if may_advise else None)
+
+
+def interrupt_restore(run: Run, region: str, source: Path) -> None:
+    """Kills the node or the command when the restore has begun to write."""
+    site, kills_node, delay = run.site, run.chance(0.7), run.random.uniform(0, 0.05)
+    run.say(f"{region}: restore {source.name}, and kill the {'node' if kills_node else 'command'}")
+
+    def size() -> int:
+        return sum(file.stat().st_size for file in site.folder(region).glob("*.changes"))
+
+    # Without the Region's client, only the restore makes the folder grow.
+    with run.traffic.keys[region].busy:
+        before, command = size(), site.spawn(*restore_arguments(run, region, source))
+        while command.poll() is None and size() == before:
+            time.sleep(0.001)
+        time.sleep(delay if delay > 0.025 else 0)
+        if kills_node:
+            site.kill(region)
+            site.launch(region)
+        else:
+            command.kill()
+    site.finish(command)
+    site.await_health()
+
+
+def restore_in_any_order(run: Run, region: str, needed: list[Path], may_advise: bool = False) -> None:
+    """Restores the needed sources and some of the kept ones."""
+    kept = run.sources[region]
+    sources = needed + run.random.sample(kept, min(len(kept), run.random.randint(0 if needed else 1, 2)))
+    run.random.shuffle(sources)
+    for source in sources:
+        if run.chance(0.25):
+            interrupt_restore(run, region, source)
+        restore(run, region, source, may_advise)
+
+
+def recover(run: Run) -> None:
+    run.say("recover")
+    plan = re.search(r"recover apply --plan (\w+)", output := run.site.insist("recover", "plan"))
+    if plan is None:
+        fail(f"no Region leads, and `meridian recover plan` has no plan:\n{output}")
+    run.site.insist("recover", "apply", "--plan", plan[1], "--yes")
+
+
+def restore_all_folders(run: Run, since: float) -> None:
+    """Ends the runbooks after which the control log lacks the changes after `since`."""
+    run.site.await_health()
+    for snapshots in run.snapshots.values():
+        snapshots.clear()
+    for region in run.random.sample(REGIONS, len(REGIONS)):
+        restore_in_any_order(run, region, [run.site.folder(region)], may_advise=True)
+    for region in REGIONS:
+        with run.traffic.paused():
+            dropped = [key for key in run.traffic.keys[region].keys if is_dropped(run, region, key, since)]
+            for key in dropped:
+                replicate_again(run, region, key)
+        if dropped:
+            restore(run, region, run.site.folder(region))
+
+
+def describe(run: Run, region: str, key: Key) -> dict[str, Any] | None:
+    connection = run.traffic.keys[region].connection
+    connection.http.close()
+    return ask(connection, "DescribeKey", {"KeyId": key.id}, "NotFoundException").json.get("KeyMetadata")
+
+
+def is_dropped(run: Run, region: str, key: Key, since: float) -> bool:
+    """Returns whether a replica is missing that only the lost end of the control log had."""
+    first = run.ledger.writes[Cell(region, key.id, "policy")][0]
+    is_new_replica = first.answered >= since and not first.value.startswith(region)
+    return is_new_replica and not run.ledger.is_due(region, key.id, run.site.now()) and not describe(run, region, key)
+
+
+def replicate_again(run: Run, region: str, key: Key) -> None:
+    """Makes a new replica as the key's owner. It may have new properties, but must get the former one's material."""
+    run.say(f"{region}: replicate {key.id} again")
+    described = next(filter(None, (describe(run, other, key) for other in REGIONS)), None)
+    if described is None:
+        fail(f"no Region has {key.id}")
+    owner = run.traffic.keys[described["MultiRegionConfiguration"]["PrimaryKey"]["Region"]]
+    owner.set_state(key, "CancelKeyDeletion")
+    owner.set_state(key, "EnableKey")
+    name, sent = owner.unique() + "-again", run.site.now()
+    ask(
+        owner.connection,
+        "ReplicateKey",
+        {"KeyId": key.id, "ReplicaRegion": region, "Policy": policy(name), "Description": name},
+    )
+    cells = {cell: ABSENT for cell in run.ledger.writes if cell[:2] == (region, key.id)} | first_cells(
+        region, key, name
+    )
+    aliases = (Cell(region, alias, ALIAS) for alias in ALIASES)
+    cells |= {cell: ABSENT for cell in aliases if run.ledger.last(cell) == key.id}
+    owner.record({cell: value for cell, value in cells.items() if cell.name != MATERIAL}, sent, False)
+    run.site.until(
+        f"{key.id} in {region}", lambda: (describe(run, region, key) or {}).get("KeyState", "Creating") != "Creating"
+    )
