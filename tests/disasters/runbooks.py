@@ -80,6 +80,10 @@ def restore_all_folders(run: Run, since: float) -> None:
                 replicate_again(run, region, key)
         if dropped:
             restore(run, region, run.site.folder(region))
+    # Every source is merged, so each held date is one that a client wants. The control log may have lost its deletion.
+    run.say("apply the held dates")
+    for region in REGIONS:
+        run.site.insist("region", "held-dates", region, "--apply", "--yes")
 
 
 def describe(run: Run, region: str, key: Key) -> dict[str, Any] | None:
