@@ -1,4 +1,4 @@
-//! Regions whose own link is broken work together through a Region that reaches both. A slow link is reported.
+//! Regions whose own link is broken work together through a Region that reaches both. Slow links are reported.
 
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, keys};
 
@@ -44,4 +44,29 @@ async fn status_names_a_link_that_is_slower_than_the_heartbeat() {
     let expected = format!("The round trip between {AP} and {EU} takes");
     let is_named = || async { cluster.cli_async(&["status"]).await.stdout.contains(&expected).then_some(()) };
     eventually("the slow link is named", is_named).await;
+}
+
+/// The cluster has the heartbeat of 150 ms that version 0.2 wrote.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_links_delay_changes_and_then_stop_them_but_never_end_the_lease() {
+    let cluster = Cluster::start();
+    cluster.chaos(&["latency", "100"]).await;
+    for region in [US, EU, AP] {
+        keys::create_primary(&cluster.direct(region)).await;
+    }
+
+    cluster.chaos(&["latency", "175"]).await;
+    let has_stopped = || async {
+        let status = cluster.cli_async(&["status"]).await;
+        status.stdout.contains("no majority answers the leader's heartbeats in time").then_some(status.code)
+    };
+    assert_ne!(eventually("status reports that changes have stopped", has_stopped).await, 0);
+    let stopped = std::time::Instant::now();
+    let is_confirmed_since = || async {
+        let since = u64::try_from(stopped.elapsed().as_millis()).unwrap();
+        let status = cluster.cli_async(&["status", "--output", "json"]).await.json();
+        let ages = [0, 1, 2].map(|index| status["regions"][index]["identity_confirmed_age_ms"].as_u64());
+        ages.iter().all(|age| age.is_some_and(|age| age < since)).then_some(())
+    };
+    eventually("every Region has confirmed its lease again", is_confirmed_since).await;
 }

@@ -27,11 +27,11 @@ pub struct ControlConfig {
     pub founding_wait_ms: u64,
     /// File outside the store's directory in which the node keeps the present members; none by default.
     pub members_file: Option<PathBuf>,
-    /// Milliseconds between heartbeats of the leader; default 150, at least 10. Must be greater than the round trip to
-    /// the other Regions with a sync of their disks, because a heartbeat that takes longer counts as unanswered.
+    /// Milliseconds between heartbeats of the leader; default 150, at least 10. Should be greater than the round trip to
+    /// the other Regions. A heartbeat that takes twice as long counts as unanswered.
     pub heartbeat_ms: u64,
     /// Shortest time in milliseconds from the leader's last message to an election; default 900. Elections begin within
-    /// a heartbeat after it, but not before 4.5 heartbeats. Too short: needless elections. Too long: slow failover.
+    /// a heartbeat after it, but not before 4.4 heartbeats. Too short: needless elections. Too long: slow failover.
     pub election_min_ms: u64,
     /// Longest time in milliseconds from the leader's last message to an election; default 1500, at least six
     /// heartbeats. Half of it is the deadline of a call to another member.
@@ -103,12 +103,12 @@ impl ControlConfig {
 
     /// Returns the leader's lease, during which no member votes for another candidate. openraft elects after the lease
     /// and a random time of at most another lease, so the longest silence before an election is two leases. They end a
-    /// heartbeat after the shortest election time. A heartbeat is longer than a round trip, which is enough to keep
-    /// most candidates apart; of two that start together, the one with the higher number wins.
+    /// little less than a heartbeat after the shortest election time, which leaves time for openraft's next tick. That
+    /// is enough to keep most candidates apart; of two that start together, the one with the higher number wins.
     pub(crate) fn lease_ms(&self) -> u64 {
-        let lease = self.election_min_ms.saturating_add(self.heartbeat_ms) / 2;
+        let lease = self.election_min_ms.saturating_add(self.heartbeat_ms.saturating_mul(4) / 5) / 2;
         // Longer than the shortest random time after it.
-        lease.max(self.heartbeat_ms.saturating_mul(5) / 2).min(self.election_max_ms / 2)
+        lease.max(self.heartbeat_ms.saturating_mul(12) / 5).min(self.election_max_ms / 2)
     }
 
     /// Returns the shortest random time after the lease. It is also openraft's deadline for votes, hence two heartbeats
@@ -116,6 +116,12 @@ impl ControlConfig {
     pub(crate) fn after_lease_min_ms(&self) -> u64 {
         let lease = self.lease_ms();
         self.election_min_ms.saturating_sub(lease).max(self.heartbeat_ms * 2).min(lease - 1)
+    }
+
+    /// Returns the time within which a heartbeat must be answered. openraft takes its own interval for this deadline, and
+    /// needs it to be below that of votes. `node/ticks.rs` therefore sends the heartbeats in between.
+    fn heartbeat_deadline_ms(&self) -> u64 {
+        self.heartbeat_ms.saturating_mul(2).min(self.after_lease_min_ms() - 1)
     }
 
     /// Returns the deadline of a call to a peer that needs no majority. It is longer than the lease, because an answer
@@ -144,7 +150,7 @@ impl ControlConfig {
     pub(crate) fn raft(&self) -> Result<openraft::Config, ControlError> {
         let config = openraft::Config {
             cluster_name: self.cluster_id.to_string(),
-            heartbeat_interval: self.heartbeat_ms,
+            heartbeat_interval: self.heartbeat_deadline_ms(),
             election_timeout_min: self.after_lease_min_ms(),
             election_timeout_max: self.lease_ms(),
             // Without it a Region that returns from a partition forces an election on a healthy leader.
@@ -194,30 +200,30 @@ mod tests {
     #[test]
     fn heartbeats_of_an_idle_cluster_are_further_apart_only_on_fast_links() {
         let interval = |round_trip| config(150, 600, 1_050).idle_heartbeat(Duration::from_millis(round_trip));
-        assert_eq!([1, 50, 100, 149].map(|round_trip| interval(round_trip).as_millis()), [300, 275, 175, 150]);
+        assert_eq!([1, 50, 100, 149].map(|round_trip| interval(round_trip).as_millis()), [300, 260, 160, 150]);
     }
 
     #[test]
     fn an_election_begins_soon_after_the_shortest_time_and_never_after_the_longest() {
         // Heartbeat, shortest and longest election time; then the silence before an election.
         let cases = [
-            // Four to seven heartbeats, as configuration files have it: elections after 4.5 to 5.
-            ((150, 600, 1_050), (675, 750)),
-            ((250, 1_000, 1_750), (1_125, 1_250)),
+            // Four to seven heartbeats, as configuration files have it: elections after 4.4 to 4.8.
+            ((150, 600, 1_050), (660, 720)),
+            ((250, 1_000, 1_750), (1_100, 1_200)),
             // The defaults.
-            ((150, 900, 1_500), (900, 1_050)),
+            ((150, 900, 1_500), (900, 1_020)),
             // The shortest times that a configuration may have.
-            ((10, 30, 60), (45, 50)),
+            ((10, 30, 60), (44, 48)),
             // A minimum just below the maximum.
             ((100, 1_199, 1_200), (1_199, 1_200)),
-            ((100, 3_000, 6_000), (3_000, 3_100)),
+            ((100, 3_000, 6_000), (3_000, 3_080)),
         ];
         for ((heartbeat, min, max), expected) in cases {
             let config = config(heartbeat, min, max);
             assert_eq!(silence(&config), expected, "{heartbeat} {min} {max}");
             assert!(config.after_lease_min_ms() * 2 > heartbeat * 3, "a vote has time: {heartbeat} {min} {max}");
             config.check().unwrap();
-            config.raft().unwrap();
+            assert!(config.raft().unwrap().heartbeat_interval >= heartbeat * 2 - 1, "{heartbeat} {min} {max}");
         }
     }
 }

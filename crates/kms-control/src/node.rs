@@ -4,6 +4,7 @@ mod agreement;
 mod catch_up;
 mod clocks;
 mod confirmation;
+mod currency;
 mod follow;
 mod format_level;
 mod former;

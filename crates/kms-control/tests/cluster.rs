@@ -590,3 +590,28 @@ async fn a_command_that_cannot_be_read_never_enters_the_log() {
         assert_eq!(next.outcome, ControlOutcome::Done);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_lacks_a_committed_entry_is_not_confirmed_by_a_majority_without_a_leader() {
+    let mut cluster = Cluster::start().await;
+    let leader = cluster.leader_among(&[0, 1, 2]).await;
+    let (behind, ahead) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.register(leader, 1).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    eventually("the member votes", || cluster.node(behind).is_undoubted().then_some(())).await;
+    cluster.isolate(behind);
+    cluster.register(leader, 2).await;
+    cluster.kill(leader).await;
+    // The member that is behind can ask the other one, but gets no entries from it.
+    cluster.heal();
+    cluster.cut_calls(ahead, behind);
+    let reaches = || cluster.node(behind).status().peers.iter().any(|peer| peer.reachable).then_some(());
+    eventually("a majority answers", reaches).await;
+    let refused = cluster.node(behind).confirm_current(Duration::from_secs(2)).await;
+    assert!(matches!(refused, Err(ControlLogError::NoMajority { .. })), "{refused:?}");
+    assert_eq!(registered(&cluster.node(behind).state(), leader), 1);
+
+    cluster.heal();
+    cluster.node(behind).confirm_current(PATIENCE).await.unwrap();
+    assert_eq!(registered(&cluster.node(behind).state(), leader), 2);
+}

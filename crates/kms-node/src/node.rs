@@ -432,6 +432,9 @@ fn settings(
         tracing::info!(partition = %config.partition, "AWS has Regions with these names in another partition");
     }
     let mut settings = ServiceConfig::new(config.region.clone());
+    // A read barrier of a follower takes up to three round trips, and a heartbeat is longer than one.
+    settings.catch_up_deadline = settings.catch_up_deadline.max(config.raft.heartbeat * 4);
+    settings.peer_deadline = settings.peer_deadline.max(config.raft.heartbeat * 4);
     settings.partition = config.partition;
     settings.day_length = config.day_length;
     settings.quotas = config.quotas;

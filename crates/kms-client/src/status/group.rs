@@ -10,6 +10,8 @@ pub(super) struct Group {
     voters: Option<Voters>,
     /// The Region that leads.
     pub(super) leader: Option<String>,
+    /// Whether the leader's heartbeats get no answer in time from a majority. It accepts no change then.
+    is_stalled: bool,
     /// Regions that the leader does not reach.
     pub(super) cut_off: Vec<String>,
     /// Regions that answer and do not belong to the leader's group.
@@ -29,6 +31,12 @@ pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&RegionStatus> {
 
 fn leads(status: &RegionStatus) -> bool {
     status.raft_role == RaftRole::Leader
+}
+
+/// Returns whether no majority has answered a leader for two of its longest election times.
+fn is_stalled(leader: &RegionStatus) -> bool {
+    let election_max = leader.settings.get("raft.election_timeout_max_ms").and_then(|ms| ms.parse::<u64>().ok());
+    leader.quorum_ack_ms.zip(election_max).is_some_and(|(silence, max)| silence > max.saturating_mul(2))
 }
 
 impl Group {
@@ -61,6 +69,7 @@ impl Group {
         Self {
             voters,
             leader,
+            is_stalled: leading.is_some_and(is_stalled),
             cut_off: cut_off.collect(),
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
             empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
@@ -84,7 +93,12 @@ impl Group {
                 self.strangers.join(", ")
             ));
         }
-        (!self.cut_off.is_empty()).then(|| format!("the leader {leader} does not reach {}", self.cut_off.join(", ")))
+        if !self.cut_off.is_empty() {
+            return Some(format!("the leader {leader} does not reach {}", self.cut_off.join(", ")));
+        }
+        self.is_stalled.then(|| {
+            format!("no majority answers the leader {leader} in time: shared properties cannot be changed now")
+        })
     }
 
     /// Says whether control changes work.
@@ -103,6 +117,11 @@ impl Group {
                 self.unknown.join(", ")
             ),
             (Some(_), false) => "Control changes wait for a leader to be elected.".to_owned(),
+            (Some(_), true) if self.is_stalled => {
+                "Control changes (replicas, rotations, promotions) have stopped: no majority answers the leader's \
+                 heartbeats in time."
+                    .to_owned()
+            }
             (Some(0), true) => format!(
                 "Control changes work with {living} of {all} Regions; no further Region can be lost before they stop."
             ),

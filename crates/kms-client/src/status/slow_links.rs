@@ -1,7 +1,7 @@
 //! Links whose round trip is longer than a heartbeat.
 //!
-//! The leader ignores an answer that arrives after the next heartbeat is due. A faster link can hide this until the
-//! Region at its other end fails.
+//! The leader ignores an answer that takes two heartbeats. A faster link can hide this until the Region at its other end
+//! fails.
 
 use super::{RegionStatus, StatusAnswer, answered};
 
@@ -19,7 +19,8 @@ fn sentence(one: &RegionStatus, other: &RegionStatus) -> Option<String> {
     (round_trip >= heartbeat).then(|| {
         format!(
             "The round trip between {} and {} takes {round_trip} ms, and raft.heartbeat_ms is {heartbeat}. Control \
-             changes can fail when a majority needs both. Raise the heartbeat and election timeouts in every Region.",
+             changes that need both Regions are delayed, and stop at twice the heartbeat. Raise the heartbeat and \
+             election timeouts in every Region.",
             one.region, other.region
         )
     })

@@ -5,10 +5,14 @@ use crate::types::{CommandBytes, Reply, TypeConfig};
 use kms_types::RegionName;
 use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{ClientWriteError, ForwardToLeader, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, LinearizableReadError, RaftError};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+/// Pause before a command is offered again to a leader whose lease has a gap.
+const LEASE_PAUSE: Duration = Duration::from_millis(20);
 
 /// Why this node did not act as the leader.
 #[derive(Clone, Debug)]
@@ -22,10 +26,23 @@ pub(crate) enum LocalRefusal {
 impl Inner {
     /// Commits and applies a command if this node leads. Returns the encoded outcome and the index.
     pub(crate) async fn propose_here(&self, command: Vec<u8>) -> Result<(Vec<u8>, u64), LocalRefusal> {
-        let (reply, outcome) = oneshot::channel();
-        let queued = self.raft.client_write_ff(CommandBytes(command), Some(Reply(reply))).await;
-        queued.map_err(|_fatal| LocalRefusal::Stopped)?;
-        match outcome.await.map_err(|_dropped| LocalRefusal::Stopped)? {
+        let until = Instant::now() + self.config.call_deadline();
+        let written = loop {
+            let (reply, outcome) = oneshot::channel();
+            let queued = self.raft.client_write_ff(CommandBytes(command.clone()), Some(Reply(reply))).await;
+            queued.map_err(|_fatal| LocalRefusal::Stopped)?;
+            match outcome.await.map_err(|_dropped| LocalRefusal::Stopped)? {
+                // The lease counts from the sending of a heartbeat, so it has gaps on a slow link. A proposer in another
+                // Region could meet a gap with each of its attempts.
+                Err(ClientWriteError::ForwardToLeader(forward))
+                    if forward.reason == ForwardReason::LeaseExpired && Instant::now() < until =>
+                {
+                    tokio::time::sleep(LEASE_PAUSE).await;
+                }
+                written => break written,
+            }
+        };
+        match written {
             Ok(response) => {
                 let outcome = response.data.0.ok_or(LocalRefusal::Stopped)?;
                 Ok((outcome, response.log_id.index))

@@ -1,8 +1,10 @@
-//! Pauses openraft's timer while it has nothing to do.
+//! Sends the leader's heartbeats, and pauses openraft's timer while it has nothing to do.
 //!
-//! That timer ticks five times per heartbeat, which would be half of the work of an idle node. A tick starts an election
-//! or sends a heartbeat if one is due. A member needs no election while it has a leader. The leader of an idle cluster
-//! sends its heartbeats from here, at longer intervals.
+//! openraft drops an answer that takes longer than its interval between heartbeats. It therefore gets twice the
+//! configured interval, and the leader sends heartbeats from here at the configured one, or less often while idle.
+//!
+//! openraft's timer would be a large part of the work of an idle node. A tick starts an election or sends a heartbeat if
+//! one is due. A member needs no election while it has a leader, and an idle leader needs no further heartbeats.
 
 use super::Inner;
 use openraft::ServerState;
@@ -10,7 +12,7 @@ use openraft::async_runtime::WatchReceiver as _;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 pub(super) async fn pause_when_unneeded(inner: Arc<Inner>) {
     let mut metrics = inner.raft.server_metrics();
@@ -54,6 +56,9 @@ async fn lead(inner: &Inner) -> Infallible {
             }
         }
         inner.raft.runtime_config().tick(true);
-        sleep(inner.config.probe_interval()).await;
+        let next = Instant::now() + heartbeat;
+        // A late answer still renews the lease.
+        drop(timeout_at(next, inner.read_index_here()).await);
+        sleep_until(next).await;
     }
 }

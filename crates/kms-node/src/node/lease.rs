@@ -7,7 +7,7 @@ use super::system::{StartId, start_id};
 use http::StatusCode;
 use kms_control::ControlNode;
 use kms_core::lease::LeaseState;
-use kms_service::{ControlLog as _, Lease};
+use kms_service::Lease;
 use kms_store::{Keyspace, Store};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -97,7 +97,7 @@ impl StoredLease {
         loop {
             let round = async {
                 tokio::time::sleep(wait).await;
-                (lease.moment(), control.read_barrier(CONFIRM_TIMEOUT).await)
+                (lease.moment(), control.confirm_current(CONFIRM_TIMEOUT).await)
             };
             let (asked, answered) = tokio::select! {
                 () = control.doubted(), if lease.age().is_some() || lease.holds() => {

@@ -26,7 +26,8 @@ pub(super) const DEFAULTS: NodeSettings = NodeSettings {
     grpc_port: 8720,
     ops_port: 8730,
     ops_address: None,
-    latency: 50,
+    // A round trip of 350 ms, which is enough between any two continents.
+    latency: 175,
     systemd: false,
     containers: false,
 };
@@ -47,6 +48,7 @@ pub(super) struct NodeSettings {
     #[arg(long, value_name = "IP")]
     pub(super) ops_address: Option<IpAddr>,
     /// One-way latency between the two most distant Regions in milliseconds; it sets heartbeats and election timeouts.
+    /// A lower value makes a failover faster.
     #[arg(long, value_name = "MS", default_value_t = DEFAULTS.latency, value_parser = clap::value_parser!(u64).range(0..=1_000))]
     pub(super) latency: u64,
     /// Write for machines with systemd: a unit beside each node.toml, data in /var/lib/meridian, the root key as a
