@@ -8,9 +8,10 @@ use std::path::Path;
 
 const MIB: u64 = 1024 * 1024;
 
-/// Writes large rows to the store of a stopped node and removes them, which is faster than through deleted keys.
+/// Writes large rows to the store of a stopped node and removes them, as version 0.2 would. That is faster than
+/// through deleted keys.
 fn inflate(directory: &Path) {
-    let store = SledStore::open(directory, StoreOptions::default()).unwrap();
+    let store = SledStore::open_without_cleaner(directory, StoreOptions::default()).unwrap();
     for number in 0..48 {
         store.put_durably(Keyspace::Node, &[0xfe, number], &vec![number; 1024 * 1024]).unwrap();
     }

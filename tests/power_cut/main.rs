@@ -57,6 +57,12 @@ fn acknowledged_writes_survive_a_long_import() {
     cut_again_and_again(random, "import", reorder);
 }
 
+#[test]
+fn acknowledged_writes_survive_the_cleaner() {
+    let random = Random::for_test("power_cut", "acknowledged_writes_survive_the_cleaner");
+    cut_again_and_again(random, "cleaning", reorder);
+}
+
 fn reorder(random: &mut Random) -> Cut {
     let survivors_percent = [5, 50, 95][usize::try_from(random.below(3)).unwrap()];
     Cut::Reorder { survivors_percent, random: random.clone() }
@@ -114,7 +120,8 @@ fn cut_again_and_again(mut random: Random, load: &str, cut: impl Fn(&mut Random)
     let started = Instant::now();
     let mut image = Image::empty();
     let mut acknowledged = Acknowledged::new();
-    let cuts = rounds(CUTS);
+    // A cut of the cleaner first waits for the cleaner to begin, and its store is large.
+    let cuts = rounds(if load == "cleaning" { CUTS / 3 } else { CUTS });
     for round in 0..cuts {
         let requests = 1 + random.below(REQUESTS_MAX);
         let news;
@@ -132,10 +139,14 @@ fn cut_again_and_again(mut random: Random, load: &str, cut: impl Fn(&mut Random)
     assert!(batches > u64::from(cuts), "there was hardly any load");
 }
 
-/// Runs a writing process until the power is cut. Returns the disk and the acknowledged batches.
+/// Runs a writing process until the power is cut. Returns the disk and the acknowledged batches. For the load
+/// `cleaning`, the requests count from the moment at which the process reports that the cleaner is at work.
 fn write_until_cut(image: Image, load: &str, requests: u64, cut: Cut) -> (Image, Acknowledged) {
     let mount = Mount::new(image);
-    mount.cut_after(requests, cut);
+    let (begin, begun) = std::sync::mpsc::channel();
+    if load != "cleaning" {
+        mount.cut_after(requests, cut.clone());
+    }
     let mut writer = Command::new(env!("CARGO_BIN_EXE_store-writer"))
         .arg(mount.store())
         .arg(load)
@@ -148,14 +159,20 @@ fn write_until_cut(image: Image, load: &str, requests: u64, cut: Cut) -> (Image,
         let mut acknowledged = Acknowledged::new();
         for line in lines {
             let line = line.unwrap();
+            if line == "cleaning" {
+                begin.send(()).unwrap_or_default();
+                continue;
+            }
             let (writer, number) = line.split_once(' ').unwrap();
             acknowledged.insert(writer.parse().unwrap(), number.parse().unwrap());
         }
         acknowledged
     });
-    let cut_came = mount.wait_for_cut(DEADLINE);
+    let is_armed = load != "cleaning" || begun.recv_timeout(DEADLINE).map(|()| mount.cut_after(requests, cut)).is_ok();
+    let cut_came = is_armed && mount.wait_for_cut(DEADLINE);
     writer.kill().unwrap();
     writer.wait().unwrap();
+    assert!(is_armed, "the cleaner did not begin");
     assert!(cut_came, "the writers did not get to request {requests}");
     (mount.unmount(), reader.join().unwrap())
 }
@@ -170,7 +187,7 @@ fn verify(image: Image, acknowledged: &Acknowledged) -> Result<(), Loss> {
 
 fn verify_store(directory: &Path, acknowledged: &Acknowledged) -> Result<(), Loss> {
     let store = SledStore::open(directory, StoreOptions::default()).map_err(Loss::Store)?;
-    for writer in 0..history::WRITERS {
+    for writer in history::DENSE_WRITERS.chain(history::SCATTERED_WRITERS) {
         let keyspace = history::keyspace(writer);
         let head = store.get(keyspace, &history::head_key(writer)).map_err(Loss::Store)?;
         let head = head.map_or(0, |head| u64::from_be_bytes(head.try_into().expect("eight bytes")));
@@ -189,7 +206,7 @@ fn verify_store(directory: &Path, acknowledged: &Acknowledged) -> Result<(), Los
 /// Returns the rows of a writer after batch `head`.
 fn rows_at(writer: u32, head: u64) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let mut rows = BTreeMap::new();
-    for number in head.saturating_sub(history::SLOTS).max(1)..=head {
+    for number in head.saturating_sub(history::slots(writer)).max(1)..=head {
         for (key, value) in history::changes(writer, number) {
             match value {
                 Some(value) => rows.insert(key, value),

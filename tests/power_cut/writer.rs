@@ -1,5 +1,5 @@
 //! The process that is killed by the cut. It writes to a store from several threads, and prints a line for each
-//! acknowledged batch. `store-writer DIRECTORY barrier|danger-no-barrier|import`
+//! acknowledged batch. `store-writer DIRECTORY barrier|danger-no-barrier|import|cleaning`
 #![expect(clippy::expect_used, reason = "a test program")]
 
 mod history;
@@ -17,19 +17,23 @@ use kms_store::{SledStore, Store, StoreError, StoreOptions, WriteBatch};
 
 /// Batches of one writer that may wait for the committer at the same time.
 const IN_FLIGHT: usize = 8;
+/// Bytes after which the cleaner counts as being at work: one segment of sled.
+const CLEANED_BYTES_MIN: u64 = 2 * 1024 * 1024;
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<_> = std::env::args_os().collect();
     let [_, directory, barrier] = arguments.as_slice() else { bail!("two arguments are needed") };
     let options = StoreOptions { cache_bytes: 1024 * 1024 };
     let store = match barrier.to_str() {
-        Some("barrier" | "import") => SledStore::open(Path::new(directory), options),
+        Some("barrier" | "import" | "cleaning") => SledStore::open(Path::new(directory), options),
         Some("danger-no-barrier") => SledStore::open_with_danger_no_barrier(Path::new(directory), options),
         Some(_) | None => bail!("{} is not a known mode", AsRef::<OsStr>::as_ref(barrier).display()),
     };
     let import = barrier.to_str() == Some("import");
     let store = Arc::new(store.context("open the store")?);
-    let writers: Vec<_> = (0..history::WRITERS)
+    let cleaning = barrier.to_str() == Some("cleaning");
+    let writers = if cleaning { history::SCATTERED_WRITERS } else { history::DENSE_WRITERS };
+    let writers: Vec<_> = writers
         .map(|writer| {
             let store = Arc::clone(&store);
             let load = if import { Load::Import } else { Load::of(writer) };
@@ -62,7 +66,7 @@ impl Load {
     const fn of(writer: u32) -> Self {
         match writer {
             0 | 1 => Self::Pipelined,
-            2 => Self::Grouped,
+            2 | 6 => Self::Grouped,
             _ => Self::Alone,
         }
     }
@@ -106,6 +110,9 @@ fn write_until_the_cut(store: &SledStore, writer: u32, load: Load) -> Result<(),
         if number.is_multiple_of(batches_per_barrier) {
             store.barrier()?;
             acknowledge(writer, number);
+            if store.cleaned_bytes() > CLEANED_BYTES_MIN {
+                drop(writeln!(std::io::stdout(), "cleaning"));
+            }
         }
     }
 }

@@ -1,13 +1,14 @@
 //! The committer: one thread that makes one sync serve all concurrent waiters (group commit).
 //!
-//! A callback runs only after a sync that began after the callback was queued.
+//! A callback runs only after a sync that began after the callback was queued. Between two syncs, the thread cleans the
+//! database.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
-        mpsc::{Receiver, SendError, SyncSender, sync_channel},
+        mpsc::{Receiver, SendError, SyncSender, TryRecvError, sync_channel},
     },
     thread::{self, JoinHandle},
     time::Duration,
@@ -36,15 +37,19 @@ struct State {
 }
 
 impl Committer {
-    /// Starts the thread. `sync` makes everything written so far durable. Fails if the thread cannot be started.
-    pub(crate) fn start(sync: impl FnMut() -> Result<(), StoreError> + Send + 'static) -> Result<Self, StoreError> {
+    /// Starts the thread. `sync` makes everything written so far durable. `clean` runs after each sync, and returns
+    /// whether it needs another one even without a waiter. Fails if the thread cannot be started.
+    pub(crate) fn start(
+        sync: impl FnMut() -> Result<(), StoreError> + Send + 'static,
+        clean: impl FnMut() -> Result<bool, StoreError> + Send + 'static,
+    ) -> Result<Self, StoreError> {
         let (queue, waiters) = sync_channel(WAITERS_MAX);
         let state = Arc::new(State::default());
         let thread = thread::Builder::new()
             .name("store-committer".into())
             .spawn({
                 let state = Arc::clone(&state);
-                move || run(&waiters, sync, &state)
+                move || run(&waiters, sync, clean, &state)
             })
             .map_err(|source| StoreError::io("start its committer thread", source))?;
         Ok(Self { queue: Some(queue), thread: Some(thread), state })
@@ -105,28 +110,47 @@ impl Drop for Committer {
     }
 }
 
-fn run(waiters: &Receiver<DurableCallback>, mut sync: impl FnMut() -> Result<(), StoreError>, state: &State) {
-    while let Ok(first) = waiters.recv() {
-        let group: Vec<DurableCallback> = std::iter::once(first).chain(waiters.try_iter().take(WAITERS_MAX)).collect();
-        let outcome = if state.poisoned.load(Ordering::SeqCst) {
-            Err(StoreError::Poisoned)
-        } else {
-            // sled panics on some I/O errors. Without this the thread would end and its waiters would never be
-            // answered.
-            catch_unwind(AssertUnwindSafe(&mut sync)).unwrap_or(Err(StoreError::corrupt(Corruption::Database)))
+fn run(
+    waiters: &Receiver<DurableCallback>,
+    mut sync: impl FnMut() -> Result<(), StoreError>,
+    mut clean: impl FnMut() -> Result<bool, StoreError>,
+    state: &State,
+) {
+    let mut is_cleaning = false;
+    loop {
+        let next = if is_cleaning { waiters.try_recv() } else { waiters.recv().map_err(TryRecvError::from) };
+        let first = match next {
+            Ok(first) => Some(first),
+            Err(TryRecvError::Empty) => None,
+            Err(TryRecvError::Disconnected) => return,
         };
-        state.barriers.fetch_add(1, Ordering::Relaxed);
-        if let Err(error) = &outcome
-            && !state.poisoned.swap(true, Ordering::SeqCst)
-        {
-            tracing::error!(%error, "a barrier of the store failed; the store has stopped");
-        }
+        let group: Vec<DurableCallback> = first.into_iter().chain(waiters.try_iter().take(WAITERS_MAX)).collect();
+        let outcome = state.unless_stopped(&mut sync);
+        state.barriers.fetch_add(u64::from(!group.is_empty()), Ordering::Relaxed);
         for callback in group {
             if catch_unwind(AssertUnwindSafe(|| callback(outcome.clone()))).is_err() {
                 state.poisoned.store(true, Ordering::SeqCst);
                 tracing::error!("a callback of the store panicked; the store has stopped");
             }
         }
+        is_cleaning = state.unless_stopped(&mut clean).unwrap_or(false);
+    }
+}
+
+impl State {
+    /// Runs a step on the disk, and stops the store if it fails.
+    fn unless_stopped<T>(&self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
+        if self.poisoned.load(Ordering::SeqCst) {
+            return Err(StoreError::Poisoned);
+        }
+        // sled panics on some I/O errors. Without this the thread would end and its waiters would never be answered.
+        let outcome = catch_unwind(AssertUnwindSafe(step)).unwrap_or(Err(StoreError::corrupt(Corruption::Database)));
+        if let Err(error) = &outcome
+            && !self.poisoned.swap(true, Ordering::SeqCst)
+        {
+            tracing::error!(%error, "a barrier of the store failed; the store has stopped");
+        }
+        outcome
     }
 }
 
@@ -143,7 +167,7 @@ mod tests {
     #[test]
     fn a_failed_sync_reaches_its_waiters_and_stops_the_store() {
         let mut outcomes = vec![Ok(()), Err(device_error()), Ok(())].into_iter();
-        let committer = Committer::start(move || outcomes.next().unwrap()).unwrap();
+        let committer = Committer::start(move || outcomes.next().unwrap(), || Ok(false)).unwrap();
         committer.barrier().unwrap();
         committer.check().unwrap();
         assert!(matches!(committer.barrier(), Err(StoreError::Io { .. })));
@@ -152,8 +176,15 @@ mod tests {
     }
 
     #[test]
+    fn a_failure_while_cleaning_stops_the_store() {
+        let committer = Committer::start(|| Ok(()), || Err(device_error())).unwrap();
+        committer.barrier().unwrap();
+        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned)));
+    }
+
+    #[test]
     fn a_panicking_sync_answers_its_waiters() {
-        let committer = Committer::start(|| panic!("as sled does")).unwrap();
+        let committer = Committer::start(|| panic!("as sled does"), || Ok(false)).unwrap();
         assert!(matches!(committer.barrier(), Err(StoreError::Corrupt { .. })));
         assert!(matches!(committer.barrier(), Err(StoreError::Poisoned)));
     }
@@ -162,11 +193,14 @@ mod tests {
     fn waiters_that_gather_during_a_sync_share_the_next_one() {
         let (entered, sync_entered) = mpsc::channel();
         let (release, released) = mpsc::channel::<()>();
-        let committer = Committer::start(move || {
-            entered.send(()).unwrap();
-            released.recv().unwrap();
-            Ok(())
-        })
+        let committer = Committer::start(
+            move || {
+                entered.send(()).unwrap();
+                released.recv().unwrap();
+                Ok(())
+            },
+            || Ok(false),
+        )
         .unwrap();
         let (done, answers) = mpsc::channel();
         let queue = |name: u32| {
@@ -186,7 +220,7 @@ mod tests {
     #[test]
     fn stopping_answers_everyone_who_waits() {
         let (done, answers) = mpsc::channel();
-        let mut committer = Committer::start(|| Ok(())).unwrap();
+        let mut committer = Committer::start(|| Ok(()), || Ok(true)).unwrap();
         for _ in 0..10 {
             let done = done.clone();
             committer.on_durable(Box::new(move |outcome| done.send(outcome.is_ok()).unwrap()));

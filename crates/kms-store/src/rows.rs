@@ -22,6 +22,9 @@ pub(crate) const CHUNK_BYTES: usize = 8 * 1024;
 /// sled's segment size. Fixed at creation and part of the format.
 pub(crate) const SEGMENT_BYTES: usize = 2 * 1024 * 1024;
 
+/// Estimate of what sled stores for an item besides key and value.
+const ITEM_OVERHEAD_BYTES: u64 = 32;
+
 const ITEMS_PER_LEAF_MAX: usize = 32;
 const ITEMS_PER_INDEX_MAX: usize = 288;
 const _: () = assert!(ITEMS_PER_LEAF_MAX * (CHUNK_BYTES + KEY_BYTES_MAX + 64) < SEGMENT_BYTES / 4);
@@ -112,6 +115,20 @@ pub(crate) fn parse(stored: &[u8]) -> Result<Stored<'_>, StoreError> {
         },
         Some(_) | None => Err(StoreError::corrupt(Corruption::Row)),
     }
+}
+
+/// Returns the bytes that one item of a tree takes.
+pub(crate) const fn item_bytes(key: &[u8], value_bytes: usize) -> u64 {
+    (key.len() + value_bytes) as u64 + ITEM_OVERHEAD_BYTES
+}
+
+/// Returns the bytes that a stored row takes with its chunks.
+pub(crate) fn row_bytes(key: &[u8], stored: &[u8]) -> Result<u64, StoreError> {
+    let chunks = match parse(stored)? {
+        Stored::Inline(_) => 0,
+        Stored::Chunked { length, .. } => length + u64::from(chunk_count(length)?) * item_bytes(&chunk_key(0, 0), 0),
+    };
+    Ok(item_bytes(key, stored.len()) + chunks)
 }
 
 /// Refuses keys and values that are too long.

@@ -1,5 +1,6 @@
 //! The store on disk: sled with a sync after each flush.
 
+mod cleaner;
 mod compaction;
 
 use std::{
@@ -10,6 +11,8 @@ use std::{
     thread,
     time::{Duration, Instant},
 };
+
+use cleaner::{Cleaner, Usage};
 
 use crate::{
     Corruption, DurableCallback, Keyspace, Row, Store, StoreError, WriteBatch,
@@ -28,10 +31,14 @@ pub(crate) const FORMAT_VERSION: u32 = 1;
 /// How long threads of sled may keep the database file open after a store was closed in this process.
 const REOPEN_DEADLINE: Duration = Duration::from_secs(5);
 
+/// Most bytes of values that [`Store::remove_range`] removes with one batch, unless a single row has more. A batch holds
+/// sled's process-wide lock.
+const REMOVAL_BYTES_MAX: u64 = 1024 * 1024;
+
 /// How a store is opened.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// Memory for sled's page cache in bytes; default 64 MiB. With less, reads go to the disk more often.
+    /// Target size of sled's page cache in bytes; default 64 MiB. sled evicts late, so this is no bound.
     pub cache_bytes: u64,
 }
 
@@ -57,6 +64,7 @@ pub struct SledStore {
     engine: Option<Engine>,
     committer: Committer,
     unsynced: Arc<Unsynced>,
+    usage: Arc<Usage>,
     /// Declared last, so that it is dropped last: another process must not open the directory earlier.
     _lock: File,
 }
@@ -64,6 +72,25 @@ pub struct SledStore {
 struct Engine {
     trees: [Tree; Keyspace::ALL.len()],
     db: sled::Db,
+}
+
+/// The database as the committer and its cleaner use it.
+struct Disk {
+    db: sled::Db,
+    file: File,
+    barrier: Barrier,
+    unsynced: Arc<Unsynced>,
+    usage: Arc<Usage>,
+}
+
+/// What a batch has done to a tree.
+#[derive(Default)]
+struct Written {
+    /// Rows and chunks that were set or removed.
+    changes: u64,
+    removed_chunks: u64,
+    /// Bytes by which the rows have grown.
+    grown: i64,
 }
 
 struct Tree {
@@ -77,16 +104,27 @@ impl SledStore {
     /// Opens the store in `directory`, or creates it with mode 0700. Compacts it if it is mostly free space. Fails if
     /// another process has it open, if it is damaged or has an unknown format, or on an I/O error.
     pub fn open(directory: &Path, options: StoreOptions) -> Result<Self, StoreError> {
-        Self::open_behind(directory, &options, Barrier::FlushAndSync)
+        Self::open_behind(directory, &options, Barrier::FlushAndSync, true)
+    }
+
+    /// Opens a store that is not cleaned, as in version 0.2. Tests use it to get a file that is mostly free space.
+    #[doc(hidden)]
+    pub fn open_without_cleaner(directory: &Path, options: StoreOptions) -> Result<Self, StoreError> {
+        Self::open_behind(directory, &options, Barrier::FlushAndSync, false)
     }
 
     /// Opens a store that acknowledges without syncing. A power cut loses acknowledged writes.
     #[doc(hidden)]
     pub fn open_with_danger_no_barrier(directory: &Path, options: StoreOptions) -> Result<Self, StoreError> {
-        Self::open_behind(directory, &options, Barrier::DangerFlushOnly)
+        Self::open_behind(directory, &options, Barrier::DangerFlushOnly, true)
     }
 
-    fn open_behind(directory: &Path, options: &StoreOptions, barrier: Barrier) -> Result<Self, StoreError> {
+    fn open_behind(
+        directory: &Path,
+        options: &StoreOptions,
+        barrier: Barrier,
+        cleans: bool,
+    ) -> Result<Self, StoreError> {
         layout::create_directory(directory)?;
         let lock = layout::lock(directory)?;
         if !layout::is_created(directory)? {
@@ -94,7 +132,8 @@ impl SledStore {
         }
         let database = layout::database(directory);
         let mut engine = Engine::recover(&database, options)?;
-        if compaction::prepare(&engine, directory, options) {
+        let rows_bytes = engine.rows_bytes()?;
+        if compaction::prepare(&engine, rows_bytes, directory, options) {
             drop(engine);
             layout::exchange(directory);
             engine = Engine::recover(&database, options)?;
@@ -105,15 +144,31 @@ impl SledStore {
             .write(true)
             .open(database.join("db"))
             .map_err(|source| StoreError::io("open the database file", source))?;
-        let unsynced = Arc::new(Unsynced::default());
-        let committer = Committer::start(sync(engine.db.clone(), file, barrier, Arc::clone(&unsynced)))?;
-        Ok(Self { directory: directory.to_path_buf(), engine: Some(engine), committer, unsynced, _lock: lock })
+        let (unsynced, usage) = (Arc::new(Unsynced::default()), Arc::new(Usage::default()));
+        usage.add(0, rows_bytes.cast_signed());
+        let db = engine.db.clone();
+        let disk = Arc::new(Disk { db, file, barrier, unsynced: Arc::clone(&unsynced), usage: Arc::clone(&usage) });
+        let mut cleaner = Cleaner::new(Arc::clone(&disk));
+        let committer = Committer::start(move || disk.sync(), move || Ok(cleans && cleaner.clean()?))?;
+        Ok(Self { directory: directory.to_path_buf(), engine: Some(engine), committer, unsynced, usage, _lock: lock })
     }
 
     /// Returns the size of the database file in bytes; 0 if it cannot be read.
     #[must_use]
     pub fn approximate_bytes(&self) -> u64 {
         layout::file_bytes(&layout::database(&self.directory))
+    }
+
+    /// Returns the bytes of all rows, with an estimate of what sled stores for each besides key and value.
+    #[must_use]
+    pub fn rows_bytes(&self) -> u64 {
+        self.usage.rows_bytes()
+    }
+
+    /// Returns the bytes that were written during cleaning since the store was opened.
+    #[must_use]
+    pub fn cleaned_bytes(&self) -> u64 {
+        self.usage.cleaned_bytes()
     }
 
     /// Returns the number of barriers since the store was opened. Concurrent waiters share a barrier, so it is far
@@ -176,20 +231,21 @@ impl Store for SledStore {
             tracing::error!(%error, "a write to the store failed; the store has stopped");
             self.committer.poison();
         }
-        written?;
-        self.bound_unsynced(charged)
+        let written = written?;
+        self.usage.add(written.changes, written.grown);
+        // Removing chunks makes sled rewrite the pages with the remaining ones.
+        self.bound_unsynced(charged + written.removed_chunks * rows::CHUNK_BYTES as u64)
     }
 
     fn remove_range(&self, keyspace: Keyspace, start: &[u8], end: Option<&[u8]>) -> Result<(), StoreError> {
         loop {
             let keys = self.tree(keyspace)?.keys(start, end)?;
-            let complete = keys.len() < PAGE_ROWS;
+            if keys.is_empty() {
+                return self.committer.check();
+            }
             let mut batch = WriteBatch::new();
             keys.into_iter().for_each(|key| batch.remove(key));
             self.write(keyspace, batch)?;
-            if complete {
-                return Ok(());
-            }
         }
     }
 
@@ -246,6 +302,12 @@ impl Engine {
         }
     }
 
+    /// Adds up all rows and chunks.
+    fn rows_bytes(&self) -> Result<u64, StoreError> {
+        let all = self.trees.iter().flat_map(|tree| tree.rows.iter());
+        all.map(|item| item.map(|(key, value)| rows::item_bytes(&key, value.len())).map_err(read_failed)).sum()
+    }
+
     fn open_trees(db: sled::Db) -> Result<Self, StoreError> {
         let [a, b, c, d, e] = Keyspace::ALL.map(|keyspace| Tree::open(&db, keyspace));
         Ok(Self { trees: [a?, b?, c?, d?, e?], db })
@@ -291,40 +353,57 @@ impl Tree {
     /// Returns up to a page of keys to remove: the last ones if the range has no end, the first ones otherwise. An
     /// interrupted removal then leaves no gap.
     fn keys(&self, start: &[u8], end: Option<&[u8]>) -> Result<Vec<Vec<u8>>, StoreError> {
-        let key = |stored: sled::Result<sled::IVec>| Ok(rows::caller_key(&stored.map_err(read_failed)?)?.to_vec());
-        let keys = self.between(start, end).keys();
-        match end {
-            Some(_) => keys.take(PAGE_ROWS).map(key).collect(),
-            None => keys.rev().take(PAGE_ROWS).map(key).collect(),
+        let mut range = self.between(start, end);
+        let (mut keys, mut bytes) = (Vec::new(), 0);
+        while keys.len() < PAGE_ROWS && bytes < REMOVAL_BYTES_MAX {
+            let Some(row) = (if end.is_some() { range.next() } else { range.next_back() }) else { break };
+            let (key, stored) = row.map_err(read_failed)?;
+            keys.push(rows::caller_key(&key)?.to_vec());
+            bytes += match rows::parse(&stored)? {
+                Stored::Inline(value) => value.len() as u64,
+                Stored::Chunked { length, .. } => length,
+            };
         }
+        Ok(keys)
     }
 
-    fn write(&self, batch: WriteBatch) -> Result<(), StoreError> {
+    fn write(&self, batch: WriteBatch) -> Result<Written, StoreError> {
         let mut next_generation = self.next_generation.write().unwrap_or_else(PoisonError::into_inner);
-        let mut changes = sled::Batch::default();
+        let (mut changes, mut written) = (sled::Batch::default(), Written::default());
         for (key, value) in batch.changes {
             let key = rows::row_key(&key);
-            if let Some(replaced) = self.rows.get(&key).map_err(read_failed)?
-                && let Stored::Chunked { generation, length } = rows::parse(&replaced)?
-            {
-                for index in 0..rows::chunk_count(length)? {
-                    changes.remove(rows::chunk_key(generation, index));
+            written.changes += 1;
+            if let Some(replaced) = self.rows.get(&key).map_err(read_failed)? {
+                written.grown -= rows::row_bytes(&key, &replaced)?.cast_signed();
+                if let Stored::Chunked { generation, length } = rows::parse(&replaced)? {
+                    for index in 0..rows::chunk_count(length)? {
+                        changes.remove(rows::chunk_key(generation, index));
+                        written.changes += 1;
+                        written.removed_chunks += 1;
+                    }
                 }
             }
-            match value {
-                None => changes.remove(key),
-                Some(value) if value.len() <= rows::CHUNK_BYTES => changes.insert(key, rows::inline(&value)),
+            let stored = match value {
+                None => {
+                    changes.remove(key);
+                    continue;
+                }
+                Some(value) if value.len() <= rows::CHUNK_BYTES => rows::inline(&value),
                 Some(value) => {
                     let generation = *next_generation;
                     *next_generation = generation.saturating_add(1);
                     for (index, chunk) in (0..).zip(value.chunks(rows::CHUNK_BYTES)) {
                         changes.insert(rows::chunk_key(generation, index), chunk);
+                        written.changes += 1;
                     }
-                    changes.insert(key, rows::chunked(generation, value.len() as u64));
+                    rows::chunked(generation, value.len() as u64)
                 }
-            }
+            };
+            written.grown += rows::row_bytes(&key, &stored)?.cast_signed();
+            changes.insert(key, stored);
         }
-        self.rows.apply_batch(changes).map_err(|error| StoreError::from_sled("write to the database", error))
+        self.rows.apply_batch(changes).map_err(|error| StoreError::from_sled("write to the database", error))?;
+        Ok(written)
     }
 
     fn between(&self, start: &[u8], end: Option<&[u8]>) -> sled::Iter {
@@ -359,25 +438,24 @@ impl Tree {
     }
 }
 
-/// Returns the function that the committer runs for each barrier.
-fn sync(
-    db: sled::Db,
-    file: File,
-    barrier: Barrier,
-    unsynced: Arc<Unsynced>,
-) -> impl FnMut() -> Result<(), StoreError> + Send + 'static {
-    move || {
+impl Disk {
+    /// Makes everything that was written so far durable.
+    fn sync(&self) -> Result<(), StoreError> {
         // Before the flush, which may not cover writes that happen from now on.
-        unsynced.sync_begins();
-        db.flush().map_err(|error| StoreError::from_sled("flush the database", error))?;
-        match barrier {
+        self.unsynced.sync_begins();
+        self.db.flush().map_err(|error| StoreError::from_sled("flush the database", error))?;
+        match self.barrier {
             // sled itself only calls sync_file_range on Linux. That neither flushes the disk's cache nor writes the
             // file's new size.
             Barrier::FlushAndSync => {
-                file.sync_data().map_err(|source| StoreError::io("sync the database file", source))
+                self.file.sync_data().map_err(|source| StoreError::io("sync the database file", source))
             }
             Barrier::DangerFlushOnly => Ok(()),
         }
+    }
+
+    fn file_bytes(&self) -> Result<u64, StoreError> {
+        Ok(self.file.metadata().map_err(|source| StoreError::io("read the size of the database file", source))?.len())
     }
 }
 

@@ -109,8 +109,8 @@ pub trait Store: Send + Sync + std::fmt::Debug + 'static {
     /// stopped. After an error either nothing of the batch is visible or the store has stopped.
     fn write(&self, keyspace: Keyspace, batch: WriteBatch) -> Result<(), StoreError>;
 
-    /// Removes every row with `start <= key < end`, in atomic batches of 1,024 rows. A crash can leave part of the
-    /// range: the greater keys, or with `end: None` the smaller ones. A log truncated at either end therefore has no
+    /// Removes every row with `start <= key < end`, in atomic batches of at most 1,024 rows. A crash can leave part of
+    /// the range: the greater keys, or with `end: None` the smaller ones. A log truncated at either end therefore has no
     /// gap.
     fn remove_range(&self, keyspace: Keyspace, start: &[u8], end: Option<&[u8]>) -> Result<(), StoreError>;
 

@@ -8,7 +8,7 @@ use kms_store::{Keyspace, Row, SledStore, Store, StoreOptions, WriteBatch, scan_
 const MIB: u64 = 1024 * 1024;
 
 fn open(directory: &Path) -> SledStore {
-    SledStore::open(directory, StoreOptions::default()).unwrap()
+    SledStore::open_without_cleaner(directory, StoreOptions::default()).unwrap()
 }
 
 fn rows(store: &SledStore) -> [Vec<Row>; 5] {

@@ -19,15 +19,15 @@ const FILE_BYTES_MIN: u64 = 64 * MIB;
 const FILE_PER_ROWS: u64 = 8;
 /// Most bytes of rows that are copied. Bounds the delay of a start.
 const ROWS_BYTES_MAX: u64 = 256 * MIB;
-/// Estimate of what sled stores for a row besides key and value.
-const ROW_OVERHEAD_BYTES: u64 = 32;
 
 /// Writes a compact copy of the database beside it, if that is worthwhile. Returns whether there is a complete copy for
 /// [`layout::exchange`]. A failure is only logged, because the database itself is unchanged.
-pub(super) fn prepare(engine: &Engine, directory: &Path, options: &StoreOptions) -> bool {
+pub(super) fn prepare(engine: &Engine, rows_bytes: u64, directory: &Path, options: &StoreOptions) -> bool {
     let file_bytes = layout::file_bytes(&layout::database(directory));
     let copy_if_worthwhile = || {
-        let Some(rows_bytes) = rows_bytes_below(engine, rows_limit(file_bytes))? else { return Ok(false) };
+        if rows_bytes >= rows_limit(file_bytes) {
+            return Ok(false);
+        }
         // The audit log may share the disk, and must not find it full.
         layout::require_free(directory, rows_bytes * FILE_PER_ROWS + FILE_BYTES_MIN)?;
         tracing::info!(file_bytes, rows_bytes, "compacting the store");
@@ -43,19 +43,6 @@ pub(super) fn prepare(engine: &Engine, directory: &Path, options: &StoreOptions)
 /// Returns the bytes of rows below which a file is compacted.
 fn rows_limit(file_bytes: u64) -> u64 {
     if file_bytes < FILE_BYTES_MIN { 0 } else { (file_bytes / FILE_PER_ROWS).min(ROWS_BYTES_MAX) }
-}
-
-/// Returns the bytes of all rows; `None` as soon as they reach the limit.
-fn rows_bytes_below(engine: &Engine, limit: u64) -> Result<Option<u64>, StoreError> {
-    let mut bytes = 0;
-    for row in engine.trees.iter().flat_map(|tree| tree.rows.iter()) {
-        let (key, value) = row.map_err(read_failed)?;
-        bytes += (key.len() + value.len()) as u64 + ROW_OVERHEAD_BYTES;
-        if bytes >= limit {
-            return Ok(None);
-        }
-    }
-    Ok(Some(bytes))
 }
 
 /// Copies all rows and chunks, reopens the copy, compares it with the original, and syncs it.
