@@ -41,5 +41,5 @@ pub use ports::{
     PeerRegion,
 };
 pub use snapshot::{SnapshotProgress, StoredSnapshot};
-pub use state_machine::{SnapshotBuilder, StateMachine};
+pub use state_machine::{SnapshotBuilder, SnapshotData, StateMachine};
 pub use types::{CommandBytes, MemberNode, OutcomeBytes, Reply, TypeConfig};

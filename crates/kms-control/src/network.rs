@@ -9,7 +9,7 @@ mod snapshots;
 use crate::config::ControlConfig;
 use crate::links::{CallError, Link, Links, within};
 use crate::log_store::LogStore;
-use crate::snapshot::StoredSnapshot;
+use crate::state_machine::SnapshotData;
 use crate::types::{MemberNode, TypeConfig, Vote};
 use crate::wire;
 use common_log::CommonLog;
@@ -26,7 +26,6 @@ use openraft::raft::{
 use openraft::{OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use given_up::GivenUp;
@@ -110,7 +109,7 @@ impl PeerNetwork {
 }
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
-    type SnapshotData = Arc<StoredSnapshot>;
+    type SnapshotData = SnapshotData;
 
     async fn append_entries(
         &mut self,
@@ -130,8 +129,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // openraft's deadline is one heartbeat interval, which it enforces for heartbeats itself. Entries may take
-        // longer.
+        // openraft enforces its deadline for heartbeats itself. Entries may take longer.
         Box::pin(async move {
             if self.is_given_up() {
                 let answers = given_up::confirm(self.given_up.clone(), self.target, input).map(Ok);
@@ -179,7 +177,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: openraft::alias::SnapshotOf<TypeConfig, Arc<StoredSnapshot>>,
+        snapshot: openraft::alias::SnapshotOf<TypeConfig, SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -189,7 +187,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let link = self.link()?;
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = snapshots::send(link, vote, snapshot.snapshot) => match sent {
+            sent = snapshots::send(link, vote, snapshot.meta, snapshot.snapshot) => match sent {
                 Ok(answer) => {
                     let vote = wire::vote_from_pb(answer.vote).map_err(|error| NetworkError::new(&error))?;
                     Ok(SnapshotResponse::new(vote))

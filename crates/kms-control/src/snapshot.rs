@@ -1,8 +1,9 @@
-//! Snapshots of the control state, stored as chunks in a keyspace of their own.
+//! Snapshots of the control state on their way between members, stored as chunks in a keyspace of their own. A node's
+//! own snapshot is the rows of its state, of which only the position is recorded here.
 //!
 //! A snapshot is complete once its manifest is written, after all of its chunks. While a snapshot is being received,
 //! its manifest is stored under another key, so that a restart keeps the chunks. All other chunks are removed when the
-//! node starts. Only the newest snapshot is kept, and older ones while they are being sent.
+//! node starts. A snapshot is kept until the rows are recorded as including it, and then while it is being sent.
 
 mod incoming;
 mod pieces;
@@ -11,7 +12,7 @@ mod writer;
 
 use crate::ControlError;
 use crate::log_store::decode;
-use crate::types::SnapshotMeta;
+use crate::types::{LogId, SnapshotMeta};
 use crate::wire;
 use kms_proto::peer::v1 as pb;
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
@@ -38,6 +39,8 @@ const CHUNK: u8 = b'c';
 const RECEIVING: u8 = b'r';
 /// Row with the number of the snapshot that is replacing the state. After a crash, the next start finishes that.
 const INSTALLING: &[u8] = b"i";
+/// Row with a manifest without bytes: the position up to which the rows of the state are known to be durable.
+const TAKEN: &[u8] = b"t";
 
 /// A complete snapshot in the store.
 #[derive(Debug)]
@@ -98,6 +101,7 @@ pub(crate) struct SnapshotStore {
 
 #[derive(Debug)]
 struct Kept {
+    taken: Option<SnapshotMeta>,
     current: Option<Arc<StoredSnapshot>>,
     retired: Vec<Arc<StoredSnapshot>>,
     incoming: Option<Arc<Incoming>>,
@@ -145,13 +149,51 @@ impl SnapshotStore {
             }
             None => None,
         };
-        let kept = Kept { current: current.map(Arc::new), retired: Vec::new(), incoming, next_number };
+        let taken = store.get(Keyspace::Snapshot, TAKEN)?.map(|row| decode(&row)).transpose()?;
+        let taken = taken.map(|row| wire::snapshot_meta(&row)).transpose().map_err(ControlError::row("manifest"))?;
+        let kept = Kept { taken, current: current.map(Arc::new), retired: Vec::new(), incoming, next_number };
         Ok(Self { store, kept: Mutex::new(kept) })
     }
 
     /// Returns the newest complete snapshot.
     pub(crate) fn current(&self) -> Option<Arc<StoredSnapshot>> {
         self.lock().current.clone()
+    }
+
+    /// Returns the position of the latest snapshot that consists of the rows of the state.
+    pub(crate) fn taken(&self) -> Option<SnapshotMeta> {
+        self.lock().taken.clone()
+    }
+
+    /// Forgets a position that the rows do not reach, because they were replaced with older ones.
+    pub(crate) fn forget_taken_after(&self, applied: Option<LogId>) {
+        self.lock().taken.take_if(|taken| taken.last_log_id > applied);
+    }
+
+    /// Makes the rows of the state durable and records their position, after which entries up to it may be purged.
+    /// Removes the chunks that the rows include. No snapshot up to that position may be replacing the rows.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails.
+    pub(crate) fn record_taken(&self, meta: &SnapshotMeta) -> Result<(), ControlError> {
+        self.store.barrier()?;
+        {
+            let mut kept = self.lock();
+            // An installation may have overtaken the caller.
+            let later = kept.taken.take().filter(|taken| taken.last_log_id > meta.last_log_id);
+            let mut batch = WriteBatch::new();
+            batch.put(
+                TAKEN,
+                manifest_without_bytes(kept.taken.insert(later.unwrap_or_else(|| meta.clone()))).encode_to_vec(),
+            );
+            let included = kept.current.take_if(|current| current.meta.last_log_id <= meta.last_log_id);
+            kept.retired.extend(included);
+            // Their chunks may still be read. A start must not find a snapshot that is older than the purged entries.
+            kept.retired.iter().for_each(|old| batch.remove(manifest_key(old.number)));
+            self.store.write(Keyspace::Snapshot, batch)?;
+        }
+        self.store.barrier()?;
+        self.clear()
     }
 
     /// Begins a snapshot that is built here. The writer's calls block for the store.
@@ -209,7 +251,7 @@ impl SnapshotStore {
         kept.retired.extend(retired);
     }
 
-    /// Removes replaced snapshots that are not being sent, and a partly received one that the current one includes.
+    /// Removes replaced snapshots that are not being sent, and a partly received one that a newer one includes.
     ///
     /// # Errors
     /// [`ControlError`] when the store fails.
@@ -220,6 +262,7 @@ impl SnapshotStore {
                 std::mem::take(&mut kept.retired).into_iter().partition(|old| Arc::strong_count(old) == 1);
             kept.retired = still_read;
             let last = kept.current.as_ref().and_then(|current| current.meta.last_log_id);
+            let last = last.max(kept.taken.as_ref().and_then(|taken| taken.last_log_id));
             (gone, kept.incoming.take_if(|incoming| incoming.last_log_id() <= last))
         };
         outdated.map_or(Ok(()), |outdated| outdated.discard())?;
@@ -305,6 +348,16 @@ pub(crate) fn check_version(manifest: &pb::SnapshotManifest) -> Result<(), Contr
         Ok(())
     } else {
         Err(ControlError::DamagedSnapshot("its format is of another version"))
+    }
+}
+
+/// Returns a manifest that only states a position.
+pub(crate) fn manifest_without_bytes(meta: &SnapshotMeta) -> pb::SnapshotManifest {
+    pb::SnapshotManifest {
+        format_version: FORMAT_VERSION,
+        last_log_id: meta.last_log_id.as_ref().map(wire::log_id_to_pb),
+        last_membership: Some(wire::stored_membership_to_pb(&meta.last_membership)),
+        ..pb::SnapshotManifest::default()
     }
 }
 

@@ -9,7 +9,7 @@ mod snapshots;
 
 use crate::ControlError;
 use crate::ports::ControlObserver;
-use crate::snapshot::{SnapshotStore, StoredSnapshot};
+use crate::snapshot::SnapshotStore;
 use crate::types::{Entry, LogId, OutcomeBytes, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::wire;
 use futures::{Stream, StreamExt};
@@ -18,12 +18,11 @@ use kms_core::control::{Applied, ControlChange, ControlState};
 use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
 use kms_store::{Keyspace, Store, WriteBatch};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, Snapshot};
+use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
@@ -33,7 +32,7 @@ use digests::Digests;
 pub(crate) use digests::StateDigest;
 use install::Prepared;
 pub(crate) use replace::Replacement;
-pub use snapshots::SnapshotBuilder;
+pub use snapshots::{SnapshotBuilder, SnapshotData};
 
 /// Rows of [`Keyspace::Control`] that do not belong to the state; their keys are below 0x10.
 const APPLIED: &[u8] = &[0x01];
@@ -53,8 +52,6 @@ pub(crate) struct Shared {
     applying: Arc<tokio::sync::Mutex<()>>,
     /// Held while a snapshot is built, or the whole state is replaced.
     building: tokio::sync::Mutex<()>,
-    /// How often the state was replaced since the start.
-    replacements: AtomicU64,
     prepared: Mutex<Option<Prepared>>,
     applied_index: watch::Sender<Option<u64>>,
     fault: OnceLock<ControlError>,
@@ -76,7 +73,6 @@ impl Shared {
             digests: Mutex::new(digests),
             applying: Arc::default(),
             building: tokio::sync::Mutex::default(),
-            replacements: AtomicU64::new(0),
             prepared: Mutex::default(),
             applied_index,
             fault: OnceLock::new(),
@@ -89,7 +85,6 @@ impl Shared {
         let state = Arc::clone(&current.state);
         *self.lock() = current;
         *self.digests() = digests;
-        self.replacements.fetch_add(1, Ordering::AcqRel);
         observer.replaced(index.unwrap_or_default(), &state);
         self.applied_index.send_replace(index);
     }
@@ -173,6 +168,7 @@ impl StateMachine {
             }
             None => load::load(&*store)?,
         };
+        snapshots.forget_taken_after(current.last);
         observer.replaced(current.last.map_or(0, |id| id.index), &current.state);
         let shared = Arc::new(Shared::new(current, digests));
         Ok(Self { store, snapshots, observer, shared, alive: None })
@@ -301,7 +297,7 @@ fn put_position(batch: &mut WriteBatch, current: &Current) {
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
-    type SnapshotData = Arc<StoredSnapshot>;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
@@ -332,14 +328,14 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder::new(Arc::clone(&self.shared), Arc::clone(&self.snapshots))
     }
 
-    async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Arc<StoredSnapshot>) -> Result<(), io::Error> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
+        let snapshot = snapshot.stored(meta).await?;
         self.install(snapshot).await.map_err(|error| self.shared.halt(error))
     }
 
     async fn get_current_snapshot(
         &mut self,
-    ) -> Result<Option<openraft::alias::SnapshotOf<TypeConfig, Arc<StoredSnapshot>>>, io::Error> {
-        let snapshot = self.snapshots.current();
-        Ok(snapshot.map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
+    ) -> Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
+        Ok(self.get_snapshot_builder().await.latest())
     }
 }

@@ -2,7 +2,7 @@
 #![expect(clippy::expect_used, clippy::unwrap_used, reason = "test helpers may panic")]
 
 use futures::stream;
-use kms_control::{ControlError, ControlObserver, LogStore, StateMachine, TypeConfig};
+use kms_control::{ControlError, ControlObserver, LogStore, SnapshotData, StateMachine, TypeConfig};
 use kms_core::control::{
     ControlBody, ControlChange, ControlCommand, ControlEffect, ControlState, FormatLevel, ProposalId, RegionRole,
     RegisterRegion,
@@ -229,6 +229,7 @@ async fn an_interrupted_snapshot_installation_is_finished_at_the_next_start() {
     let (mut source, _) = open(&from);
     apply(&mut source, (0..50).map(registers).collect()).await.unwrap();
     let snapshot = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    snapshot.snapshot.stored(&snapshot.meta).await.unwrap();
     // The same snapshot in a store whose state is older and half removed, with the record of the installation.
     let (mut target, _) = open(&to);
     apply(&mut target, (0..5).map(registers).collect()).await.unwrap();
@@ -271,6 +272,7 @@ async fn a_damaged_snapshot_leaves_the_state_as_it_was() {
     let (mut source, _) = open(&from);
     apply(&mut source, (0..40).map(registers).collect()).await.unwrap();
     let snapshot = source.get_snapshot_builder().await.build_snapshot().await.unwrap();
+    let stored = SnapshotData::Stored(snapshot.snapshot.stored(&snapshot.meta).await.unwrap());
     let (key, mut bytes) = from.range(Keyspace::Snapshot, b"c", Some(b"d"), 1).unwrap().remove(0);
     *bytes.last_mut().unwrap() ^= 1;
     let mut damage = WriteBatch::new();
@@ -278,7 +280,7 @@ async fn a_damaged_snapshot_leaves_the_state_as_it_was() {
     from.write(Keyspace::Snapshot, damage).unwrap();
     let (mut target, _) = open(&to);
     apply(&mut target, vec![registers(0)]).await.unwrap();
-    let refused = target.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap_err();
+    let refused = target.install_snapshot(&snapshot.meta, stored).await.unwrap_err();
     assert!(
         matches!(control_error(&refused), ControlError::DamagedSnapshot(_) | ControlError::UnknownRow { .. }),
         "{refused}"
@@ -287,17 +289,41 @@ async fn a_damaged_snapshot_leaves_the_state_as_it_was() {
 }
 
 #[tokio::test]
-async fn only_the_newest_snapshot_is_kept() {
+async fn a_snapshot_is_no_second_copy_and_survives_a_power_cut() {
     let store = Arc::new(MemoryStore::new());
     let (mut machine, _) = open(&store);
     for round in 0..4 {
         apply(&mut machine, (round * 10..round * 10 + 10).map(registers).collect()).await.unwrap();
         drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
     }
-    let manifests = store.range(Keyspace::Snapshot, b"m", Some(b"n"), usize::MAX).unwrap();
-    // The last replaced one is removed with the next snapshot, because it may have been in use.
-    assert!(manifests.len() <= 2, "{} snapshots", manifests.len());
-    let (mut machine, _) = open(&store);
+    assert_eq!(store.range(Keyspace::Snapshot, &[], None, usize::MAX).unwrap().len(), 1, "its position");
+    let (mut machine, observed) = open(&Arc::new(store.crash()));
     assert_eq!(machine.get_current_snapshot().await.unwrap().unwrap().meta.last_log_id, Some(log_id(39)));
-    assert_eq!(store.range(Keyspace::Snapshot, b"m", Some(b"n"), usize::MAX).unwrap().len(), 1);
+    assert_eq!(machine.applied_state().await.unwrap().0, Some(log_id(39)));
+    assert_eq!(observed.state.lock().unwrap().regions().next().unwrap().sealing_public_key, [39; 32]);
+}
+
+#[tokio::test]
+async fn the_copy_for_a_peer_is_used_again_until_the_next_snapshot() {
+    let store = Arc::new(MemoryStore::new());
+    let (mut machine, _) = open(&store);
+    let copy_after = async |machine: &mut StateMachine, entry| {
+        apply(machine, vec![registers(entry)]).await.unwrap();
+        let latest = machine.get_current_snapshot().await.unwrap().unwrap();
+        latest.snapshot.stored(&latest.meta).await.unwrap()
+    };
+    apply(&mut machine, vec![registers(0)]).await.unwrap();
+    drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
+    let being_sent = copy_after(&mut machine, 1).await;
+    assert!(Arc::ptr_eq(&being_sent, &copy_after(&mut machine, 2).await));
+
+    drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
+    let count =
+        |store: &MemoryStore, kind: u8| store.range(Keyspace::Snapshot, &[kind], Some(&[kind + 1]), 9).unwrap().len();
+    assert_eq!(count(&store, b'c'), 1, "the chunk is still being read");
+    // Version 0.2 would take a manifest for its snapshot, although the entries after it are purged.
+    assert_eq!(count(&store.crash(), b'm'), 0);
+    drop(being_sent);
+    drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
+    assert_eq!(count(&store, b'c'), 0);
 }

@@ -1,8 +1,9 @@
 //! Sending a snapshot to one peer. After a transfer that broke, the next one sends the rest.
 
 use crate::links::{CallError, Link, within};
-use crate::snapshot::{StoredSnapshot, pieces};
-use crate::types::Vote;
+use crate::snapshot::{manifest_without_bytes, pieces};
+use crate::state_machine::SnapshotData;
+use crate::types::{SnapshotMeta, Vote};
 use crate::wire;
 use futures::StreamExt as _;
 use kms_proto::peer::v1 as pb;
@@ -23,15 +24,22 @@ const INSTALL_PER_CHUNK: Duration = Duration::from_millis(500);
 pub(super) async fn send(
     link: Link,
     vote: Vote,
-    snapshot: Arc<StoredSnapshot>,
+    meta: SnapshotMeta,
+    data: SnapshotData,
 ) -> Result<pb::InstallSnapshotResponse, CallError> {
-    let (total, chunks) = (snapshot.manifest.total_bytes, snapshot.manifest.chunk_count);
-    let header = pb::SnapshotHeader {
+    let header_of = |manifest| pb::SnapshotHeader {
         vote: Some(wire::vote_to_pb(&vote)),
-        manifest: Some(snapshot.manifest.clone()),
+        manifest: Some(manifest),
         offset: 0,
         to_node_id: link.member.node_id,
     };
+    if matches!(data, SnapshotData::State(_)) {
+        // openraft also tries to fill a member that is down. No copy of the state is written for it.
+        received(&link, header_of(manifest_without_bytes(&meta))).await?;
+    }
+    let snapshot = data.stored(&meta).await.map_err(|error| CallError::Refused(error.to_string()))?;
+    let (total, chunks) = (snapshot.manifest.total_bytes, snapshot.manifest.chunk_count);
+    let header = header_of(snapshot.manifest.clone());
     let offset = received(&link, header.clone()).await?.min(total);
     tracing::info!(region = %link.member.region, bytes = total, received = offset, "sending a snapshot");
 

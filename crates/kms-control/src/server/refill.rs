@@ -2,6 +2,7 @@
 
 use crate::node::Inner;
 use crate::snapshot::{StoredSnapshot, pieces};
+use crate::state_machine::SnapshotBuilder;
 use crate::wire;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -15,8 +16,6 @@ use tonic::Status;
 
 /// Longest wait for a recent snapshot. Writing one takes seconds for each gigabyte.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(120);
-/// Pause between two checks for a recent snapshot.
-const SNAPSHOT_PAUSE: Duration = Duration::from_millis(50);
 
 type Parts = BoxStream<'static, Result<pb::InstallSnapshotRequest, Status>>;
 
@@ -47,14 +46,8 @@ pub(super) async fn parts(
 }
 
 async fn recent_snapshot(inner: &Inner, min_index: u64) -> Result<Arc<StoredSnapshot>, Status> {
-    loop {
-        let current = inner.snapshots.current();
-        if let Some(snapshot) = current.filter(|found| found.meta.last_log_id.is_some_and(|id| id.index >= min_index)) {
-            return Ok(snapshot);
-        }
-        if *inner.shared.applied_index().borrow() >= Some(min_index) {
-            inner.raft.trigger().snapshot().await.map_err(|fatal| super::fatal_status(&fatal))?;
-        }
-        tokio::time::sleep(SNAPSHOT_PAUSE).await;
-    }
+    let mut applied = inner.shared.applied_index();
+    drop(applied.wait_for(|applied| *applied >= Some(min_index)).await);
+    let builder = SnapshotBuilder::new(Arc::clone(&inner.shared), Arc::clone(&inner.snapshots));
+    builder.stored_up_to(min_index).await.map_err(|error| Status::unavailable(error.to_string()))
 }

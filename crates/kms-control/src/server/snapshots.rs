@@ -3,6 +3,7 @@
 use super::{fatal_status, malformed};
 use crate::node::{Inner, Turn, transfer};
 use crate::snapshot::{Incoming, StoredSnapshot, check_version};
+use crate::state_machine::SnapshotData;
 use crate::types::{LogId, SnapshotMeta, Vote};
 use crate::wire;
 use kms_proto::peer::v1 as pb;
@@ -90,7 +91,8 @@ async fn install(
         Ok(snapshot)
     });
     let snapshot = snapshot.await?;
-    let installed = inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: Arc::clone(&snapshot) }).await;
+    let data = SnapshotData::Stored(Arc::clone(&snapshot));
+    let installed = inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: data }).await;
     inner.shared.forget_prepared();
     discard_unless_current(&inner, snapshot).await;
     Ok(installed.map_err(|fatal| fatal_status(&fatal))?.vote)
@@ -105,10 +107,17 @@ fn includes(inner: &Inner, meta: &SnapshotMeta) -> bool {
     *inner.shared.applied_index().borrow() >= meta.last_log_id.map(|last: LogId| last.index)
 }
 
-/// Removes a snapshot that openraft did not install, because a later one is installed or the leader was deposed.
+/// Removes a snapshot whose rows are written, or that openraft did not install because a later one is installed or the
+/// leader was deposed.
 async fn discard_unless_current(inner: &Inner, snapshot: Arc<StoredSnapshot>) {
     let snapshots = Arc::clone(&inner.snapshots);
-    if let Err(status) = transfer::blocking(move || snapshots.discard_unless_current(&snapshot)).await {
+    if let Err(status) = transfer::blocking(move || {
+        snapshots.discard_unless_current(&snapshot)?;
+        drop(snapshot);
+        snapshots.clear()
+    })
+    .await
+    {
         tracing::warn!(%status, "a snapshot that is not needed stays until the next start");
     }
 }

@@ -1,7 +1,7 @@
 //! Writing the bytes of a snapshot to the store as chunks.
 
 use super::{
-    CHUNK_BYTES, FORMAT_VERSION, StoredSnapshot, check_version, chunk_key, manifest_key, receiving_key, remove,
+    CHUNK_BYTES, StoredSnapshot, check_version, chunk_key, manifest_key, manifest_without_bytes, receiving_key, remove,
 };
 use crate::ControlError;
 use crate::types::SnapshotMeta;
@@ -75,13 +75,11 @@ impl SnapshotWriter {
     pub(crate) fn finish(mut self, meta: SnapshotMeta, row_count: u64) -> Result<Arc<StoredSnapshot>, ControlError> {
         self.flush()?;
         let manifest = pb::SnapshotManifest {
-            format_version: FORMAT_VERSION,
-            last_log_id: meta.last_log_id.as_ref().map(wire::log_id_to_pb),
-            last_membership: Some(wire::stored_membership_to_pb(&meta.last_membership)),
             total_bytes: self.total_bytes,
             row_count,
             chunk_count: self.chunks,
             sha256: self.sha256.clone().finalize().to_vec().into(),
+            ..manifest_without_bytes(&meta)
         };
         self.seal(manifest, meta)
     }

@@ -50,7 +50,11 @@ impl StateMachine {
             (Arc::clone(&self.store), Arc::clone(&self.snapshots), Arc::clone(&self.shared));
         let alive = self.alive.clone();
         drop(tokio::task::spawn_blocking(move || {
-            let written = catch_unwind(AssertUnwindSafe(|| load::replace_rows(&*store, &snapshots, &snapshot)));
+            let written = catch_unwind(AssertUnwindSafe(|| {
+                load::replace_rows(&*store, &snapshots, &snapshot)?;
+                drop(snapshot);
+                snapshots.clear()
+            }));
             if let Err(error) = written.unwrap_or_else(|_panic| Err(panicked())) {
                 // Applying the next entry returns the fault and stops openraft.
                 drop(shared.halt(error));

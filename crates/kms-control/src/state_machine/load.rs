@@ -76,7 +76,7 @@ pub(super) fn begin_replacing(snapshots: &SnapshotStore, snapshot: &Arc<StoredSn
     snapshots.note_installing(Some(snapshot))
 }
 
-/// Replaces the rows of the state with a snapshot's.
+/// Replaces the rows of the state with a snapshot's. Its chunks go with the next `clear` after its last reader.
 ///
 /// # Errors
 /// [`ControlError`] when the store fails.
@@ -102,5 +102,5 @@ pub(super) fn replace_rows(
     put_position(&mut batch, &position);
     store.write_durably(Keyspace::Control, batch)?;
     snapshots.note_installing(None)?;
-    snapshots.clear()
+    snapshots.record_taken(&snapshot.meta)
 }

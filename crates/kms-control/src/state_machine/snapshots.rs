@@ -1,4 +1,5 @@
-//! Building a snapshot from a view of the state while the state changes.
+//! Snapshots for openraft. The stored rows of the state are the snapshot, so taking one only records how far they are
+//! durable. Their bytes are written as a second copy only when another member needs them.
 
 use super::{Current, Shared};
 use crate::ControlError;
@@ -6,52 +7,114 @@ use crate::snapshot::{CHUNK_BYTES, SnapshotStore, StoredSnapshot, encode_row, pr
 use crate::types::{SnapshotMeta, TypeConfig};
 use kms_proto::control_codec::change_to_row;
 use openraft::Snapshot;
+use openraft::alias::SnapshotOf;
 use openraft::storage::RaftSnapshotBuilder;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-/// Writes a view of the state as a snapshot.
-#[derive(Debug)]
+/// The content of a snapshot.
+#[derive(Clone, Debug)]
+pub enum SnapshotData {
+    /// Chunks in the store.
+    Stored(Arc<StoredSnapshot>),
+    /// The state of a node, which includes at least the entries of the snapshot.
+    State(SnapshotBuilder),
+}
+
+impl SnapshotData {
+    /// Returns the snapshot as chunks in the store, and writes them if necessary. They may include later entries.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails. The node stops then.
+    pub async fn stored(self, meta: &SnapshotMeta) -> Result<Arc<StoredSnapshot>, ControlError> {
+        match self {
+            Self::Stored(snapshot) => Ok(snapshot),
+            Self::State(builder) => builder.stored_up_to(meta.last_log_id.map_or(0, |id| id.index)).await,
+        }
+    }
+}
+
+/// Takes snapshots of one node's state.
+#[derive(Clone, Debug)]
 pub struct SnapshotBuilder {
-    view: Current,
-    /// Number of replacements of the state when the view was taken.
-    replacement: u64,
     shared: Arc<Shared>,
     snapshots: Arc<SnapshotStore>,
 }
 
 impl SnapshotBuilder {
-    pub(super) fn new(shared: Arc<Shared>, snapshots: Arc<SnapshotStore>) -> Self {
-        let replacement = shared.replacements.load(Ordering::Acquire);
-        let view = shared.lock().clone();
-        Self { view, replacement, shared, snapshots }
+    pub(crate) const fn new(shared: Arc<Shared>, snapshots: Arc<SnapshotStore>) -> Self {
+        Self { shared, snapshots }
+    }
+
+    /// Returns the latest snapshot.
+    pub(super) fn latest(self) -> Option<SnapshotOf<TypeConfig, SnapshotData>> {
+        let stored = self.snapshots.current();
+        let taken = self.snapshots.taken();
+        match stored {
+            Some(stored) if taken.as_ref().is_none_or(|taken| taken.last_log_id <= stored.meta.last_log_id) => {
+                Some(Snapshot { meta: stored.meta.clone(), snapshot: SnapshotData::Stored(stored) })
+            }
+            Some(_) | None => taken.map(|meta| Snapshot { meta, snapshot: SnapshotData::State(self) }),
+        }
+    }
+
+    /// Returns chunks that include the entry at `index`, which must be applied. Chunks that exist are used again, so
+    /// that a transfer can be continued.
+    pub(crate) async fn stored_up_to(self, index: u64) -> Result<Arc<StoredSnapshot>, ControlError> {
+        self.blocking(move |Self { shared, snapshots }| {
+            let _turn = shared.building.blocking_lock();
+            let includes = |stored: &Arc<StoredSnapshot>| stored.meta.last_log_id.is_some_and(|id| id.index >= index);
+            // After an installation has written its rows, because it removes its own chunks then.
+            let (existing, view) = {
+                let _no_installation = shared.applying.blocking_lock();
+                (snapshots.current().filter(includes), shared.lock().clone())
+            };
+            existing.map_or_else(|| write(view, snapshots), Ok)
+        })
+        .await
+    }
+
+    /// Runs work that waits for the store. It ends even if its caller is gone, and its failure stops the node.
+    async fn blocking<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Self) -> Result<T, ControlError> + Send + 'static,
+    ) -> Result<T, ControlError> {
+        let shared = Arc::clone(&self.shared);
+        let done = tokio::task::spawn_blocking(move || work(&self)).await;
+        let done = done.unwrap_or_else(|_panicked| Err(ControlError::Raft("building a snapshot panicked".into())));
+        done.inspect_err(|error| drop(shared.halt(error.clone())))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    type SnapshotData = Arc<StoredSnapshot>;
+    type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(
-        &mut self,
-    ) -> Result<openraft::alias::SnapshotOf<TypeConfig, Arc<StoredSnapshot>>, io::Error> {
-        let shared = Arc::clone(&self.shared);
-        let _turn = shared.building.lock().await;
-        if self.replacement != shared.replacements.load(Ordering::Acquire) {
-            self.view = shared.lock().clone();
-        }
-        let (view, snapshots) = (std::mem::take(&mut self.view), Arc::clone(&self.snapshots));
-        let built = tokio::task::spawn_blocking(move || build(view, &snapshots)).await;
-        let snapshot = built
-            .unwrap_or_else(|_panicked| Err(ControlError::Raft("building a snapshot panicked".into())))
-            .map_err(|error| self.shared.halt(error))?;
-        Ok(Snapshot { meta: snapshot.meta.clone(), snapshot })
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
+        let taken = self.clone().blocking(|Self { shared, snapshots }| {
+            let _turn = shared.building.blocking_lock();
+            let view = {
+                // An installation publishes its state before it has written the rows.
+                let _rows_are_written = shared.applying.blocking_lock();
+                shared.lock().clone()
+            };
+            // The entries are purged next, so a wrong state must not pass.
+            let meta = checked_meta(&view)?;
+            drop(view);
+            snapshots.record_taken(&meta)?;
+            Ok(meta)
+        });
+        Ok(Snapshot { meta: taken.await?, snapshot: SnapshotData::State(self.clone()) })
     }
 }
 
-fn build(view: Current, snapshots: &Arc<SnapshotStore>) -> Result<Arc<StoredSnapshot>, ControlError> {
-    let broken = |(key_id, problem)| ControlError::Invariant { key_id, problem };
-    view.state.check_invariants().map_err(broken)?;
+fn checked_meta(view: &Current) -> Result<SnapshotMeta, ControlError> {
+    view.state.check_invariants().map_err(|(key_id, problem)| ControlError::Invariant { key_id, problem })?;
+    Ok(SnapshotMeta { last_log_id: view.last, last_membership: view.membership.clone() })
+}
+
+/// Writes a view of the state as chunks, while the state changes.
+fn write(view: Current, snapshots: &SnapshotStore) -> Result<Arc<StoredSnapshot>, ControlError> {
+    let meta = checked_meta(&view)?;
     let mut writer = snapshots.writer();
     let mut bytes = preamble().to_vec();
     let mut row_count = 0_u64;
@@ -65,8 +128,8 @@ fn build(view: Current, snapshots: &Arc<SnapshotStore>) -> Result<Arc<StoredSnap
             bytes.clear();
         }
     }
+    drop(view);
     writer.push(&bytes)?;
-    let meta = SnapshotMeta { last_log_id: view.last, last_membership: view.membership };
     let snapshot = writer.finish(meta, row_count)?;
     snapshots.adopt(Arc::clone(&snapshot));
     snapshots.clear()?;
