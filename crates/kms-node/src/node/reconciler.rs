@@ -2,6 +2,9 @@
 //!
 //! The control log's observer only names the keys to check. Each check compares the two states to find the next step. A
 //! key that waits for other Regions is checked again later.
+//!
+//! Steps in this Region and steps that cross the network have separate places, so that a new key does not wait for the
+//! round trips of others.
 
 use super::backup_folder::BackupFolder;
 use super::identities::KnownPrincipals;
@@ -25,8 +28,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Keys that are worked on at the same time.
-const CONCURRENCY: usize = 16;
+/// Keys whose steps in this Region are taken at the same time.
+const LOCAL_PLACES: usize = 16;
+/// Keys that wait for other Regions at the same time. Half of the proposals that a Region may have in flight.
+const NETWORK_PLACES: usize = 256;
 /// Pause before a key that waits for other Regions is checked again.
 const WAITING_PAUSE: Duration = Duration::from_millis(250);
 /// Pause before a failed step is repeated.
@@ -43,7 +48,7 @@ pub(crate) struct PendingKeys {
     changed: Mutex<BTreeSet<KeyId>>,
     /// Counts the changes of keys and of the control state, for tasks that follow them.
     changes: watch::Sender<u64>,
-    /// Keys that are being worked on.
+    /// Keys that are being worked on, or wait for a place on the network.
     working: AtomicUsize,
 }
 
@@ -161,6 +166,39 @@ pub(crate) fn all_multi_region_keys(published: &kms_service::PublishedState) -> 
     })
 }
 
+/// The keys that the reconciler has taken.
+#[derive(Debug, Default)]
+struct Places {
+    /// Keys for which a task runs.
+    running: BTreeSet<KeyId>,
+    /// How many of them may use the network.
+    on_network: usize,
+    /// Keys whose next step needs the network. One that changes meanwhile gets its local steps without waiting.
+    for_network: PendingKeys,
+}
+
+impl Places {
+    /// Takes as many keys as there are free places, each with whether it may use the network.
+    fn fill(&mut self, pending: &PendingKeys) -> Vec<(KeyId, bool)> {
+        let local = pending.take(LOCAL_PLACES.saturating_sub(self.running.len() - self.on_network), &self.running);
+        self.running.extend(&local);
+        let remote = self.for_network.take(NETWORK_PLACES.saturating_sub(self.on_network), &self.running);
+        self.running.extend(&remote);
+        self.on_network += remote.len();
+        local.into_iter().map(|key| (key, false)).chain(remote.into_iter().map(|key| (key, true))).collect()
+    }
+
+    /// Frees the place of a key whose task has ended.
+    fn free(&mut self, key_id: KeyId, was_on_network: bool, needs_network: bool, pending: &PendingKeys) {
+        self.running.remove(&key_id);
+        self.on_network -= usize::from(was_on_network);
+        if needs_network {
+            self.for_network.add([key_id]);
+        }
+        pending.working.store(self.running.len() + self.for_network.len(), Ordering::Release);
+    }
+}
+
 /// Works among the pending ones until shutdown.
 pub(crate) async fn run(
     service: Arc<Service>,
@@ -169,17 +207,22 @@ pub(crate) async fn run(
     shutdown: CancellationToken,
 ) {
     let mut working = JoinSet::new();
-    let mut in_flight = BTreeSet::new();
+    let mut places = Places::default();
     let mut later: BTreeSet<(Instant, KeyId)> = BTreeSet::new();
     loop {
-        let room = CONCURRENCY.saturating_sub(in_flight.len());
-        for key_id in pending.take(room, &in_flight) {
-            in_flight.insert(key_id);
+        for (key_id, on_network) in places.fill(&pending) {
             let service = Arc::clone(&service);
+            let steps = async move {
+                if on_network {
+                    service.synchronise(&key_id).await.map(Some)
+                } else {
+                    service.synchronise_locally(&key_id).await
+                }
+            };
             working.spawn(async move {
-                // After a panic the key is retried as after an error. It would otherwise stay in flight permanently.
-                let result = AssertUnwindSafe(service.synchronise(&key_id)).catch_unwind().await;
-                (key_id, result.unwrap_or(Err(kms_service::KmsError::Internal)))
+                // After a panic the key is retried as after an error. It would otherwise keep its place permanently.
+                let result = AssertUnwindSafe(steps).catch_unwind().await;
+                (key_id, on_network, result.unwrap_or(Err(kms_service::KmsError::Internal)))
             });
         }
         let next_due = later.first().map(|(at, _)| *at);
@@ -199,15 +242,14 @@ pub(crate) async fn run(
                 }
             }
             Some(finished) = working.join_next(), if !working.is_empty() => {
-                if let Ok((key_id, result)) = finished {
-                    in_flight.remove(&key_id);
+                if let Ok((key_id, on_network, result)) = finished {
                     missing.check([key_id]);
-                    pending.working.fetch_sub(1, Ordering::AcqRel);
+                    places.free(key_id, on_network, matches!(result, Ok(None)), &pending);
                     match result {
-                        Ok(Progress::Quiet) => {}
+                        Ok(None | Some(Progress::Quiet)) => {}
                         // The end of the review adds every key again.
-                        Ok(Progress::Waiting) if service.published().may_be_behind() => {}
-                        Ok(Progress::Waiting) => { later.insert((Instant::now() + WAITING_PAUSE, key_id)); }
+                        Ok(Some(Progress::Waiting)) if service.published().may_be_behind() => {}
+                        Ok(Some(Progress::Waiting)) => { later.insert((Instant::now() + WAITING_PAUSE, key_id)); }
                         Err(error) => {
                             tracing::warn!(%key_id, %error, "a key could not be synchronised; it will be retried");
                             later.insert((Instant::now() + FAILED_PAUSE, key_id));
@@ -222,6 +264,27 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn keys_that_wait_for_the_network_leave_the_local_places_free() {
+        let key = |number: usize| KeyId::parse(&format!("mrk-{number:032x}")).unwrap();
+        let (pending, mut places) = (PendingKeys::default(), Places::default());
+        let count = 2 * NETWORK_PLACES;
+        pending.add((0..count).map(key));
+        while pending.len() > 0 {
+            for (key_id, _) in places.fill(&pending).into_iter().filter(|(_, on_network)| !on_network) {
+                places.free(key_id, false, true, &pending);
+            }
+        }
+        assert_eq!((places.on_network, places.for_network.len()), (NETWORK_PLACES, NETWORK_PLACES));
+        assert!(!pending.is_idle());
+
+        // Key 0 is on the network, the one before `count` waits for a place there, and `count` is new.
+        pending.add([key(0), key(count - 1), key(count)]);
+        assert_eq!(places.fill(&pending), [(key(count), false), (key(count - 1), false)]);
+        places.free(key(0), true, false, &pending);
+        assert_eq!(places.fill(&pending), [(key(0), false), (key(NETWORK_PLACES), true)]);
+    }
 
     #[test]
     fn a_high_key_id_gets_its_turn_while_lower_ones_keep_arriving() {

@@ -18,17 +18,34 @@ impl Service {
     /// # Errors
     /// Returns a [`KmsError`] when a step fails. It is always correct to call again later.
     pub async fn synchronise(&self, key_id: &KeyId) -> Result<Progress, KmsError> {
+        Ok(self.take_steps(key_id, |_| true).await?.unwrap_or(Progress::Waiting))
+    }
+
+    /// Takes the steps that need no other Region. Returns `None` if the next one does, and so needs [`Self::synchronise`].
+    ///
+    /// # Errors
+    /// As [`Self::synchronise`].
+    pub async fn synchronise_locally(&self, key_id: &KeyId) -> Result<Option<Progress>, KmsError> {
+        let is_local = |task: &_| matches!(task, Task::Submit(_) | Task::Install(_) | Task::Forbidden(_) | Task::Wait);
+        self.take_steps(key_id, is_local).await
+    }
+
+    /// Returns `None` at the first task that is not allowed.
+    async fn take_steps(&self, key_id: &KeyId, is_allowed: fn(&Task) -> bool) -> Result<Option<Progress>, KmsError> {
         if !key_id.is_multi_region() {
             // The control state has no key set that the rows could differ from.
-            return Ok(Progress::Quiet);
+            return Ok(Some(Progress::Quiet));
         }
         for _ in 0..STEPS_MAX {
             let task = self.withdrawn_report(key_id).map(Task::Propose).or_else(|| self.next_task(key_id));
             let rule = if let Some(Task::Forbidden(rule)) = &task { Some(rule.as_str()) } else { None };
             self.published().note_refused_residency(*key_id, rule);
-            let Some(task) = task else { return Ok(Progress::Quiet) };
+            let Some(task) = task else { return Ok(Some(Progress::Quiet)) };
+            if !is_allowed(&task) {
+                return Ok(None);
+            }
             if self.carry_out(key_id, task).await? == Progress::Waiting {
-                return Ok(Progress::Waiting);
+                return Ok(Some(Progress::Waiting));
             }
         }
         Err(KmsError::Internal)
