@@ -17,11 +17,12 @@ use kms_audit::{
 };
 use kms_core::control::{
     AuditBreak, AuditBreakReason, AuditCheckpoint, AuditHead, AuditSignature, ControlBody, ControlOutcome,
-    CountersignCheckpoint, FormatLevel,
+    ControlState, CountersignCheckpoint, FormatLevel,
 };
 use kms_crypto::SigningPublicKey;
 use kms_service::ControlLog as _;
-use kms_types::RegionName;
+use kms_types::{ClusterId, RegionName};
+use own_log::Agreed;
 pub(crate) use own_log::OwnLog;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -110,17 +111,17 @@ impl Checkpoints {
 
     async fn sign_own(&mut self) {
         let region = self.handles.service.region().clone();
-        let state = self.handles.control.state();
+        let agreed = Agreed::of(&self.handles.control.state(), &region);
         if !self.handles.registration.can_sign(&self.handles.control)
             || self.handles.service.published().may_be_behind()
-            || !self.own_log.has_signed_last_of(&state, &region)
+            || !self.own_log.has_signed_last_of(&agreed)
         {
             return;
         }
         // The index first: the checkpoint guarantees the records of this Region's changes up to it.
         let mut control_log_index = self.recorded_to.index();
         let head = self.handles.audit.status().head;
-        if let Some(last) = state.checkpoints(&region).last() {
+        if let Some(last) = agreed.checkpoints.last() {
             if last.sequence == head.sequence && last.hash == *head.hash.as_bytes() {
                 return;
             }
@@ -140,10 +141,10 @@ impl Checkpoints {
             control_log_index = control_log_index.max(last.control_log_index);
         }
         // Otherwise the checkpoint would count as one of the former log.
-        if state.audit_breaks(&region).next_back().is_some_and(|declared| control_log_index < declared.index) {
+        if agreed.breaks.last().is_some_and(|index| control_log_index < *index) {
             return;
         }
-        if let Err(error) = self.own_log.signs(head, &state, &region).await {
+        if let Err(error) = self.own_log.signs(head, &agreed).await {
             tracing::error!(%error, "no checkpoint is signed: the store cannot record it");
             return;
         }
@@ -156,9 +157,17 @@ impl Checkpoints {
     }
 
     async fn countersign_others(&self) {
-        if !self.handles.registration.can_sign(&self.handles.control) {
-            return;
+        if self.handles.registration.can_sign(&self.handles.control) {
+            for body in self.countersignatures() {
+                self.propose(ControlBody::CountersignCheckpoint(body)).await;
+            }
         }
+    }
+
+    /// Signs the newest checkpoints of the other Regions. The state is not held while they are proposed, because the
+    /// next change would copy it.
+    fn countersignatures(&self) -> Vec<CountersignCheckpoint> {
+        let mut bodies = Vec::new();
         let own = self.handles.service.region();
         let state = self.handles.control.state();
         let keys = RegionKeys::of(&state);
@@ -183,14 +192,14 @@ impl Checkpoints {
                 continue;
             }
             let Some(mine) = signed.countersignatures.iter().find(|other| is_mine(other)) else { continue };
-            let body = CountersignCheckpoint {
+            bodies.push(CountersignCheckpoint {
                 of: line.region.clone(),
                 sequence: signed.checkpoint.head.sequence,
                 hash: *signed.checkpoint.head.hash.as_bytes(),
                 signature: to_core_signature(mine.time, &mine.signature),
-            };
-            self.propose(ControlBody::CountersignCheckpoint(body)).await;
+            });
         }
+        bodies
     }
 
     async fn propose(&self, body: ControlBody) {
@@ -203,11 +212,15 @@ impl Checkpoints {
 
     /// Writes keys and checkpoints of all Regions beside the log, if they have changed.
     fn keep_copy(&mut self) {
-        let known = known_of_all_logs(&self.handles);
+        let applied = self.handles.control.applied_index();
+        let state = self.handles.control.state();
+        let mut known = without_journal(&state, &self.handles.cluster_id);
         let wanted = (known.keys.len(), known.checkpoints.clone(), known.breaks.len());
         if self.copied.as_ref() == Some(&wanted) {
             return;
         }
+        known.journal = Journal::of(&state, applied);
+        drop(state);
         match known.write(&self.directory) {
             Ok(()) => self.copied = Some(wanted),
             Err(error) => tracing::warn!(%error, "the copy of checkpoints could not be written"),
@@ -223,9 +236,15 @@ impl Checkpoints {
 pub(crate) fn known_of_all_logs(handles: &Handles) -> CheckpointCopy {
     // Read before the state, which then holds everything up to here.
     let applied = handles.control.applied_index();
-    let (state, cluster_id) = (handles.control.state(), &handles.cluster_id);
-    let mut known = CheckpointCopy::new(cluster_id.clone());
+    let state = handles.control.state();
+    let mut known = without_journal(&state, &handles.cluster_id);
     known.journal = Journal::of(&state, applied);
+    known
+}
+
+/// Collects everything but the journal, which is long.
+fn without_journal(state: &ControlState, cluster_id: &ClusterId) -> CheckpointCopy {
+    let mut known = CheckpointCopy::new(cluster_id.clone());
     for line in state.present_and_former_regions() {
         for key in line.former_signing_keys.iter().chain([&line.signing_public_key]) {
             if let Ok(key) = SigningPublicKey::from_bytes(key) {

@@ -22,9 +22,10 @@ use kms_service::{KeyEntry, PublishedState};
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
 use kms_types::{AccountId, KeyArn, KeyId, KeyMaterialId, RotationType, Timestamp};
 use noted::Noted;
+use parking_lot::Mutex;
 use rotations::{between, versions};
 use shared::Shared;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -63,6 +64,8 @@ pub(crate) struct Events {
     /// Earlier events are not recorded.
     since: Timestamp,
     recorded_to: RecordedTo,
+    /// The IDs of the events in the log, for each name that was searched. Emptied when no more searches are expected.
+    in_log: Mutex<BTreeMap<String, BTreeSet<Uuid>>>,
 }
 
 impl std::fmt::Debug for Events {
@@ -76,7 +79,7 @@ impl Events {
     /// Fails when the store does.
     pub(crate) fn new(handles: Arc<Handles>, store: Arc<dyn Store>, recorded_to: RecordedTo) -> anyhow::Result<Self> {
         let since = since(store.as_ref(), handles.clock.now())?;
-        Ok(Self { handles, store, since, recorded_to })
+        Ok(Self { handles, store, since, recorded_to, in_log: Mutex::default() })
     }
 
     pub(crate) async fn run(self, shutdown: CancellationToken) {
@@ -126,6 +129,9 @@ impl Events {
             waiting = left;
             is_complete &= waiting.is_empty();
             ask_log &= may_be_behind || !is_complete;
+            if !ask_log {
+                self.in_log.lock().clear();
+            }
             let next = async {
                 if is_complete {
                     beat::next_or_news(POLL_INTERVAL, &mut news, GATHERING).await;
@@ -328,23 +334,30 @@ impl Events {
         if ask_log && self.is_recorded(event, event_id).await? {
             return Ok(());
         }
-        Ok(audit.record_event(event_id, *event, None).await?)
+        let recorded = audit.record_event(event_id, *event, None).await;
+        let mut in_log = self.in_log.lock();
+        if recorded.is_err() {
+            // The record may have been written all the same.
+            in_log.remove(event.name());
+        } else if let Some(ids) = in_log.get_mut(event.name()) {
+            ids.insert(event_id);
+        }
+        Ok(recorded?)
     }
 
-    /// Searches the log on another thread, because a long log would delay the requests of this one.
+    /// Searches the log once for all events of a name. Another thread reads it, because it can be long.
     async fn is_recorded(&self, event: &ServiceEvent<'_>, event_id: Uuid) -> anyhow::Result<bool> {
-        let key = event.key().map(|key| key.key_id);
-        let filter = Filter { key, operation: Some(event.name().to_owned()), ..Filter::default() };
-        let (files, wanted) = (self.handles.audit.files()?, event_id.to_string());
-        let search = move || {
-            for found in Search::new(files, filter) {
-                if found?.event.event_id == wanted {
-                    return Ok(true);
-                }
-            }
-            Ok(false)
+        let name = event.name();
+        if let Some(ids) = self.in_log.lock().get(name) {
+            return Ok(ids.contains(&event_id));
+        }
+        let filter = Filter { operation: Some(name.to_owned()), ..Filter::default() };
+        let files = self.handles.audit.files()?;
+        let search = move || -> anyhow::Result<BTreeSet<Uuid>> {
+            Search::new(files, filter).map(|found| Ok(found?.event.event_id.parse()?)).collect()
         };
-        spawn_blocking(search).await?
+        let ids = spawn_blocking(search).await??;
+        Ok(self.in_log.lock().entry(name.to_owned()).or_insert(ids).contains(&event_id))
     }
 }
 

@@ -50,6 +50,21 @@ impl std::fmt::Debug for OwnLog {
     }
 }
 
+/// What the control state has about one Region's log. A copy, because the next change would copy a state that is held
+/// across a wait.
+pub(super) struct Agreed {
+    pub(super) checkpoints: Vec<AuditCheckpoint>,
+    /// The indexes of its declared breaks.
+    pub(super) breaks: Vec<u64>,
+}
+
+impl Agreed {
+    pub(super) fn of(state: &ControlState, region: &RegionName) -> Self {
+        let breaks = state.audit_breaks(region).map(|declared| declared.index).collect();
+        Self { checkpoints: state.checkpoints(region).to_vec(), breaks }
+    }
+}
+
 impl OwnLog {
     /// Marks the log of a new store. To be called before the control log starts: what it brings is of an earlier log
     /// then.
@@ -101,21 +116,21 @@ impl OwnLog {
     }
 
     /// Returns whether this log has the newest checkpoint in the control log, if any.
-    pub(super) fn has_signed_last_of(&self, state: &ControlState, region: &RegionName) -> bool {
-        state.checkpoints(region).last().is_none_or(|last| self.signed.contains(&last.head()))
+    pub(super) fn has_signed_last_of(&self, agreed: &Agreed) -> bool {
+        agreed.checkpoints.last().is_none_or(|last| self.signed.contains(&last.head()))
     }
 
     /// Stores the record at which this log is signed, before the checkpoint is proposed.
     ///
     /// # Errors
     /// Fails when the store does.
-    pub(super) async fn signs(&mut self, head: Head, state: &ControlState, region: &RegionName) -> anyhow::Result<()> {
+    pub(super) async fn signs(&mut self, head: Head, agreed: &Agreed) -> anyhow::Result<()> {
         let head = AuditHead { sequence: head.sequence, hash: *head.hash.as_bytes() };
         if self.signed.contains(&head) {
             return Ok(());
         }
         self.signed.push(head);
-        let is_kept = |head: &AuditHead| state.checkpoints(region).iter().any(|kept| kept.head() == *head);
+        let is_kept = |head: &AuditHead| agreed.checkpoints.iter().any(|kept| kept.head() == *head);
         while self.signed.len() > SIGNED_MAX {
             let oldest = self.signed.iter().position(|head| !is_kept(head)).unwrap_or_default();
             self.signed.remove(oldest);
@@ -127,17 +142,17 @@ impl OwnLog {
     /// Declares that the log which the control log has checkpoints of is gone, if it is. What fails is tried again at
     /// the next call. To be called once the Region has caught up with the control log.
     pub(super) async fn declare_loss(&mut self, handles: &Handles) {
-        let (state, region) = (handles.control.state(), handles.service.region());
+        let agreed = Agreed::of(&handles.control.state(), handles.service.region());
         // The review needs the checkpoints that a declaration removes.
-        if self.has_signed_last_of(&state, region) || handles.service.published().may_be_behind() {
+        if self.has_signed_last_of(&agreed) || handles.service.published().may_be_behind() {
             return;
         }
-        let Some(lost) = state.checkpoints(region).last().map(AuditCheckpoint::head) else { return };
+        let Some(lost) = agreed.checkpoints.last().map(AuditCheckpoint::head) else { return };
         if self.reported != Some(lost) {
             match self.is_in_log(handles, lost).await {
                 Ok(true) => {
                     let head = Head { sequence: lost.sequence, hash: RecordHash::from_bytes(lost.hash) };
-                    if let Err(error) = self.signs(head, &state, region).await {
+                    if let Err(error) = self.signs(head, &agreed).await {
                         tracing::error!(%error, "a signed audit record cannot be stored");
                     }
                     return;
@@ -152,7 +167,7 @@ impl OwnLog {
                 return;
             }
         }
-        if state.audit_breaks(region).count() >= AUDIT_BREAKS_MAX {
+        if agreed.breaks.len() >= AUDIT_BREAKS_MAX {
             return;
         }
         let present = handles.audit.status().head;
@@ -183,8 +198,7 @@ impl OwnLog {
             AuditBreakReason::AcceptedLoss => "An operator accepted the loss of audit records",
         };
         let text = format!("{text}. The former audit log had {} records or more.", lost.sequence);
-        let state = handles.control.state();
-        if state.audit_breaks(handles.service.region()).count() >= AUDIT_BREAKS_MAX {
+        if handles.control.state().audit_breaks(handles.service.region()).count() >= AUDIT_BREAKS_MAX {
             tracing::error!(
                 "the audit log of this Region has been lost {AUDIT_BREAKS_MAX} times, and no further loss can be declared: \
                  it signs no more checkpoints"

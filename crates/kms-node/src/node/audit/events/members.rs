@@ -26,8 +26,13 @@ struct News {
 
 impl Events {
     pub(super) async fn record_members(&self, ask_log: bool) -> anyhow::Result<()> {
-        let state = self.handles.control.state();
-        for line in state.present_and_former_regions() {
+        // Copied, because the next change would copy a state that is held across a sync.
+        let (lines, replaced): (Vec<_>, Vec<_>) = {
+            let state = self.handles.control.state();
+            let replaced = state.members().filter(|entry| entry.since >= self.since && is_replaced(entry, &state));
+            (state.present_and_former_regions().cloned().collect(), replaced.cloned().collect())
+        };
+        for line in &lines {
             let region = &line.region;
             let key = [REGION_PREFIX, region.as_str().as_bytes()].concat();
             let Some(news) = news_of(line, self.store.get(Keyspace::Node, &key)?.as_deref()) else { continue };
@@ -41,7 +46,7 @@ impl Events {
             }
             self.store.put_durably(Keyspace::Node, &key, &news.row)?;
         }
-        for entry in state.members().filter(|entry| entry.since >= self.since && is_replaced(entry, &state)) {
+        for entry in replaced {
             let number = entry.node.node_id.to_be_bytes();
             let key = [NODE_PREFIX, &number].concat();
             if self.store.get(Keyspace::Node, &key)?.is_none() {
