@@ -141,7 +141,7 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<ControlChange, FormatEr
     let change = match key.first() {
         Some(&REGION_PREFIX) => decode_region(value)?,
         Some(&KEY_SET_PREFIX) => ControlChange::PutKeySet(Arc::new(key_set::decode(value)?)),
-        Some(&RECENT_PREFIX) => decode_recent(value)?,
+        Some(&RECENT_PREFIX) => decode_recent(key, value)?,
         Some(&prefix) if identity::has_prefix(prefix) => ControlChange::Identity(identity::decode(prefix, value)?),
         Some(&RESIDENCY_PREFIX) => ControlChange::PutResidencyRules(Arc::new(residency::decode_rules(value)?)),
         Some(&HISTORY_PREFIX) => ControlChange::PutKeyHistory(Arc::new(residency::decode_history(value)?)),
@@ -212,11 +212,14 @@ fn decode_region(bytes: &[u8]) -> Result<ControlChange, FormatError> {
     })))
 }
 
-fn decode_recent(bytes: &[u8]) -> Result<ControlChange, FormatError> {
+fn decode_recent(key: &[u8], bytes: &[u8]) -> Result<ControlChange, FormatError> {
     let message: pb::RecentOutcome = RECENT.message(bytes)?;
     RECENT.version(message.format)?;
+    // The row may have been written at a level with a shorter ring. The caller compares the key.
+    let [short, long] =
+        [FormatLevel::FIRST, FormatLevel::LATEST].map(|level| RecentProposals::slot(message.sequence, level));
     Ok(ControlChange::PutRecent {
-        slot: RecentProposals::slot(message.sequence),
+        slot: if key.ends_with(&short.to_be_bytes()) { short } else { long },
         sequence: message.sequence,
         id: ProposalId(RECENT.required(message.proposal_id.try_into().ok(), "proposal ID")?),
         outcome: outcome::parse_refused(RECENT, message.refused)?,

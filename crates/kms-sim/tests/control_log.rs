@@ -4,7 +4,7 @@
 //! and run `cargo test -p kms-sim --test control_log` to replay it. `PROPTEST_CASES=10000` runs more cases.
 
 use kms_core::LogPosition;
-use kms_core::control::{Applied, ControlCommand, ControlOutcome, ControlState, RECENT_PROPOSALS};
+use kms_core::control::{Applied, ControlCommand, ControlOutcome, ControlState, FormatLevel, RECENT_PROPOSALS};
 use kms_proto::control_codec;
 use kms_sim::claims::{self, EpochsRise};
 use kms_sim::draw::{Draw, Proposer, draw};
@@ -199,8 +199,19 @@ fn recent_outcomes_are_bounded_and_restored_from_rows() {
     for command in &directory {
         apply(&mut state, command);
     }
+    state.absorb(&kms_core::control::ControlChange::PutFormatLevel(FormatLevel::FIRST));
     let mut stored = rows::of_control(&state);
-    for number in 0..RECENT_PROPOSALS + 10 {
+    let raised_at = 5_000;
+    for number in 0..raised_at + RECENT_PROPOSALS {
+        if number == raised_at {
+            assert_eq!(state.recent().iter().count(), 4_096, "version 0.2 must compute the same rows");
+            let raised = kms_core::control::ControlChange::PutFormatLevel(FormatLevel::STAMPS);
+            state.absorb(&raised);
+            rows::write(&mut stored, control_codec::change_to_row(&raised));
+        }
+        if number == 2 * raised_at {
+            assert_eq!(rows::load_control(&stored), state, "with rows of both rings");
+        }
         let id = kms_core::control::ProposalId((u128::from(number) | 1 << 100).to_be_bytes());
         let command = ControlCommand { proposal_id: id, ..directory[0].clone() };
         for change in apply(&mut state, &command).changes {

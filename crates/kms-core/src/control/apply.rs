@@ -44,7 +44,7 @@ impl ControlState {
         }
         let sequence = self.recent.next_sequence();
         changes.push(ControlChange::PutRecent {
-            slot: RecentProposals::slot(sequence),
+            slot: RecentProposals::slot(sequence, self.format_level),
             sequence,
             id: command.proposal_id,
             outcome: outcome.clone(),

@@ -1,17 +1,19 @@
 //! Outcomes of recent proposals, so that a repeated proposal takes effect once.
 
-use super::{ControlOutcome, ProposalId};
+use super::{ControlOutcome, FormatLevel, ProposalId};
 use std::collections::BTreeMap;
 
-/// How many outcomes are kept. A proposer repeats a proposal within seconds, in which no cluster commits this many
-/// changes.
-pub const RECENT_PROPOSALS: u64 = 4096;
+/// How many outcomes are kept. A proposer repeats a proposal for ten seconds, in which a cluster commits fewer changes.
+pub const RECENT_PROPOSALS: u64 = 32_768;
+/// How many are kept below [`FormatLevel::STAMPS`].
+const RECENT_PROPOSALS_BEFORE_STAMPS: u64 = 4_096;
 
 /// A ring buffer of recent outcomes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentProposals {
     next_sequence: u64,
-    ring: BTreeMap<u64, ProposalId>,
+    /// Sequence number and ID by slot.
+    ring: BTreeMap<u64, (u64, ProposalId)>,
     outcomes: BTreeMap<ProposalId, ControlOutcome>,
 }
 
@@ -28,27 +30,25 @@ impl RecentProposals {
         self.next_sequence
     }
 
-    /// Stores an outcome under a sequence number, in place of the oldest one if the ring is full.
-    pub fn insert(&mut self, sequence: u64, id: ProposalId, outcome: ControlOutcome) {
-        if let Some(old) = self.ring.insert(Self::slot(sequence), id) {
+    /// Stores an outcome in a slot, in place of the one that is there.
+    pub fn insert(&mut self, slot: u64, sequence: u64, id: ProposalId, outcome: ControlOutcome) {
+        if let Some((_, old)) = self.ring.insert(slot, (sequence, id)) {
             self.outcomes.remove(&old);
         }
         self.outcomes.insert(id, outcome);
         self.next_sequence = self.next_sequence.max(sequence.saturating_add(1));
     }
 
-    /// Returns the position of a sequence number in the ring.
+    /// Returns the position of a sequence number in the ring. The longer ring is a multiple of the shorter one, so that
+    /// raising the level drops no outcome early.
     #[must_use]
-    pub fn slot(sequence: u64) -> u64 {
-        sequence.checked_rem(RECENT_PROPOSALS).unwrap_or_default()
+    pub fn slot(sequence: u64, level: FormatLevel) -> u64 {
+        let length = if level >= FormatLevel::STAMPS { RECENT_PROPOSALS } else { RECENT_PROPOSALS_BEFORE_STAMPS };
+        sequence.checked_rem(length).unwrap_or_default()
     }
 
-    /// Returns all stored outcomes with position and sequence number, oldest first.
-    pub fn iter(&self) -> impl Iterator<Item = (u64, &ProposalId, &ControlOutcome)> {
-        let first = self.next_sequence.saturating_sub(RECENT_PROPOSALS);
-        (first..self.next_sequence).filter_map(|sequence| {
-            let id = self.ring.get(&Self::slot(sequence))?;
-            Some((sequence, id, self.outcomes.get(id)?))
-        })
+    /// Returns all stored outcomes with their slots and sequence numbers.
+    pub fn iter(&self) -> impl Iterator<Item = (u64, u64, &ProposalId, &ControlOutcome)> {
+        self.ring.iter().filter_map(|(slot, (sequence, id))| Some((*slot, *sequence, id, self.outcomes.get(id)?)))
     }
 }

@@ -198,8 +198,8 @@ impl ControlState {
             ControlChange::DeleteJournal(index) => {
                 self.journal.remove(index);
             }
-            ControlChange::PutRecent { sequence, id, outcome, .. } => {
-                self.recent.insert(*sequence, *id, outcome.clone());
+            ControlChange::PutRecent { slot, sequence, id, outcome } => {
+                self.recent.insert(*slot, *sequence, *id, outcome.clone());
             }
             ControlChange::PutFormatLevel(level) => self.format_level = *level,
             ControlChange::PutMember(entry) => {
@@ -219,8 +219,8 @@ impl ControlState {
     pub fn rows(&self) -> impl Iterator<Item = ControlChange> {
         let regions = self.regions.values().map(|e| ControlChange::PutRegion(Arc::clone(e)));
         let sets = self.key_sets.values().map(|s| ControlChange::PutKeySet(Arc::clone(s)));
-        let recent = self.recent.iter().map(|(sequence, id, outcome)| ControlChange::PutRecent {
-            slot: RecentProposals::slot(sequence),
+        let recent = self.recent.iter().map(|(slot, sequence, id, outcome)| ControlChange::PutRecent {
+            slot,
             sequence,
             id: *id,
             outcome: outcome.clone(),

@@ -282,7 +282,7 @@ fn control_rows() -> Vec<(&'static str, ControlChange)> {
     };
     let sequence = 5000;
     let recent = ControlChange::PutRecent {
-        slot: RecentProposals::slot(sequence),
+        slot: RecentProposals::slot(sequence, kms_core::control::FormatLevel::FIRST),
         sequence,
         id: ProposalId([0xab; 16]),
         outcome: ControlOutcome::Refused(Refusal::WrongEpoch { current: 2 }),

@@ -191,9 +191,13 @@ pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {
                     }))
                 },
             );
-    let recent = (any::<u64>(), any::<[u8; 16]>(), outcome()).prop_map(|(sequence, id, outcome)| {
-        ControlChange::PutRecent { slot: RecentProposals::slot(sequence), sequence, id: ProposalId(id), outcome }
-    });
+    let recent =
+        (any::<u64>(), any::<[u8; 16]>(), outcome()).prop_map(|(sequence, id, outcome)| ControlChange::PutRecent {
+            slot: RecentProposals::slot(sequence, kms_core::control::FormatLevel::LATEST),
+            sequence,
+            id: ProposalId(id),
+            outcome,
+        });
     let journal = (any::<u64>(), region(), prop::sample::select(SharedChange::ALL.to_vec())).prop_map(
         |(index, region, change)| ControlChange::PutJournal(Arc::new(JournalEntry { index, region, change })),
     );
