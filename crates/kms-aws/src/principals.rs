@@ -165,8 +165,8 @@ impl Principals {
         if let Some((_, entry)) = entries.get(access_key).filter(|(known, _)| Arc::ptr_eq(known, &key)) {
             return Ok(Some(Arc::clone(entry)));
         }
-        let (secret, identity) = ((*key.secret).clone(), Arc::clone(&key.identity));
-        let principal = Principal { access_key: access_key.to_owned(), secret, identity };
+        let Some(secret) = self.sessions().and_then(|sessions| sessions.secret_of(&key)) else { return Ok(None) };
+        let principal = Principal { access_key: access_key.to_owned(), secret, identity: Arc::clone(&key.identity) };
         let entry = Arc::new(Entry { principal, signing_keys: SigningKeys::default() });
         entries.insert(access_key.to_owned(), (key, Arc::clone(&entry)));
         Ok(Some(entry))

@@ -1,6 +1,6 @@
-//! The directory of principals for requests: compiled policies and opened secrets, read without a lock.
+//! The directory of principals for requests: compiled policies and access keys, read without a lock.
 //!
-//! It follows the control state. Unchanged entries are reused, so only new secrets are opened.
+//! It follows the control state. Unchanged entries are reused, so only new policies are compiled.
 
 mod managed;
 mod roles;
@@ -128,12 +128,11 @@ impl Identities {
         self.users.by_name(name)
     }
 
-    /// Loads the directory of the control log. Leaves out an access key whose secret cannot be opened, so that it is
-    /// refused.
+    /// Loads the directory of the control log.
     pub fn rebuild(&self, state: &IdentityState, keyring: &Keyring) {
         let mut users = self.users.ids();
         users.extend(state.principals().map(|user| user.id.clone()));
-        users.iter().for_each(|id| self.users.load(id, &self.policies, state, keyring));
+        users.iter().for_each(|id| self.users.load(id, &self.policies, state));
         self.policies.forget_deleted(state);
         self.load_session_policies(state);
         self.load_roles(state, keyring);
@@ -141,7 +140,7 @@ impl Identities {
 
     /// Loads what one change concerns. `state` already has the change.
     pub fn update(&self, change: &IdentityChange, state: &IdentityState, keyring: &Keyring) {
-        let load = |id| self.users.load(&id, &self.policies, state, keyring);
+        let load = |id| self.users.load(&id, &self.policies, state);
         match change {
             IdentityChange::PutPrincipal(user) => load(user.id.clone()),
             IdentityChange::DeletePrincipal(id) => load(id.clone()),
@@ -184,7 +183,7 @@ impl Identities {
     fn load_holders(&self, id: &PolicyId, state: &IdentityState, keyring: &Keyring) {
         let users = state.principals().filter(|user| user.id.account == id.account);
         for user in users.filter(|user| user.managed.all().any(|to| to.name == id.name)) {
-            self.users.load(&user.id, &self.policies, state, keyring);
+            self.users.load(&user.id, &self.policies, state);
         }
         self.load_roles(state, keyring);
     }

@@ -67,6 +67,15 @@ impl Sessions {
         &self.identities
     }
 
+    /// Opens the secret of a user's access key. Returns `None` until it has been sealed to this Region's sealing key.
+    #[must_use]
+    pub fn secret_of(&self, key: &crate::DirectoryKey) -> Option<kms_crypto::SecretAccessKey> {
+        let opened = self.keyring.open_secret_access_key(&key.entry.id, &key.entry.boxes);
+        let access_key_id = key.entry.id.as_str();
+        let log = |error: &_| tracing::debug!(access_key_id, %error, "this Region cannot open the secret of an access key yet");
+        opened.inspect_err(log).ok()
+    }
+
     pub(crate) fn keyring(&self) -> &Keyring {
         &self.keyring
     }

@@ -2,24 +2,21 @@
 
 use super::managed::{KnownPolicies, Resolved};
 use super::{BOUNDARY_NAME, compiled};
-use crate::{Identity, IdentityKind, Keyring};
+use crate::{Identity, IdentityKind};
 use kms_core::control::identity::{AccessKeyEntry, IdentityState, NameId, PrincipalEntry};
-use kms_crypto::SecretAccessKey;
 use kms_policy::FormerName;
 use kms_types::{Partition, PrincipalId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// An accepted access key with its opened secret.
+/// An accepted access key. Its secret is opened at its first use, because opening all of them would delay a start.
 #[derive(Debug)]
 pub struct DirectoryKey {
     /// The access key as the control log has it.
     pub entry: Arc<AccessKeyEntry>,
     /// Its user.
     pub identity: Arc<Identity>,
-    /// The secret.
-    pub secret: Arc<SecretAccessKey>,
     /// The user without an access key, from which `identity` was made.
     user: Arc<Identity>,
 }
@@ -63,11 +60,11 @@ impl KnownUsers {
     }
 
     /// Makes one user and its access keys match the state. Credentials that stay valid are never absent in between.
-    pub(super) fn load(&self, id: &PrincipalId, policies: &KnownPolicies, state: &IdentityState, keyring: &Keyring) {
+    pub(super) fn load(&self, id: &PrincipalId, policies: &KnownPolicies, state: &IdentityState) {
         let (mut users, keys, certificates) = (self.by_id.lock(), self.by_access_key.pin(), self.by_certificate.pin());
         let old = users.remove(id);
         let new = state.principal(id).filter(|entry| entry.enabled);
-        let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), policies, state, keyring));
+        let new = new.map(|entry| KnownUser::new(entry, old.as_ref(), policies, state));
         if let Some(old) = old {
             // After a snapshot, another user may have these credentials already.
             for key in old.keys.iter().filter(|key| new.as_ref().is_none_or(|new| new.key_like(&key.entry).is_none())) {
@@ -91,37 +88,24 @@ impl KnownUsers {
 }
 
 impl KnownUser {
-    /// Compiles policies and opens secrets, except those that `old` has.
-    fn new(
-        user: &Arc<PrincipalEntry>,
-        old: Option<&Self>,
-        policies: &KnownPolicies,
-        state: &IdentityState,
-        keyring: &Keyring,
-    ) -> Self {
+    /// Compiles policies, except those that `old` has.
+    fn new(user: &Arc<PrincipalEntry>, old: Option<&Self>, policies: &KnownPolicies, state: &IdentityState) -> Self {
         let managed = policies.resolve(user.id.account, &user.managed, state);
         let identity = match old.filter(|old| Arc::ptr_eq(&old.entry, user) && old.managed.is_same(&managed)) {
             Some(same) => Arc::clone(&same.identity),
             None => Arc::new(user_identity(user, policies.partition, &managed, state)),
         };
-        let keys = state.access_keys_of(&user.id).filter(|entry| entry.enabled).filter_map(|entry| {
-            let id = entry.id.as_str();
-            let secret = match old.and_then(|old| old.key_like(entry)) {
-                Some(same) if Arc::ptr_eq(&same.entry, entry) && Arc::ptr_eq(&same.user, &identity) => {
-                    return Some(Arc::clone(same));
-                }
-                Some(before) if before.entry.boxes == entry.boxes => Arc::clone(&before.secret),
-                Some(_) | None => match keyring.open_secret_access_key(&entry.id, &entry.boxes) {
-                    Ok(secret) => Arc::new(secret),
-                    Err(error) => {
-                        tracing::debug!(access_key_id = id, %error, "this Region cannot open the secret of an access key yet");
-                        return None;
-                    }
-                },
-            };
+        let keys = state.access_keys_of(&user.id).filter(|entry| entry.enabled).map(|entry| {
+            let same = old.and_then(|old| old.key_like(entry));
+            if let Some(same) =
+                same.filter(|same| Arc::ptr_eq(&same.entry, entry) && Arc::ptr_eq(&same.user, &identity))
+            {
+                return Arc::clone(same);
+            }
             let user = Arc::clone(&identity);
-            let identity = Arc::new(Identity { access_key_id: Some(id.into()), ..Identity::clone(&user) });
-            Some(Arc::new(DirectoryKey { entry: Arc::clone(entry), identity, secret, user }))
+            let identity =
+                Arc::new(Identity { access_key_id: Some(entry.id.as_str().into()), ..Identity::clone(&user) });
+            Arc::new(DirectoryKey { entry: Arc::clone(entry), identity, user })
         });
         Self { entry: Arc::clone(user), keys: keys.collect(), managed, identity }
     }
