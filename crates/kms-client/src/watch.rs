@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// Polls the Regions until it is dropped.
@@ -176,6 +177,14 @@ fn revision(regions: &[Watched]) -> u64 {
         region.detail.as_ref().map(|detail| detail.revision).or_else(applied).hash(&mut hasher);
     }
     hasher.finish()
+}
+
+/// Returns the pause after a reading of all keys, which takes a Region about 6 µs for each. The pause is 1 ms for each of
+/// the first 1,000 keys, and ten times the work for the others.
+#[must_use]
+pub fn pause_after_reading(keys: u64) -> Duration {
+    let first = keys.min(1_000);
+    Duration::from_millis(first) + Duration::from_micros((keys - first).saturating_mul(60))
 }
 
 fn key_count(regions: &[Watched]) -> u64 {

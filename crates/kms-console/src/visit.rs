@@ -18,8 +18,6 @@ use std::time::Duration;
 const QUERY_BYTES_MAX: usize = 16 << 10;
 /// Deadline of a reading whose work does not depend on the number of keys.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause after a reading of all keys, for each key. Such a reading takes a Region a few microseconds per key.
-const PAUSE_PER_KEY: Duration = Duration::from_millis(1);
 /// The pages in the navigation, by path.
 const SECTIONS: [(&str, &str); 6] = [
     ("./", "Overview"),
@@ -100,7 +98,7 @@ impl Visit {
 
     /// Returns the refresh of a reading that may pass over all keys.
     pub(crate) fn when_keys_change(&self) -> Refresh {
-        let pause = PAUSE_PER_KEY * u32::try_from(self.snapshot.key_count()).unwrap_or(u32::MAX);
+        let pause = kms_client::watch::pause_after_reading(self.snapshot.key_count());
         Refresh { revision: self.snapshot.revision(), pause, is_short: false }
     }
 

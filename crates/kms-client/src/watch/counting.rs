@@ -1,6 +1,6 @@
 //! Counts the usable copies of keys again when they may have changed. A count reads every key in every Region.
 
-use super::{State, Watched, key_count, revision};
+use super::{State, Watched, key_count, pause_after_reading, revision};
 use crate::{Client, status};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -8,8 +8,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Pause after a count, for each key. A count takes the Region that is asked a few microseconds per key.
-const PAUSE_PER_KEY: Duration = Duration::from_millis(1);
 /// Shortest pause after a count that failed or missed a Region.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
@@ -43,7 +41,7 @@ pub(super) async fn run(client: Client, state: Arc<Mutex<State>>) {
                 Err(error) => error.is_unavailable(),
             };
             let is_refused = copies.is_err() && !is_incomplete;
-            let (ended, pause) = (Instant::now(), PAUSE_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX));
+            let (ended, pause) = (Instant::now(), pause_after_reading(keys));
             state.lock().copies = Some((topology.clone(), copies));
             until(&state, |state| {
                 state.are_copies_outdated = revision(&state.regions) != counted;

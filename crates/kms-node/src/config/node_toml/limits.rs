@@ -48,7 +48,7 @@ pub struct Limits {
     pub(crate) grpc_idle_timeout: Duration,
     /// Unwrapped key materials kept in memory.
     pub(crate) material_cache_entries: usize,
-    /// Size of the store's cache, in bytes as they are on disk.
+    /// Target size of the store's cache, in bytes as they are on disk. sled can exceed it.
     pub(crate) store_cache_bytes: usize,
     /// Time for which a stopping node is not ready and still serves, so that load balancers notice the stop.
     pub(crate) shutdown_drain: Duration,
