@@ -37,6 +37,7 @@ mod installed;
 mod installed_service;
 mod ipv6;
 mod issuer_keys;
+mod kept_socket;
 mod kubernetes_plugin;
 mod lease;
 mod long_absence;

@@ -17,6 +17,7 @@ pub(crate) mod handles;
 pub(crate) mod identities;
 mod issuers;
 mod kek_rotation;
+mod kept_socket;
 mod key_figures;
 mod last_uses;
 mod lease;
@@ -121,7 +122,11 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     // Listeners first: an address in use is reported before anything is written.
-    let api_listener = bind("api_listen", config.api_listen).await?;
+    let api_listener = match kept_socket::take(config.api_listen).await {
+        Some(listener) => listener,
+        None => bind("api_listen", config.api_listen).await?,
+    };
+    let api_socket = kept_socket::KeptSocket::of(&api_listener);
     let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
     let (failed, deaths) = (CancellationToken::new(), Deaths::default());
@@ -193,6 +198,9 @@ async fn serve(
         error = handles.control.stopped() => Err(removal::control_log_stopped(error, config, &handles).await),
         error = deaths.first() => Err(error.into()),
     };
+    // Version 0.2 could not listen while systemd keeps the socket, and a Region may return to it below this level.
+    let is_kept = outcome.is_ok() && handles.control.state().format_level() >= kms_core::control::FormatLevel::STAMPS;
+    api_socket.filter(|_| is_kept).into_iter().for_each(kept_socket::KeptSocket::hand_over);
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
     tracing::info!(region = %config.region, "node stops");

@@ -1,0 +1,62 @@
+//! The API's listening socket across a restart. The test takes the part of systemd's store of file descriptors.
+
+use meridian_tests::installed::Installed;
+use meridian_tests::{US, binary, eventually};
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+use serde_json::json;
+use std::io::IoSliceMut;
+use std::mem::MaybeUninit;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// Returns the node's next message, and the descriptor that came with it.
+fn receive(manager: &UnixDatagram) -> (String, Option<OwnedFd>) {
+    let (mut text, mut space) = ([0; 256], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
+    let mut attached = RecvAncillaryBuffer::new(&mut space);
+    let received = recvmsg(manager, &mut [IoSliceMut::new(&mut text)], &mut attached, RecvFlags::CMSG_CLOEXEC).unwrap();
+    let descriptor = attached.drain().find_map(|message| {
+        if let RecvAncillaryMessage::ScmRights(mut descriptors) = message { descriptors.next() } else { None }
+    });
+    (String::from_utf8(text[..received.bytes].to_vec()).unwrap(), descriptor)
+}
+
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_between_two_processes_waits_for_the_second() {
+    let mut cluster = Installed::make(&[US], &[]);
+    let place = cluster.directory().join("notify");
+    let manager = UnixDatagram::bind(&place).unwrap();
+    manager.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    cluster.start_again_in(US, &[("NOTIFY_SOCKET", place.to_str().unwrap())]).await;
+    let key = cluster.done(US, "CreateKey", &json!({})).await["KeyMetadata"]["KeyId"].take();
+    let is_latest = || async { (cluster.cli(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(()) };
+    eventually("the latest format level is in force", is_latest).await;
+    assert!(cluster.stop(US).0.success());
+    let (message, socket) = receive(&manager);
+    assert_eq!(message, "FDSTORE=1\nFDNAME=api");
+
+    // No node runs, and the connection is accepted all the same.
+    drop(std::net::TcpStream::connect(cluster.api(US)).unwrap());
+    let start = async {
+        let mut command = Command::new("sh");
+        command.args(["-c", r#"LISTEN_PID=$$ LISTEN_FDS=1 exec "$@" 3<&0 </dev/null"#, "sh"]).arg(binary::meridian());
+        command.args(["node", "--config"]).arg(cluster.directory().join(US).join("node.toml"));
+        Running(command.env("NOTIFY_SOCKET", &place).stdin(socket.unwrap()).stderr(Stdio::null()).spawn().unwrap())
+    };
+    let request = json!({"KeyId": key, "Plaintext": "a2VwdA=="});
+    let (answer, node) = tokio::join!(cluster.done(US, "Encrypt", &request), start);
+    assert!(answer["CiphertextBlob"].is_string(), "{answer}");
+    assert_eq!(receive(&manager).0, "FDSTOREREMOVE=1\nFDNAME=api");
+
+    drop(node);
+    std::net::TcpStream::connect(cluster.api(US)).expect_err("a killed node refuses connections at once");
+}
