@@ -2,7 +2,7 @@
 
 use kms_proto::cluster::v1::copies_client::CopiesClient;
 use kms_proto::cluster::v1::members_client::MembersClient;
-use kms_proto::cluster::v1::{PlanLossRequest, RemoveMemberRequest};
+use kms_proto::cluster::v1::{AwaitDestructionRequest, PlanLossRequest, RemoveMemberRequest};
 use meridian_tests::installed::Installed;
 use meridian_tests::mutual_tls::{self, Identity};
 use meridian_tests::{AP, Cluster, EU, REGIONS, US, eventually, keys};
@@ -61,6 +61,10 @@ async fn a_node_refuses_a_removal_that_loses_more_than_its_plan() {
     let later = keys::create(&ap).await;
     assert_eq!(remove(true, &agreed).await, Err(Code::FailedPrecondition));
     keys::encrypt(&ap, &later, b"still there").await;
+
+    // As `region remove` does: without an operator's call, a removed node runs on and keeps its keys for seven days.
+    let leaving = mutual_tls::connect(&cluster.grpc(AP), AP, &cluster.authority(), Some(&operator)).await.unwrap();
+    drop(CopiesClient::new(leaving).await_destruction(AwaitDestructionRequest {}).await.unwrap());
 
     // Of the keys that a client creates meanwhile, none is acknowledged after the plan that the node accepts.
     let agreed = loss_hash(&channel).await;

@@ -3,7 +3,7 @@
 //! Each candidate says what keeps it from taking each key. The Region that is left is never asked, so it does not matter
 //! how it fails.
 
-use crate::promote::Move;
+use crate::promote::{Move, STARTS_DELETION};
 use crate::{Client, ClientError, ErrorKind, Event, Result, paging, text};
 use futures::{StreamExt as _, TryStreamExt as _};
 use kms_core::control::{FormatLevel, MOVES_MAX};
@@ -30,6 +30,8 @@ pub struct Plan {
     pub without_replica: Vec<String>,
     /// The keys whose rotation waits for the Region that is left.
     pub waiting_rotations: Vec<String>,
+    /// The keys that move, and are disabled or pending deletion in their primary Region now.
+    pub not_enabled: Vec<String>,
 }
 
 /// A key that can move.
@@ -186,6 +188,7 @@ impl Plan {
             }
         }
         let (mut ready, mut blocked, mut without_replica) = (Vec::new(), Vec::new(), Vec::new());
+        let mut not_enabled = Vec::new();
         for (key_id, offers) in keys {
             let (key_id, replicas) =
                 (key_id.to_owned(), offers.first().map_or(&[][..], |(_, key)| &key.replica_regions));
@@ -194,6 +197,7 @@ impl Plan {
                 None => failures.get(wanted).map_or_else(|| format!("{wanted} was not asked"), ToString::to_string),
             };
             if let Some((to, key)) = offers.iter().find(|(_, key)| key.obstacle.is_empty()) {
+                not_enabled.extend(key.is_not_enabled.then(|| key_id.clone()));
                 ready.push(Ready { key_id, epoch: key.epoch, to_region: (*to).to_owned() });
             } else if is_departure && replicas.is_empty() {
                 without_replica.push(key_id);
@@ -209,6 +213,7 @@ impl Plan {
             blocked,
             without_replica,
             waiting_rotations: Vec::from_iter(rotations),
+            not_enabled,
         }
     }
 
@@ -230,6 +235,10 @@ impl Plan {
             facts.push(("Ready", "none".to_owned()));
         }
         facts.extend(by_reason(&self.blocked).into_iter().map(|line| ("Blocked", line)));
+        if !self.not_enabled.is_empty() {
+            facts
+                .extend([("Not enabled", text::list(&self.not_enabled)), ("", format!("for each: {STARTS_DELETION}"))]);
+        }
         if self.is_departure {
             facts.push(("No replica", text::list(&self.without_replica)));
             facts.push(("Rotations", text::list(&self.waiting_rotations)));
@@ -280,6 +289,16 @@ mod tests {
             ..Default::default()
         };
         vec![PlanPromotionsResponse { keys: keys.iter().map(key).collect(), ..Default::default() }]
+    }
+
+    #[test]
+    fn the_plan_names_a_key_whose_waiting_period_may_start() {
+        let mut eu = page(&[("enabled", &["eu"], ""), ("waiting", &["eu"], "")]);
+        eu[0].keys[1].is_not_enabled = true;
+        let plan = Plan::of(&RegionName::parse("us-east-1").unwrap(), true, None, &[("eu", eu)], &BTreeMap::new());
+        let facts = plan.facts();
+        assert_eq!(facts[1], ("Not enabled", "1: waiting".to_owned()));
+        assert!(facts[2].1.contains("starts its waiting period"), "{facts:?}");
     }
 
     #[test]

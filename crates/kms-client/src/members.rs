@@ -1,8 +1,10 @@
 //! The members of the cluster.
 
+mod fingerprints;
 mod reader;
 mod waiting;
 
+pub use fingerprints::fingerprints;
 pub(crate) use reader::Reader;
 pub use waiting::Supervision;
 pub(crate) use waiting::{Progress, until_voter};

@@ -34,6 +34,8 @@ pub struct Plan {
     pub would_be_lost: Vec<String>,
     /// Material of a rotation in progress, which the new primary Region completes; empty if there is none.
     pub staged_material_id: String,
+    /// Whether the key is disabled or pending deletion in its primary Region now.
+    pub is_not_enabled: bool,
     /// Why the promotion would be refused; empty if it can proceed.
     pub obstacles: Vec<String>,
     /// Identifies the plan. The cluster refuses a plan that is out of date.
@@ -159,7 +161,7 @@ impl Plan {
         let (applied, committed) = (self.target_applied_index, self.committed_index);
         let caught_up = if applied >= committed { "yes" } else { "not yet" };
         let staged = if self.staged_material_id.is_empty() { "none" } else { "yes; the new primary finishes it" };
-        vec![
+        let mut facts = vec![
             ("Key", self.key_id.clone()),
             ("Primary now", format!("{} (epoch {})", self.from_region, self.epoch)),
             ("Primary then", format!("{} (epoch {})", self.to_region, self.epoch.saturating_add(1))),
@@ -168,9 +170,16 @@ impl Plan {
             ("Rotation", staged.to_owned()),
             ("Would be lost", none(&self.would_be_lost)),
             ("Obstacles", none(&self.obstacles)),
-        ]
+        ];
+        facts.extend(
+            self.is_not_enabled.then(|| ("Not enabled", format!("in {}: {STARTS_DELETION}", self.from_region))),
+        );
+        facts
     }
 }
+
+/// What a promotion means for a key that is not enabled in the Region which it leaves.
+pub(crate) const STARTS_DELETION: &str = "if its deletion is scheduled there, the move starts its waiting period";
 
 /// Finds a Region that answers and the key that is meant, and plans or promotes there.
 async fn begin(client: &Client, key: &str, to: &RegionName, is_unreviewed: bool) -> Result<Outcome> {
@@ -266,6 +275,7 @@ impl Route {
             committed_index: plan.committed_index,
             target_applied_index: plan.target_applied_index,
             unreachable_regions: plan.unreachable_regions,
+            is_not_enabled: plan.is_not_enabled,
             would_be_lost: plan.would_be_lost,
             staged_material_id: plan.staged_material_id,
             obstacles: plan.obstacles,

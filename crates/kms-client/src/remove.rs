@@ -133,7 +133,7 @@ pub async fn apply(client: &Client, plan: &Plan, loss: Loss) -> Result<Removal> 
     Ok(removal)
 }
 
-/// Follows a removal that an earlier call has begun.
+/// Follows a removal that an earlier call has begun. The call to the node allows it to destroy its keys at once.
 pub async fn resume(client: &Client, target: Target) -> Removal {
     let destruction = match client.copies(&target.region) {
         Ok(mut copies) if target.member.reachable => {

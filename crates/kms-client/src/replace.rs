@@ -23,6 +23,9 @@ pub struct NewNode {
     pub address: String,
     /// Whether it gets a root key that the Region did not have.
     pub new_root_key: bool,
+    /// What is known of its root key, for the plan.
+    #[serde(skip)]
+    pub root_key: String,
 }
 
 /// A replacement that is not carried out yet.
@@ -108,7 +111,7 @@ pub async fn plan(client: &Client, members: &MemberList, node: NewNode) -> Resul
 /// # Errors
 /// Fails when other keys than in the plan would be lost by now, or no majority answers.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<()> {
-    let NewNode { region, node_id, address, new_root_key } = plan.node.clone();
+    let NewNode { region, node_id, address, new_root_key, .. } = plan.node.clone();
     let witness = plan.former.role == Role::Witness;
     let request = ReplaceMemberRequest {
         node_id: plan.replaces,
@@ -156,11 +159,10 @@ impl Plan {
     /// Returns the plan as labelled lines.
     pub fn facts(&self) -> Vec<(&'static str, String)> {
         let Self { former, node, .. } = self;
-        let root_key = if node.new_root_key { "new; the former root.key is not here" } else { "as before" };
         let mut facts = vec![
             ("Node now", format!("{} at {}", former.node_id, former.address)),
             ("Node then", format!("{} at {}", node.node_id, node.address)),
-            ("Root key", root_key.to_owned()),
+            ("Root key", node.root_key.clone()),
         ];
         let unknown = || vec![("Would be lost", "unknown, the cluster runs an earlier version".to_owned())];
         facts.extend(self.loss.as_ref().map_or_else(unknown, PlannedLoss::facts));

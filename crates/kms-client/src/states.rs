@@ -102,6 +102,8 @@ reported! {
         OlderStore = "older-store",
         /// Its control state differs from that of the majority.
         StateDiffers = "state-differs",
+        /// It has applied entries that the leader lacks.
+        Diverged = "diverged",
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod backup_folder;
 mod clock_differences;
+mod files;
 mod group;
 mod outlook;
 pub(crate) mod primaries;
@@ -11,6 +12,7 @@ mod root_key;
 mod settings;
 mod slow_links;
 
+pub use files::FileDifference;
 pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus};
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
@@ -116,7 +118,10 @@ impl Status {
             cryptography: outlook.redundancy.sentences(),
             warnings: outlook.warnings(),
             leader: group.leader.clone(),
-            problem: silence(&answers).or_else(|| outlook.problem()).or_else(|| backup_folder::problem(&answers)),
+            problem: silence(&answers)
+                .or_else(|| outlook.problem())
+                .or_else(|| backup_folder::problem(&answers))
+                .or_else(|| files::problem(&answers)),
             regions: answers,
         }
     }

@@ -40,6 +40,8 @@ pub struct ControlConfig {
     pub snapshot_log_entries: u64,
     /// Longest time in milliseconds for a proposal to find a leader, be committed and be applied here; default 10,000.
     pub propose_deadline_ms: u64,
+    /// Only loads the state, also that of a former member. The node calls no other member and stands for no election.
+    pub is_offline: bool,
 }
 
 /// One member.
@@ -72,6 +74,7 @@ impl ControlConfig {
             election_max_ms: 1500,
             snapshot_log_entries: 10_000,
             propose_deadline_ms: 10_000,
+            is_offline: false,
         }
     }
 

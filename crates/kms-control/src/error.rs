@@ -29,7 +29,7 @@ pub enum ControlError {
     #[error(
         "this node no longer belongs to its cluster, whose group epoch is {epoch}: to bring the Region back, run \
          `meridian region add` or `meridian region replace` in another Region and start a node with an empty data \
-         directory"
+         directory. `meridian node --back-up-to FILE` saves the keys on this disk"
     )]
     NoLongerMember {
         /// Epoch of the group that does not include it.

@@ -3,6 +3,7 @@
 //! Entries and votes are acknowledged only after the store's barrier: `append` reports completion from the committer
 //! thread, `save_vote` waits. Other calls of the store take microseconds and run on the calling task.
 
+mod diverged;
 mod given_up;
 mod position;
 mod purge;

@@ -42,6 +42,8 @@ struct Known {
     changed: u64,
     /// What the member with the greatest progress has reported.
     reported: Option<(Progress, Vec<Member>)>,
+    /// The number of that member.
+    reporter: u64,
 }
 
 /// The members at one moment.
@@ -109,16 +111,19 @@ impl Members {
     }
 
     /// Takes the members that another member reports, unless this node or an earlier report is ahead of it. A report
-    /// that is malformed or does not name this node is ignored.
-    pub(crate) fn take_report(&self, progress: Progress, members: &[pb::Member]) {
+    /// that is malformed or does not name this node is ignored. A member whose log has gone back withdraws its report.
+    pub(crate) fn take_report(&self, from: u64, progress: Progress, members: &[pb::Member]) {
+        let mut known = self.lock();
+        if known.reporter == from && known.reported.take_if(|(reported, _)| progress < *reported).is_some() {
+            self.publish(&known);
+        }
         let Some(members) = members.iter().map(member_from_pb).collect::<Option<Vec<_>>>() else { return };
         if !members.iter().any(|member| member.node_id == self.own) {
             return;
         }
-        let mut known = self.lock();
         let earlier = known.reported.as_ref().map(|(progress, _)| *progress);
         if progress > known.progress && Some(progress) > earlier {
-            known.reported = Some((progress, members));
+            (known.reported, known.reporter) = (Some((progress, members)), from);
             self.publish(&known);
         }
     }
@@ -259,6 +264,10 @@ impl ControlObserver for Followed {
         self.members.replaced(index, state);
         self.next.replaced(index, state);
     }
+
+    fn diverged(&self, has_diverged: bool) {
+        self.next.diverged(has_diverged);
+    }
 }
 
 #[cfg(test)]
@@ -318,6 +327,17 @@ mod tests {
     }
 
     #[test]
+    fn a_report_ends_when_the_log_of_its_sender_goes_back() {
+        let members = node(3);
+        let at = |applied| Progress { group_epoch: 0, applied };
+        members.take_report(2, at(90), &[member(2, 1), member(3, 2), member(4, 0)].map(|it| member_to_pb(&it)));
+        members.take_report(1, at(50), &[]);
+        assert_eq!(numbers(&members), [2, 3, 4]);
+        members.take_report(2, at(50), &[]);
+        assert_eq!(numbers(&members), [1, 2, 3]);
+    }
+
+    #[test]
     fn a_node_that_was_away_learns_of_new_members_before_it_has_their_entries() {
         let (present, away) = (node(3), node(3));
         let founders = [1, 2, 3].map(|id| put(id, usize::try_from(id).unwrap() - 1, MemberStanding::Present));
@@ -327,11 +347,11 @@ mod tests {
         present.applied(7, &[put(1, 0, MemberStanding::Removed), put(4, 0, MemberStanding::Present)]);
         present.applied(8, &[]);
         let report = present.report_for(away.progress());
-        away.take_report(present.progress(), &report);
+        away.take_report(2, present.progress(), &report);
         assert_eq!(numbers(&away), [2, 3, 4]);
-        away.take_report(Progress { group_epoch: 0, applied: 5 }, &[member_to_pb(&member(3, 2))]);
+        away.take_report(1, Progress { group_epoch: 0, applied: 5 }, &[member_to_pb(&member(3, 2))]);
         assert_eq!(numbers(&away), [2, 3, 4], "an earlier report");
-        away.take_report(Progress { group_epoch: 1, applied: 9 }, &[member_to_pb(&member(4, 0))]);
+        away.take_report(1, Progress { group_epoch: 1, applied: 9 }, &[member_to_pb(&member(4, 0))]);
         assert_eq!(numbers(&away), [2, 3, 4], "a report that does not name this node");
         // An entry before the report changes nothing, and from then on this node's own table counts.
         away.applied(7, &[put(1, 0, MemberStanding::Removed), put(5, 0, MemberStanding::Present)]);

@@ -5,6 +5,7 @@ mod catch_up;
 mod clocks;
 mod confirmation;
 mod currency;
+mod divergence;
 mod follow;
 mod format_level;
 mod former;
@@ -23,6 +24,7 @@ mod recover;
 mod refill;
 mod relaying;
 mod resign;
+mod runs;
 mod sightings;
 mod standing;
 mod status;
@@ -50,6 +52,7 @@ use kms_service::Clock;
 use kms_store::Store;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
+use runs::{Run, Runs};
 use sightings::Sightings;
 use standing::{Joining, Standing};
 use std::fmt;
@@ -111,7 +114,7 @@ pub struct ControlNode {
 
 pub(crate) struct Inner {
     pub(crate) config: ControlConfig,
-    pub(crate) raft: Raft,
+    pub(crate) raft: Runs,
     pub(crate) log: LogStore,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) shared: Arc<Shared>,
@@ -161,15 +164,14 @@ impl ControlNode {
     async fn open(config: ControlConfig, ports: ControlPorts) -> Result<Self, ControlError> {
         config.check()?;
         claim_store(&config, &*ports.store)?;
-        let raft_config = Arc::new(config.raft()?);
         let log = LogStore::open(Arc::clone(&ports.store))?;
-        if let Some(epoch) = log.former()? {
+        if let Some(epoch) = log.former()?.filter(|_| !config.is_offline) {
             return Err(ControlError::NoLongerMember { epoch });
         }
         let members = Members::new(&config);
         let ports = ControlPorts { observer: members.observe(Arc::clone(&ports.observer)), ..ports };
-        let tasks = TaskTracker::new();
-        let machine = StateMachine::open(Arc::clone(&ports.store), Arc::clone(&ports.observer))?.tracked(&tasks);
+        log.forget_divergence()?;
+        let machine = StateMachine::open(Arc::clone(&ports.store), Arc::clone(&ports.observer))?;
         let (shared, snapshots) = (machine.shared(), machine.snapshots());
         let remembered = members_file::read(&config);
         let is_alone = members.peers().is_empty()
@@ -180,13 +182,9 @@ impl ControlNode {
         let given_up = GivenUp::default();
         let network = Network::new(&config, links.clone(), given_up.clone(), log.clone());
         let position_at_start = log.position()?;
-        let raft = openraft::Raft::build(config.node_id, raft_config, network, log.clone(), machine)
-            .await
-            .map_err(|fatal| stop_reason(&shared, &fatal))?;
-        raft.runtime_config().elect(standing == Standing::Member);
-        raft.run();
-        // Raft's metrics name no members until its task has started. A recovery would take that for their removal.
-        raft.is_initialized().await.map_err(|fatal| stop_reason(&shared, &fatal))?;
+        let stop = CancellationToken::new();
+        let may_stand = standing == Standing::Member && !config.is_offline;
+        let raft = Runs::new(start_raft(&config, network, &log, machine, may_stand, &stop).await?);
         let inner = Arc::new(Inner {
             transfers: transfer::Transfers::default(),
             probes: probes::ProbeBoard::default(),
@@ -197,9 +195,9 @@ impl ControlNode {
             sightings: Sightings::load(&log)?,
             agreement: Mutex::default(),
             permits: Semaphore::new(PROPOSALS_MAX as usize),
-            tasks,
+            tasks: TaskTracker::new(),
             leaving: CancellationToken::new(),
-            stop: CancellationToken::new(),
+            stop,
             config,
             raft,
             log,
@@ -215,7 +213,10 @@ impl ControlNode {
             given_up,
             giving_up: tokio::sync::Mutex::default(),
         });
-        inner.spawn_tasks(remembered);
+        if !inner.config.is_offline {
+            inner.spawn_tasks(remembered);
+            inner.supervise(&inner.tasks, &inner.stop, Box::pin(divergence::follow_leader(Arc::clone(&inner))));
+        }
         Ok(Self { inner })
     }
 
@@ -229,7 +230,7 @@ impl ControlNode {
     /// Returns the index of the last entry applied here; zero before the first.
     #[must_use]
     pub fn applied_index(&self) -> u64 {
-        self.inner.shared.applied_index().borrow().unwrap_or_default()
+        self.inner.applied_index()
     }
 
     /// Returns the service that peers call. Requests must carry a [`crate::PeerRegion`] in their extensions.
@@ -242,9 +243,16 @@ impl ControlNode {
     /// Returns the reason when a fault has stopped the control log, or when this node is no longer a member
     /// ([`ControlError::NoLongerMember`]); never returns after [`ControlNode::shutdown`].
     pub async fn stopped(&self) -> ControlError {
-        // These metrics change with the leader and the membership only. Their channel closes when Raft ends.
-        let mut metrics = self.inner.raft.server_metrics();
-        while metrics.changed().await.is_ok() {}
+        let raft = &self.inner.raft;
+        loop {
+            // These metrics change with the leader and the membership only. Their channel closes when Raft ends.
+            let (runs, mut metrics) = (raft.count(), raft.server_metrics());
+            while metrics.changed().await.is_ok() {}
+            let _not_restarting = raft.restarting.lock().await;
+            if raft.count() == runs {
+                break;
+            }
+        }
         if self.inner.stop.is_cancelled() {
             return std::future::pending().await;
         }
@@ -266,14 +274,13 @@ impl ControlNode {
     pub async fn shutdown(&self) {
         self.inner.stop.cancel();
         self.inner.leaving.cancel();
+        drop(self.inner.raft.restarting.lock().await);
         if self.status().role == ControlRole::Leader {
             // openraft logs an error for each heartbeat that is answered after its end.
             self.inner.raft.runtime_config().heartbeat(false);
             tokio::time::sleep(Duration::from_millis(self.inner.config.heartbeat_ms)).await;
         }
-        if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(%error, "the control log did not shut down cleanly");
-        }
+        self.inner.raft.latest().end().await;
         self.inner.tasks.close();
         self.inner.tasks.wait().await;
         self.inner.log.finish_purge().await;
@@ -281,18 +288,29 @@ impl ControlNode {
 }
 
 impl Inner {
+    /// Runs a task until `stop`. Its panic stops the node.
+    fn supervise(self: &Arc<Self>, tasks: &TaskTracker, stop: &CancellationToken, task: BoxFuture<'static, ()>) {
+        let (inner, stop) = (Arc::clone(self), stop.clone());
+        tasks.spawn(async move {
+            let ended = stop.run_until_cancelled(AssertUnwindSafe(task).catch_unwind()).await;
+            if matches!(ended, Some(Err(_))) {
+                // Without the task this node would look healthy, but no longer probe or compare.
+                drop(inner.shared.halt(ControlError::Raft("one of its tasks has panicked".to_owned())));
+                drop(inner.raft.shutdown().await);
+            }
+        });
+    }
+
+    /// Starts openraft on the present log and state, without a part in elections.
+    async fn start_raft_again(&self) -> Result<Run, ControlError> {
+        let network = Network::new(&self.config, self.links.clone(), self.given_up.clone(), self.log.clone());
+        start_raft(&self.config, network, &self.log, self.replacement().into_machine(), false, &self.stop).await
+    }
+
+    /// Starts the tasks of the latest instance of openraft.
     fn spawn_tasks(self: &Arc<Self>, remembered: Vec<Member>) {
-        let spawn = |task: futures::future::BoxFuture<'static, ()>| {
-            let inner = Arc::clone(self);
-            self.tasks.spawn(async move {
-                let ended = inner.stop.run_until_cancelled(AssertUnwindSafe(task).catch_unwind()).await;
-                if matches!(ended, Some(Err(_))) {
-                    // Without the task this node would look healthy, but no longer probe or compare.
-                    drop(inner.shared.halt(ControlError::Raft("one of its tasks has panicked".to_owned())));
-                    drop(inner.raft.shutdown().await);
-                }
-            });
-        };
+        let run = self.raft.latest();
+        let spawn = |task| self.supervise(&run.tasks, &run.stop, task);
         spawn(Box::pin(probes::probe_members(Arc::clone(self))));
         spawn(Box::pin(ticks::pause_when_unneeded(Arc::clone(self))));
         spawn(Box::pin(former::stop_permanently(Arc::clone(self))));
@@ -330,6 +348,26 @@ impl fmt::Debug for ControlNode {
             .field("node_id", &self.inner.config.node_id)
             .finish_non_exhaustive()
     }
+}
+
+async fn start_raft(
+    config: &ControlConfig,
+    network: Network,
+    log: &LogStore,
+    machine: StateMachine,
+    may_stand: bool,
+    stop: &CancellationToken,
+) -> Result<Run, ControlError> {
+    let (shared, tasks) = (machine.shared(), TaskTracker::new());
+    let (settings, machine) = (Arc::new(config.raft()?), machine.tracked(&tasks));
+    let raft = openraft::Raft::build(config.node_id, settings, network, log.clone(), machine)
+        .await
+        .map_err(|fatal| stop_reason(&shared, &fatal))?;
+    raft.runtime_config().elect(may_stand);
+    raft.run();
+    // Raft's metrics name no members until its task has started. A recovery would take that for their removal.
+    raft.is_initialized().await.map_err(|fatal| stop_reason(&shared, &fatal))?;
+    Ok(Run::new(raft, stop.child_token(), tasks))
 }
 
 fn stop_reason(shared: &Shared, fatal: &Fatal<TypeConfig>) -> ControlError {

@@ -20,6 +20,10 @@ pub trait ControlObserver: Send + Sync + std::fmt::Debug + 'static {
     /// Called after the whole state was replaced: at the start of the node, or by a snapshot. `index` is the last
     /// applied one.
     fn replaced(&self, index: u64, state: &ControlState);
+
+    /// Called with `true` when the state turns out to have changes that the leader lacks, and with `false` once it is the
+    /// leader's. Nothing may be granted by the state in between.
+    fn diverged(&self, _has_diverged: bool) {}
 }
 
 /// Reaches the other Regions.

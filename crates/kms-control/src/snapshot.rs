@@ -251,6 +251,22 @@ impl SnapshotStore {
         kept.retired.extend(retired);
     }
 
+    /// Makes a snapshot the current one and removes all other complete ones, also those of later entries.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails.
+    pub(crate) fn keep_only(&self, snapshot: &Arc<StoredSnapshot>) -> Result<(), ControlError> {
+        {
+            let mut kept = self.lock();
+            (kept.current, kept.taken) = (Some(Arc::clone(snapshot)), None);
+        }
+        let mut batch = WriteBatch::new();
+        batch.remove(TAKEN);
+        self.store.write(Keyspace::Snapshot, batch)?;
+        let others = manifests(&*self.store, MANIFEST)?.into_iter().filter(|(number, _)| *number != snapshot.number);
+        others.into_iter().try_for_each(|(number, _)| remove(&*self.store, number))
+    }
+
     /// Removes replaced snapshots that are not being sent, and a partly received one that a newer one includes.
     ///
     /// # Errors
@@ -309,6 +325,17 @@ impl SnapshotStore {
     fn lock(&self) -> MutexGuard<'_, Kept> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Removes all complete snapshots of a store that is not open, unless one is replacing the state.
+///
+/// # Errors
+/// [`ControlError`] when the store fails.
+pub(crate) fn remove_unless_installing(store: &dyn Store) -> Result<(), ControlError> {
+    if store.get(Keyspace::Snapshot, INSTALLING)?.is_some() {
+        return Ok(());
+    }
+    manifests(store, MANIFEST)?.into_iter().try_for_each(|(number, _)| remove(store, number))
 }
 
 /// Reads the manifests under a kind of key with the numbers of their snapshots, in the order of the numbers.

@@ -171,6 +171,101 @@ async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
     eventually("the new disk is filled", || cluster.node(0).is_undoubted().then_some(())).await;
 }
 
+/// Lets the third node get `entries` more than the copies of the others have, after `elections`. Then stops it, and starts
+/// the others from their copies.
+async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries: u8) {
+    cluster.register(0, 1).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    let copies = [0, 1].map(|index| copy_of(cluster, index));
+    for _ in 0..elections {
+        let leader = cluster.leader_among(&[0, 1, 2]).await;
+        cluster.kill(leader).await;
+        cluster.start_node(leader).await;
+    }
+    for key in 0..entries {
+        cluster.register(2, 100 + key).await;
+    }
+    cluster.stores[2].barrier().unwrap();
+    for index in [2, 1, 0] {
+        cluster.kill(index).await;
+    }
+    for index in [0, 1] {
+        restore(cluster, index, &copies[index]).await;
+    }
+}
+
+/// Starts the third node, which must take the state of the others and follow them, also after a restart.
+async fn the_third_follows(cluster: &mut Cluster) {
+    cluster.leader_among(&[0, 1]).await;
+    cluster.register(0, 2).await;
+    cluster.start_node(2).await;
+    cluster.node(2).catch_up(PATIENCE).await.unwrap();
+    assert_eq!(key_of(cluster, 2, 0), 2, "no read succeeds on the diverged state");
+    assert!(cluster.node(2).state().region(&region(2)).is_none() && cluster.node(2).was_rewound());
+    eventually("the third node votes again", || cluster.node(2).is_undoubted().then_some(())).await;
+    assert_eq!(cluster.observers[2].seen().diverged, [true, false]);
+    assert!(cluster.node(2).stopped().now_or_never().is_none());
+    cluster.register(2, 3).await;
+    cluster.kill(2).await;
+    cluster.start_node(2).await;
+    cluster.same_state(&[0, 1, 2]).await;
+    eventually("the third node votes after a restart", || cluster.node(2).is_undoubted().then_some(())).await;
+    // Its log counts for a majority.
+    cluster.kill(0).await;
+    cluster.register(1, 4).await;
+    cluster.same_state(&[1, 2]).await;
+    assert_eq!((key_of(cluster, 2, 0), key_of(cluster, 2, 1), key_of(cluster, 1, 2)), (2, 4, 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_returns_with_later_terms_follows_the_accepted_copies() {
+    for (elections, entries) in [(3, 30), (0, 1)] {
+        let mut cluster = start_with_markers().await;
+        leave_the_third_ahead(&mut cluster, elections, entries).await;
+        for index in [0, 1] {
+            assert!(cluster.node(index).accept_store().await.unwrap());
+        }
+        the_third_follows(&mut cluster).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_ahead_of_restored_disk_images_follows_them_without_a_command() {
+    let mut cluster = Cluster::new().await;
+    // The third node has a snapshot of entries that the others never get.
+    cluster.snapshot_log_entries = 16;
+    for index in [0, 1, 2] {
+        cluster.start_node(index).await;
+    }
+    leave_the_third_ahead(&mut cluster, 0, 40).await;
+    the_third_follows(&mut cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_diverged_node_gives_no_vote_and_keeps_its_state_until_a_leader_answers() {
+    let mut cluster = Cluster::start().await;
+    cluster.register(2, 7).await;
+    for index in [0, 1] {
+        cluster.kill(index).await;
+    }
+    let vote = Some(pb::Vote { term: 500, node_id: 1, committed: true });
+    let leader_commit = Some(pb::LogId { term: 500, node_id: 1, index: 1 });
+    let heartbeat = pb::AppendEntriesRequest { vote, leader_commit, ..Default::default() };
+    let answers = cluster.client_as(0, 2).append_entries(futures::stream::iter([heartbeat])).await;
+    assert_eq!(answers.unwrap().into_inner().message().await.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(cluster.node(2).doubt(), Some(Doubt::Diverged));
+    let vote = Some(pb::Vote { term: 501, node_id: 1, committed: false });
+    let ballot = pb::VoteRequest { vote, last_log_id: leader_commit, ..Default::default() };
+    assert_eq!(cluster.client_as(0, 2).vote(ballot).await.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(cluster.node(2).propose(harness::register(8)).await, Err(ControlLogError::NoMajority { sent: false }));
+    assert_eq!(key_of(&cluster, 2, 2), 7);
+    for index in [0, 1] {
+        cluster.start_node(index).await;
+    }
+    eventually("the node votes again", || cluster.node(2).is_undoubted().then_some(())).await;
+    cluster.register(2, 9).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store() {
     let mut cluster = Cluster::new().await;

@@ -111,7 +111,8 @@ impl Baseline {
             let Some(record) = regional.key(&key_id) else { continue };
             let set = control.key_set(&key_id).map(AsRef::as_ref);
             if next_step(&self.region, set, Some(record)) == Some(Step::Destroy) {
-                commands.push(RegionalBody::DestroyReplica { key_id, created_at: record.created_at });
+                let destroy = RegionalBody::DestroyReplica { key_id, created_at: record.created_at };
+                commands.extend((!crate::set_aside::is_set_aside(&self.region, control, record)).then_some(destroy));
             } else if is_copy {
                 let adoption = self.adoption(copied, set_then.as_deref(), control);
                 let adoption = adoption.map(|adoption| self.without_kept(adoption));

@@ -5,6 +5,7 @@ mod audit_break;
 mod checkpoint;
 mod command;
 mod destroyed;
+mod fingerprints;
 mod format_level;
 mod history;
 pub mod identity;
@@ -27,6 +28,7 @@ pub use command::{
     StageMaterial, UpdatePrimary,
 };
 pub use destroyed::{DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey, ReportDestroyed};
+pub use fingerprints::{ClusterFingerprints, FileKind, Fingerprints};
 pub use format_level::FormatLevel;
 pub use history::{HOLDINGS_MAX, Holding, HoldingEnd, KeyHistory, Mark};
 pub use journal::{JOURNAL_MAX, JournalEntry, SharedChange};

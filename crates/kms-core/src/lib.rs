@@ -38,6 +38,7 @@ pub mod reconcile;
 pub mod regional;
 pub mod restore;
 pub mod schedule;
+pub mod set_aside;
 pub mod state_matrix;
 pub mod steady_clock;
 pub mod survivors;

@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// One step for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The Region no longer holds the key: destroy all its rows.
+    /// The key set no longer names this resource: destroy all its rows, or [set it aside](crate::set_aside).
     Destroy,
     /// Create the key resource, in state `Creating`.
     CreateResource,
@@ -50,8 +50,8 @@ pub enum Step {
     ExpectMaterial(ExpectMaterial),
     /// The key set of an EXTERNAL key has activated a pending version: associate it permanently with the key.
     SettleMaterial(KeyMaterialId),
-    /// The key set of an EXTERNAL key no longer has this version, or has added it again since: destroy it. This may
-    /// destroy imported material, so the caller must first make sure that the control state is current.
+    /// The key set of an EXTERNAL key no longer has this pending or absent version, or has added it again since: destroy
+    /// it. This may destroy imported material, so the caller must first make sure that the control state is current.
     ForgetMaterial(KeyMaterialId),
     /// Report to the control log whether this Region has imported a version.
     ReportImport {
@@ -226,7 +226,8 @@ pub fn properties_to_keep(region: &RegionName, set: &KeySet, record: &KeyRecord)
 }
 
 fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {
-    let stale = record.materials.iter().find(|local| {
+    // Callers withdraw pending material only. A key set that lacks other material is older than the record.
+    let stale = record.materials.iter().filter(|local| local.is_pending() || !local.is_present()).find(|local| {
         let version = set.material(&local.material_id);
         version.is_none_or(|version| version.created_at != local.created_at)
     });

@@ -14,6 +14,8 @@ mod copies;
 mod directory;
 #[path = "control/failover.rs"]
 mod failover;
+#[path = "control/fingerprints.rs"]
+mod fingerprints;
 #[path = "control/format_level.rs"]
 mod format_level;
 #[path = "control/imports.rs"]
@@ -38,6 +40,8 @@ mod residency;
 mod roles;
 #[path = "control/session_keys.rs"]
 mod session_keys;
+#[path = "control/set_aside.rs"]
+mod set_aside;
 #[path = "control/turns.rs"]
 mod turns;
 

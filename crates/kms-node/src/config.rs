@@ -25,10 +25,10 @@ pub use node_toml::{
     LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, is_otlp_endpoint,
     parse_duration, parse_quota,
 };
-pub use principals::{Principal, load_principals};
+pub use principals::{Principal, load_principals, parse_principals, principals_fingerprint};
 pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
-pub use root_key::{RootKeyError, create_root_key};
+pub use root_key::{RootKeyError, create_root_key, root_key_file_fingerprint};
 pub use settings::{Setting, Settings, file_names};
 pub use template::{BackupTemplate, NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};

@@ -12,6 +12,8 @@ mod clock_watch;
 mod closure;
 mod configured_files;
 mod destroyed_keys;
+mod export;
+pub(crate) mod fingerprints;
 pub(crate) mod forwarding;
 pub(crate) mod handles;
 pub(crate) mod identities;
@@ -39,6 +41,7 @@ pub mod removal;
 mod review;
 pub(crate) mod root_key_change;
 mod schedules;
+pub(crate) mod set_aside;
 mod stop;
 pub mod system;
 mod tasks;
@@ -65,6 +68,7 @@ use catch_up::CaughtUp;
 pub use check::{Checked, check};
 use closure::ClosableLog;
 use configured_files::ConfiguredFiles;
+pub use export::export;
 use handles::Handles;
 use kek_rotation::{KekRotation, KekRotationParts};
 use key_figures::CountedRequests;
@@ -109,9 +113,12 @@ pub async fn run(
     reload: Reload,
     shutdown: CancellationToken,
 ) -> Result<(), NodeError> {
+    if !removal::wait_out(&config, &shutdown).await.map_err(NodeError::of)? {
+        return Ok(());
+    }
     removal::refuse_removed(&config).map_err(NodeError::of)?;
-    let outcome = serve(&config, commit, reload, shutdown).await;
-    removal::after_end(outcome, config).await.map_err(NodeError::of)
+    let outcome = serve(&config, commit, reload, shutdown.clone()).await;
+    removal::after_end(outcome, config, &shutdown).await.map_err(NodeError::of)
 }
 
 async fn serve(
@@ -131,7 +138,7 @@ async fn serve(
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
     let (failed, deaths) = (CancellationToken::new(), Deaths::default());
     deaths.watch_libraries();
-    let parts = build(config, commit, started, &failed).await?;
+    let parts = build(config, commit, started, &failed, Purpose::Serve).await?;
     let handles = Arc::new(parts.handles);
 
     let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
@@ -148,6 +155,7 @@ async fn serve(
     tasks.spawn("root key change", root_key_change::run(Arc::clone(&handles), stop.clone()));
     tasks.spawn("last uses", last_uses::run(Arc::clone(&handles.service), stop.clone()));
     tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
+    tasks.spawn("keys set aside", set_aside::run(Arc::clone(&handles), stop.clone()));
     let line = RegionLine::new(Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
     tasks.spawn("list of Regions", line.run(stop.clone()));
     if let Some(folder) = &handles.backup_folder {
@@ -218,6 +226,14 @@ async fn serve(
     outcome
 }
 
+/// Why the parts of a node are built.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Serve,
+    /// Only the store is read. No other member is called, and the node may be a former one.
+    Export,
+}
+
 struct Parts {
     store: Arc<dyn Store>,
     regional: Arc<dyn kms_service::RegionalLog>,
@@ -272,6 +288,7 @@ async fn build(
     commit: &'static str,
     started: Instant,
     failed: &CancellationToken,
+    purpose: Purpose,
 ) -> anyhow::Result<Parts> {
     let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
     let ConfiguredFiles { tls, principals, attestation_roots, backup_recipient } =
@@ -286,16 +303,11 @@ async fn build(
 
     let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
     let pending = Arc::new(PendingKeys::default());
+    let fingerprints = fingerprints::OwnFingerprints::new(backup_recipient.as_ref());
     let backup_folder = BackupFolder::configured(config, backup_recipient.filter(|_| role == RegionRole::Full));
-    let RegionalParts { regional, keyring, keks } = start_regional(
-        config,
-        region_keys,
-        SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) },
-        &published,
-        &pending,
-        backup_folder.clone(),
-        failed,
-    )?;
+    let system = SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) };
+    let RegionalParts { regional, keyring, keks } =
+        start_regional(config, region_keys, system, &published, &pending, backup_folder.clone(), failed)?;
     let registration = Registration::new(config.region.clone(), role, &signer, &keyring);
     let lease = Arc::new(kms_service::Lease::new(config.identity_lease, Arc::clone(&clock)));
     let identity =
@@ -320,7 +332,8 @@ async fn build(
     let closure = Arc::clone(&local.closure);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
-    let control = start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock).await?;
+    let control =
+        start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock, purpose).await?;
     pending.add(reconciler::all_multi_region_keys(&published));
     // Before anything is served: a request that cannot be recorded is refused.
     let (own_log, audit) = open_audit(config, &store, &control, &signer, &clock)?;
@@ -338,6 +351,9 @@ async fn build(
     let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
     let handles = Handles {
         lease: lease::StoredLease::open(identity.identities.lease(), &store, &control)?,
+        set_aside: set_aside::SetAside::open(&store, control.is_copy()?)?,
+        may_destroy_until: Default::default(),
+        fingerprints,
         cluster_id: config.cluster_id.clone(),
         node_id: config.node_id,
         config: Arc::new(config.clone()).into(),
@@ -518,6 +534,7 @@ async fn start_control(
     local: Arc<local_replicas::LocalReplicas>,
     observer: Arc<Observer>,
     clock: &Arc<dyn kms_service::Clock>,
+    purpose: Purpose,
 ) -> anyhow::Result<ControlNode> {
     let member = |peer: &crate::config::Peer| Member {
         node_id: peer.node_id,
@@ -528,6 +545,7 @@ async fn start_control(
     let members = config.peers.iter().map(member).collect();
     let mut settings =
         ControlConfig::new(config.cluster_id.clone(), config.region.clone(), config.node_id, members, config.bootstrap);
+    settings.is_offline = purpose == Purpose::Export;
     settings.founding_wait_ms = millis(config.raft.founding_wait);
     settings.members_file = config.bootstrap.then(|| config.members_file.clone());
     settings.heartbeat_ms = millis(config.raft.heartbeat);

@@ -207,7 +207,7 @@ fn decode_region(bytes: &[u8]) -> Result<ControlChange, FormatError> {
         registered_at: Timestamp::from_millis(message.registered_at_ms),
         signing_public_key: message.signing_public_key,
         former_signing_keys: message.former_signing_keys,
-        recovery: recovery::parse_of_region(message.recovery),
+        recovery: recovery::parse_of_region(REGION, message.recovery)?,
         left_at: message.left_at_ms.map(Timestamp::from_millis),
     })))
 }

@@ -36,6 +36,8 @@ pub(crate) struct Access<'a> {
     caller: &'a Caller,
     context: RequestContext<'a>,
     config: &'a ServiceConfig,
+    /// Whether the control state has changes that the leader lacks, so that no decision counts.
+    has_diverged: bool,
 }
 
 /// The resource of an action.
@@ -72,7 +74,7 @@ impl Service {
             .requested_region(region)
             .secure_transport(caller.origin.secure_transport);
         let context = with_origin(with_identity(context, &caller.identity), caller);
-        Access { caller, context, config: self.config() }
+        Access { caller, context, config: self.config(), has_diverged: self.published().has_diverged() }
     }
 }
 
@@ -269,6 +271,9 @@ impl<'a> Access<'a> {
     }
 
     fn conclude(&self, resource: Resource<'_>, decision: &Decision) -> Result<(), KmsError> {
+        if self.has_diverged {
+            return Err(KmsError::DependencyTimeout);
+        }
         self.caller.details.decided(decision);
         match decision {
             Decision::Allowed(_) => Ok(()),

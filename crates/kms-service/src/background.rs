@@ -5,10 +5,12 @@ mod due;
 mod former_keys;
 mod recovery;
 mod review;
+mod set_aside;
 mod synchronise;
 
 pub use destroyed::ComparedDestructions;
 pub use former_keys::FormerKeys;
+pub use set_aside::SetAsideError;
 
 /// Progress of a piece of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

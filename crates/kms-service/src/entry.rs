@@ -2,6 +2,7 @@
 
 use kms_core::control::KeySet;
 use kms_core::regional::KeyRecord;
+use kms_core::set_aside;
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
 use kms_types::{
@@ -30,6 +31,8 @@ pub struct KeyEntry {
     /// The part that changes without a new entry.
     pub(crate) live: Arc<Live>,
     state: KeyState,
+    /// Whether requests may use the key; see [`set_aside::is_held`].
+    pub(crate) is_held: bool,
 }
 
 /// The place of a Region's keys in their ARNs. All entries share it.
@@ -66,7 +69,8 @@ impl KeyEntry {
         aliases: Box<[AliasName]>,
         live: Arc<Live>,
     ) -> Self {
-        Self { home, state: record.state(), record, set, policy, aliases, live }
+        let is_held = set_aside::is_held(&home.region, set.as_deref(), &record);
+        Self { home, is_held, state: record.state(), record, set, policy, aliases, live }
     }
 
     /// Returns the entry with its key state at a time; see [`KeyRecord::state_at`].

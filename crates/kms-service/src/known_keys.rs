@@ -71,7 +71,8 @@ impl Service {
     /// [`KmsError::DependencyTimeout`] when this Region cannot catch up, and [`KmsError::KeyUnavailable`] when it is a
     /// holder of the key and has not installed it yet.
     pub(crate) async fn known_key(&self, key_id: &KeyId) -> Result<Option<Arc<KeyEntry>>, KmsError> {
-        let known = self.published().key(key_id);
+        let held = || self.published().key(key_id).filter(|entry| entry.is_held);
+        let known = held();
         if known.is_some() || !key_id.is_multi_region() {
             return Ok(known);
         }
@@ -80,13 +81,13 @@ impl Service {
             let set = control.key_set(key_id).filter(|set| set.is_held_by(self.region()))?;
             Some(set.materials.iter().map(|version| version.material_id).collect::<Vec<_>>())
         });
-        let Some(materials) = materials else { return Ok(self.published().key(key_id)) };
+        let Some(materials) = materials else { return Ok(held()) };
         let deadline = self.config().catch_up_deadline;
         let is_installed = match materials.last() {
             Some(newest) => self.regional().await_material(key_id, newest, deadline).await,
             None => self.regional().await_key(key_id, deadline).await,
         };
-        match self.published().key(key_id) {
+        match held() {
             Some(entry) if is_installed || entry.state() != KeyState::Creating => Ok(Some(entry)),
             Some(_) | None => Err(KmsError::KeyUnavailable),
         }

@@ -51,7 +51,7 @@ pub mod operations;
 pub use assume_role::{AssumeRoleError, AssumeRoleRequest, AssumeRoleResponse};
 pub use audit::AuditSink;
 pub use authorise::Authenticated;
-pub use background::{ComparedDestructions, FormerKeys, Progress};
+pub use background::{ComparedDestructions, FormerKeys, Progress, SetAsideError};
 pub use call_record::{CallLog, CallRecord};
 pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin, TlsConnection};
 pub use entry::KeyEntry;

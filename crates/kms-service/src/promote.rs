@@ -39,6 +39,8 @@ pub struct PromotePlan {
     pub would_be_lost: Vec<String>,
     /// Material of a rotation in progress, which the new primary will finish.
     pub staged: Option<KeyMaterialId>,
+    /// See [`KeySet::is_not_enabled_in_primary`].
+    pub is_not_enabled: bool,
     /// Why the promotion is refused; empty if it is possible.
     pub obstacles: Vec<String>,
 }
@@ -150,6 +152,7 @@ fn plan_from(
         target_applied_index,
         unreachable,
         would_be_lost: Vec::new(),
+        is_not_enabled: set.is_not_enabled_in_primary(),
         staged: set.staged().map(|m| m.material_id),
         obstacles,
     }

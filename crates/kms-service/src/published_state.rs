@@ -12,6 +12,7 @@ use kms_core::control::{ControlChange, ControlState};
 use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
 use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName, Timestamp};
 use parking_lot::RwLock;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,9 +26,12 @@ pub struct PublishedState {
     unsaved_uses: papaya::HashMap<KeyId, ()>,
     /// Keys that this Region does not install because a residency rule forbids them here, with the rule's name.
     refused_residency: papaya::HashMap<KeyId, String>,
+    /// Keys that the reconciler has found set aside, until [`Self::take_set_aside`].
+    set_aside: parking_lot::Mutex<BTreeSet<KeyId>>,
     /// Names of the principals of the principals file.
     file_names: FileNames,
     may_be_behind: AtomicBool,
+    has_diverged: AtomicBool,
     /// Whether a key has lost a date since [`Self::take_lifted_date`].
     lifted_date: AtomicBool,
     states: RwLock<States>,
@@ -54,8 +58,10 @@ impl PublishedState {
             aliases: papaya::HashMap::new(),
             unsaved_uses: papaya::HashMap::new(),
             refused_residency: papaya::HashMap::new(),
+            set_aside: Default::default(),
             file_names: FileNames::default(),
             may_be_behind: AtomicBool::new(false),
+            has_diverged: AtomicBool::new(false),
             lifted_date: AtomicBool::new(false),
             states: RwLock::new(States::default()),
         }
@@ -106,6 +112,15 @@ impl PublishedState {
     /// Sets whether this Region may be behind.
     pub fn set_knowledge(&self, knowledge: Knowledge) {
         self.may_be_behind.store(knowledge == Knowledge::MayBeBehind, Ordering::Release);
+    }
+
+    /// Sets whether the control state has changes that the leader lacks. No request is authorised then.
+    pub fn set_diverged(&self, has_diverged: bool) {
+        self.has_diverged.store(has_diverged, Ordering::Release);
+    }
+
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.has_diverged.load(Ordering::Acquire)
     }
 
     /// Returns whether a deletion was cancelled or an expiry was changed since the last call.
@@ -250,6 +265,16 @@ impl PublishedState {
             Some(_) => {}
             None => drop(refused.remove(&key_id)),
         }
+    }
+
+    pub(crate) fn note_set_aside(&self, key_id: KeyId) {
+        self.set_aside.lock().insert(key_id);
+    }
+
+    /// Returns the keys that were found set aside since the last call.
+    #[must_use]
+    pub fn take_set_aside(&self) -> BTreeSet<KeyId> {
+        std::mem::take(&mut self.set_aside.lock())
     }
 
     /// Records that a key has an unsaved use. Takes no lock.

@@ -68,7 +68,10 @@ impl<B: Boxes> Place<'_, B> {
             reconcile::Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy };
         match place.next_task(key_id)? {
             reconcile::Task::Submit(body) => Some(Task::Submit(body)),
-            reconcile::Task::SubmitOnceCertain(body) => Some(Task::SubmitOnceCertain(body)),
+            // The simulation takes the earliest end of the seven days: an operator's call at once.
+            reconcile::Task::SubmitOnceCertain(body) | reconcile::Task::SetAside(body) => {
+                Some(Task::SubmitOnceCertain(body))
+            }
             reconcile::Task::Propose(body) => Some(Task::Propose(body)),
             reconcile::Task::Install(install) => self.install(&install),
             reconcile::Task::Reseal { to, materials } => {

@@ -31,6 +31,10 @@ pub(super) struct Outlook {
     stores_lost: Vec<String>,
     /// Sentences about dates from a copy of a data directory.
     held_dates: Vec<String>,
+    /// Sentences about keys that are set aside.
+    set_aside: Vec<String>,
+    /// Sentences about root keys, principals files and recipients that are out of date or differ.
+    files: Vec<String>,
     /// Sentences about the last backups.
     backups: Vec<String>,
     /// How far each Region has come that receives a snapshot of the control log, in words.
@@ -59,6 +63,8 @@ impl Outlook {
             unconfirmed: of_regions(&|status| status.identity_lease_ms.is_some() && !status.identity_lease_holds),
             reload_faults: answered.iter().flat_map(|status| reload_faults(status)).collect(),
             held_dates: answered.iter().filter_map(|status| held_dates(status)).collect(),
+            set_aside: answered.iter().filter_map(|status| set_aside(status)).collect(),
+            files: super::files::sentences(answers),
             stores_lost: answered.iter().filter_map(|status| store_lost(status)).collect(),
             backups: answered.iter().filter_map(|status| last_backup(status)).collect(),
             receiving: answered.iter().filter_map(|status| receiving(status)).collect(),
@@ -107,6 +113,7 @@ impl Outlook {
                  what was encrypted with that material."
             ));
         }
+        sentences.extend(self.set_aside.iter().chain(&self.files).cloned());
         sentences.extend(self.receiving.iter().cloned());
         if !self.unconfirmed.is_empty() {
             sentences.push(format!(
@@ -187,6 +194,16 @@ fn doubt(status: &RegionStatus) -> String {
         ),
         Some(_) => format!("{region} takes no part in elections: {reason}."),
     }
+}
+
+fn set_aside(status: &RegionStatus) -> Option<String> {
+    let (region, count) = (&status.region, status.keys_set_aside);
+    (count > 0).then(|| {
+        format!(
+            "{region} has set aside {count} multi-Region keys that no caller has deleted, and destroys them after seven \
+             days: see `meridian region set-aside {region}`."
+        )
+    })
 }
 
 fn held_dates(status: &RegionStatus) -> Option<String> {

@@ -1,6 +1,6 @@
 //! What one Region reports about itself. Points in time are milliseconds since 1970.
 
-use super::RootKeyChange;
+use super::{FileDifference, RootKeyChange};
 use crate::text::non_empty;
 use crate::{Doubt, FolderState, RaftRole, Role};
 use kms_proto::cluster::v1 as pb;
@@ -87,6 +87,10 @@ pub struct RegionStatus {
     /// Deletion and expiry dates from a copy of its data directory, which wait for a decision.
     #[serde(rename = "held_dates")]
     pub held_date_count: u64,
+    /// Keys that the control log no longer names it for, and that wait for their return or their destruction.
+    pub keys_set_aside: u64,
+    /// Its files that are not those of the other Regions, or not its latest.
+    pub file_differences: Vec<FileDifference>,
     /// Why files could not be used at the last reload.
     pub reload_faults: Vec<String>,
     /// The identity providers whose keys it cannot fetch or use, with the reasons.
@@ -235,6 +239,8 @@ impl From<pb::StatusResponse> for RegionStatus {
             identity_extension_left_ms: status.identity_extension_left_ms,
             accounts: status.accounts,
             held_date_count: status.held_date_count,
+            keys_set_aside: status.set_aside_count,
+            file_differences: status.file_differences.into_iter().map(FileDifference::from).collect(),
             reload_faults: status.reload_faults,
             issuer_faults: status.issuer_faults,
             root_key_change: RootKeyChange::of(status.root_key_change, status.root_key_fault),

@@ -39,6 +39,11 @@ impl Purge {
         self.lock().last
     }
 
+    /// Forgets how far the log is purged. No removal may be in progress.
+    pub(super) fn reset(&self) {
+        *self.lock() = Progress::default();
+    }
+
     fn lock(&self) -> MutexGuard<'_, Progress> {
         self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -38,12 +38,26 @@ impl ControlNode {
     /// minute. `Stopped` when the control log has stopped.
     pub async fn catch_up(&self, patience: Duration) -> Result<u64, ControlLogError> {
         let inner = &self.inner;
-        let index = inner.committed_at_start(patience).await?;
         // Not `patience`: on a slow link, one message with entries takes longer than several elections.
-        let silence = inner.filled.silence(Instant::now(), PIECE_DEADLINE);
-        tokio::select! {
-            applied = inner.applied(index) => applied.map(|()| index),
-            () = silence => Err(ControlLogError::NoMajority { sent: false }),
+        let silence = || inner.filled.silence(Instant::now(), PIECE_DEADLINE);
+        let no_majority = Err(ControlLogError::NoMajority { sent: false });
+        loop {
+            let attempt = async {
+                let index = inner.committed_at_start(patience).await?;
+                tokio::select! {
+                    applied = inner.applied(index) => applied.map(|()| index),
+                    () = silence() => no_majority.clone(),
+                }
+            };
+            tokio::select! {
+                outcome = attempt => if !inner.has_diverged() { return outcome },
+                () = inner.until_diverged_is(true) => {}
+            }
+            tokio::select! {
+                () = inner.until_diverged_is(false) => {}
+                () = silence() => return no_majority,
+                () = inner.stop.cancelled() => return Err(ControlLogError::Stopped),
+            }
         }
     }
 }

@@ -93,7 +93,7 @@ pub(super) async fn report_changes(inner: Arc<Inner>) {
             break;
         }
     }
-    if !inner.stop.is_cancelled() {
+    if !inner.raft.latest().stop.is_cancelled() {
         let reason = inner.reason_of_end();
         tracing::error!(error = &reason as &dyn std::error::Error, "the control log has stopped");
     }

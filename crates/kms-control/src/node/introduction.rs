@@ -17,7 +17,7 @@ impl Inner {
         }
         if !request.members.is_empty() && self.accepts_introduction(region, request) {
             let progress = Progress { group_epoch: request.group_epoch, applied: request.applied_index };
-            self.members.take_report(progress, &request.members);
+            self.members.take_report(request.node_id, progress, &request.members);
         }
     }
 

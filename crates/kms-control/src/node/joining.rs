@@ -85,6 +85,8 @@ pub(super) async fn join(inner: Arc<Inner>) {
         };
         let settled = match doubt {
             Some(Doubt::StateDiffers) => refill::replace_state(&inner).await,
+            // See `divergence.rs`.
+            Some(Doubt::Diverged) => Ok(false),
             Some(Doubt::NewDisk | Doubt::OlderStore) | None => is_filled(&inner),
         };
         match settled {
@@ -133,8 +135,8 @@ impl Inner {
             Err(error) => Err(error),
         };
         match noted {
+            Ok(()) if !self.joining.set(Standing::Member) => {}
             Ok(()) => {
-                self.joining.set(Standing::Member);
                 self.stand_as_member();
                 tracing::info!("this node takes part in elections");
             }

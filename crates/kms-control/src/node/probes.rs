@@ -273,7 +273,7 @@ impl Inner {
     ) -> Result<pb::ProbeResponse, ControlError> {
         self.compare_with_sighting(request.seen.map(Position::from_pb).transpose()?).await?;
         let progress = Progress { group_epoch: request.group_epoch, applied: request.applied_index };
-        self.members.take_report(progress, &request.members);
+        self.members.take_report(node_id, progress, &request.members);
         let status = self.status();
         let is_empty = self.log.is_pristine()?;
         let pristine = is_empty && !self.founding.exists();

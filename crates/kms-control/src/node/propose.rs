@@ -110,7 +110,7 @@ impl Inner {
                 return Ok(Committed { outcome: ControlOutcome::Refused(Refusal::Malformed), index: None });
             }
         };
-        let mut attempts = 0_u32;
+        let (mut attempts, applied) = (0_u32, self.applied_index());
         let committed = self.with_leader(until, |leader| {
             // An earlier attempt may have succeeded.
             if attempts > 0
@@ -126,7 +126,12 @@ impl Inner {
         match committed {
             Ok((outcome, index)) => {
                 // The outcome is certain. Wait until this Region has applied its own change.
-                self.applied_at_least(index, until).await.map_err(|stopped| match stopped {
+                let own_change = async {
+                    // The index is 0 for an outcome from this Region's own state.
+                    self.check_index(index, if index == 0 { 0 } else { applied })?;
+                    self.applied_at_least(index, until).await
+                };
+                own_change.await.map_err(|stopped| match stopped {
                     ControlLogError::NoMajority { .. } => ControlLogError::NoMajority { sent: true },
                     other @ (ControlLogError::Stopped | ControlLogError::EarlierVersions) => other,
                 })?;
@@ -160,7 +165,10 @@ impl Inner {
 
     /// Asks the leader for the index up to which entries are committed.
     pub(super) async fn committed_index(&self, until: Instant) -> Result<u64, ControlLogError> {
-        self.with_leader(until, |leader| Box::pin(self.read_index_at(leader))).await
+        let applied = self.applied_index();
+        let index = self.with_leader(until, |leader| Box::pin(self.read_index_at(leader))).await?;
+        self.check_index(index, applied)?;
+        Ok(index)
     }
 
     /// Repeats an attempt at the leader until it succeeds or `until` has passed. An attempt is abandoned as soon as
@@ -174,7 +182,12 @@ impl Inner {
         let mut hint = None;
         loop {
             let known = tokio::time::timeout_at(until, self.leader(hint.take()));
-            let leader = known.await.map_err(|_elapsed| no_majority.clone())??;
+            let leader = match known.await {
+                // Raft is about to start again.
+                Ok(Err(_)) if self.has_diverged() => return Err(no_majority),
+                Ok(leader) => leader?,
+                Err(_elapsed) => return Err(no_majority),
+            };
             let outcome = tokio::select! {
                 outcome = attempt(leader.clone()) => outcome,
                 () = self.leader_is_another(&leader) => Err(Miss::Retry(None)),

@@ -25,16 +25,14 @@ pub(super) async fn replace_state(inner: &Arc<Inner>) -> Result<bool, ControlErr
         if inner.status().role == ControlRole::Leader {
             hand_over(inner, source.member.node_id).await;
         }
-        match fetch(inner, source).await {
+        let fetched = tokio::select! {
+            fetched = fetch(inner, source, inner.applied_index()) => fetched,
+            // The other member may never reach this node's index.
+            () = inner.until_diverged_is(true) => return Ok(false),
+        };
+        match fetched {
             Ok(snapshot) => {
-                let replacement = Replacement {
-                    store: Arc::clone(&inner.ports.store),
-                    log: inner.log.clone(),
-                    snapshots: Arc::clone(&inner.snapshots),
-                    shared: Arc::clone(&inner.shared),
-                    observer: Arc::clone(&inner.ports.observer),
-                };
-                replacement.install(snapshot).await?;
+                inner.replacement().install(snapshot).await?;
                 tracing::info!(from = %source.member.region, "the control state was replaced with another Region's");
                 break;
             }
@@ -55,12 +53,25 @@ async fn hand_over(inner: &Inner, node_id: u64) {
     }
 }
 
-async fn fetch(inner: &Arc<Inner>, source: &Link) -> Result<Arc<StoredSnapshot>, CallError> {
+impl Inner {
+    pub(super) fn replacement(&self) -> Replacement {
+        Replacement {
+            store: Arc::clone(&self.ports.store),
+            log: self.log.clone(),
+            snapshots: Arc::clone(&self.snapshots),
+            shared: Arc::clone(&self.shared),
+            observer: Arc::clone(&self.ports.observer),
+        }
+    }
+}
+
+/// Receives a member's snapshot that includes the entry at `min_index`.
+pub(super) async fn fetch(inner: &Arc<Inner>, source: &Link, min_index: u64) -> Result<Arc<StoredSnapshot>, CallError> {
     let failed = |status: Status| CallError::from_status(&status);
     let mut turn = inner.transfers.begin().await.map_err(failed)?;
     let partial = inner.snapshots.incoming();
     let request = pb::FetchStateRequest {
-        min_index: inner.shared.applied_index().borrow().unwrap_or_default(),
+        min_index,
         partial_sha256: partial.as_ref().map(|partial| partial.manifest().sha256.clone()).unwrap_or_default(),
         partial_bytes: partial.map_or(0, |partial| partial.progress().received),
     };

@@ -2,7 +2,7 @@
 //!
 //! A voter must still have the votes and entries that it has acknowledged. This node distrusts its store when the disk
 //! is new, when the marker beside the store reveals a copy, when another member has seen a further position of this
-//! node's log, and when its control state is not the majority's.
+//! node's log, when its control state is not the majority's, and when it has applied an entry that the leader lacks.
 
 use super::{ControlNode, Inner};
 use crate::ControlError;
@@ -23,6 +23,8 @@ pub enum Doubt {
     OlderStore,
     /// Its control state differs from the one that a majority of the members has.
     StateDiffers,
+    /// It has applied an entry that the leader lacks.
+    Diverged,
 }
 
 impl Doubt {
@@ -33,6 +35,7 @@ impl Doubt {
             Self::NewDisk => "new-disk",
             Self::OlderStore => "older-store",
             Self::StateDiffers => "state-differs",
+            Self::Diverged => "diverged",
         }
     }
 }
@@ -43,6 +46,9 @@ impl fmt::Display for Doubt {
             Self::NewDisk => "its disk is new and has not been filled by a leader yet",
             Self::OlderStore => "its store may be an older copy and has not been filled by a leader yet",
             Self::StateDiffers => "its control state differs from the majority's and has not been replaced yet",
+            Self::Diverged => {
+                "it has applied changes that the leader lacks, and refuses requests until it has the leader's state"
+            }
         })
     }
 }
@@ -94,8 +100,26 @@ impl Joining {
         self.standing.subscribe()
     }
 
-    pub(super) fn set(&self, standing: Standing) {
-        self.standing.send_replace(standing);
+    /// Changes the standing, unless the log has diverged. Returns whether it did.
+    pub(super) fn set(&self, standing: Standing) -> bool {
+        self.standing.send_if_modified(|now| {
+            let may_change = now.doubt() != Some(Doubt::Diverged);
+            if may_change {
+                *now = standing;
+            }
+            may_change
+        })
+    }
+
+    /// Records that the log has diverged. Returns whether that is news.
+    pub(super) fn diverge(&self) -> bool {
+        self.set(Standing::Doubtful(Doubt::Diverged))
+    }
+
+    /// Records that the log was replaced with the leader's snapshot. The leader fills it like an older one.
+    pub(super) fn rewound(&self) {
+        self.target.send_replace(None);
+        self.standing.send_replace(Standing::Doubtful(Doubt::OlderStore));
     }
 
     /// Trusts the store after the questions at the start, unless an answer has raised a doubt.
@@ -151,16 +175,18 @@ impl Inner {
             Ok(Ok(Standing::Doubtful(doubt @ (Doubt::NewDisk | Doubt::OlderStore)))) => {
                 if self.floor().is_some_and(|floor| floor.admits(ballot)) { Ok(()) } else { Err(doubt) }
             }
-            Ok(Ok(Standing::Doubtful(doubt @ Doubt::StateDiffers))) => Err(doubt),
+            Ok(Ok(Standing::Doubtful(doubt @ (Doubt::StateDiffers | Doubt::Diverged)))) => Err(doubt),
             Ok(Ok(Standing::Asking) | Err(_)) | Err(_) => Err(Doubt::OlderStore),
         }
     }
 
-    /// Refuses shared changes and reads while the control state differs from the majority's. The caller may repeat
-    /// them.
+    /// Refuses shared changes and reads while the control state differs from the majority's or the leader's. The caller
+    /// may repeat them.
     pub(super) fn check_state(&self) -> Result<(), ControlLogError> {
         match self.joining.standing() {
-            Standing::Doubtful(Doubt::StateDiffers) => Err(ControlLogError::NoMajority { sent: false }),
+            Standing::Doubtful(Doubt::StateDiffers | Doubt::Diverged) => {
+                Err(ControlLogError::NoMajority { sent: false })
+            }
             Standing::Asking | Standing::Member | Standing::Doubtful(Doubt::NewDisk | Doubt::OlderStore) => Ok(()),
         }
     }
@@ -187,6 +213,23 @@ impl Inner {
             self.doubt(Doubt::OlderStore).await;
         }
         Ok(())
+    }
+
+    /// Begins an incarnation after all earlier ones, including those that only an unreachable member has seen.
+    pub(super) fn begin_incarnation(&self) -> Result<(), ControlError> {
+        let seen = self.joining.seen().map_or(0, |seen| seen.incarnation);
+        let now = self.ports.clock.now().millis();
+        self.log.begin_incarnation(self.log.incarnation()?.max(seen).saturating_add(1).max(now))
+    }
+
+    /// Raises the term to the seconds since 1970, which elections never reach. A member that returns with terms from
+    /// after the copies could otherwise win an election, and undo what the accepted stores have committed since.
+    async fn skip_lost_terms(&self) -> Result<(), ControlError> {
+        let term = self.ports.clock.now().millis() / 1_000;
+        let last = self.log.position()?.and_then(|position| position.last);
+        // No node has the number 0. openraft refuses the vote if the term is higher already, or a leader is alive.
+        let voted = self.raft.vote(VoteRequest::new(Vote::new(term, 0), last)).await;
+        voted.map(drop).map_err(|error| ControlError::Raft(error.to_string()))
     }
 
     /// Lets this node stand for election, unless its store has come into doubt meanwhile.
@@ -248,13 +291,12 @@ impl ControlNode {
         match inner.joining.standing() {
             Standing::Doubtful(Doubt::OlderStore) => {}
             Standing::Doubtful(Doubt::NewDisk) => return Err(ControlError::NothingToAccept),
-            Standing::Asking | Standing::Member | Standing::Doubtful(Doubt::StateDiffers) => return Ok(false),
+            Standing::Asking | Standing::Member | Standing::Doubtful(Doubt::StateDiffers | Doubt::Diverged) => {
+                return Ok(false);
+            }
         }
-        let seen = inner.joining.seen().map_or(0, |seen| seen.incarnation);
-        let now = inner.ports.clock.now().millis();
-        // Later than all earlier incarnations, including those that only an unreachable member has seen.
-        let incarnation = inner.log.incarnation()?.max(seen).saturating_add(1).max(now);
-        inner.log.begin_incarnation(incarnation)?;
+        inner.begin_incarnation()?;
+        inner.skip_lost_terms().await?;
         tracing::warn!("an operator accepted this Region's restored store");
         inner.finish_joining().await;
         Ok(true)

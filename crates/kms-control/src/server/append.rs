@@ -79,6 +79,7 @@ fn check(
     let request = wire::append_from_pb(request).map_err(malformed)?;
     speaks_for_itself(inner, region, &request.vote)?;
     inner.filled.note();
+    inner.check_leader(&request.vote, &[request.prev_log_id, request.leader_commit], &request.entries)?;
     // Only an entry that a leader committed in its own term proves that it has everything committed before.
     if !inner.joining.is_done()
         && let Some(committed) = request.leader_commit.filter(|id| id.leader_id == request.vote.leader_id)

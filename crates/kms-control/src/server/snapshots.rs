@@ -34,6 +34,7 @@ impl Header {
         if meta.last_log_id.is_none_or(|last| last.leader_id > vote.leader_id) {
             return Err(Status::invalid_argument("a leader has no snapshot of a later term"));
         }
+        inner.check_leader(&vote, &[meta.last_log_id], &[])?;
         Ok(Self { vote, manifest, meta, offset: header.offset })
     }
 }

@@ -3,7 +3,7 @@
 //! openraft does not install a snapshot of entries that it has applied. This therefore bypasses it: another member's
 //! snapshot replaces the rows, and later entries that were applied here are applied again.
 
-use super::{Shared, apply_entry, load, persist, put_position};
+use super::{Shared, StateMachine, apply_entry, load, persist, put_position};
 use crate::ControlError;
 use crate::log_store::LogStore;
 use crate::ports::ControlObserver;
@@ -32,6 +32,32 @@ impl Replacement {
         let _no_entry = shared.applying.lock().await;
         let replaced = tokio::task::spawn_blocking(move || self.install_blocking(&snapshot)).await;
         replaced.unwrap_or_else(|_panicked| Err(ControlError::Raft("replacing the state panicked".into())))
+    }
+
+    /// Drops the log, and replaces the state with a snapshot's, also if that is of an earlier index. openraft must have
+    /// ended.
+    ///
+    /// # Errors
+    /// [`ControlError`] when the store fails or the snapshot is damaged.
+    pub(crate) async fn rewind(self, snapshot: Arc<StoredSnapshot>) -> Result<(), ControlError> {
+        let shared = Arc::clone(&self.shared);
+        let _no_snapshot = shared.building.lock().await;
+        let rewound = tokio::task::spawn_blocking(move || {
+            let (current, digests) = load::read(&snapshot)?;
+            self.log.clear()?;
+            self.snapshots.keep_only(&snapshot)?;
+            load::begin_replacing(&self.snapshots, &snapshot)?;
+            load::replace_rows(&*self.store, &self.snapshots, &snapshot)?;
+            self.shared.replace(current, digests, &*self.observer);
+            Ok(())
+        });
+        rewound.await.unwrap_or_else(|_panicked| Err(ControlError::Raft("replacing the state panicked".into())))
+    }
+
+    /// Returns a state machine on the present state, for a new instance of openraft.
+    pub(crate) fn into_machine(self) -> StateMachine {
+        let Self { store, snapshots, shared, observer, .. } = self;
+        StateMachine { store, snapshots, observer, shared, alive: None }
     }
 
     fn install_blocking(&self, snapshot: &Arc<StoredSnapshot>) -> Result<(), ControlError> {

@@ -479,6 +479,8 @@ pub struct Seen {
     pub state: ControlState,
     pub index: u64,
     pub replaced: u64,
+    /// The calls of `diverged`, in order.
+    pub diverged: Vec<bool>,
 }
 
 impl Recorder {
@@ -502,5 +504,9 @@ impl ControlObserver for Recorder {
         seen.index = index;
         seen.state = state.clone();
         seen.replaced += 1;
+    }
+
+    fn diverged(&self, has_diverged: bool) {
+        self.seen.lock().unwrap().diverged.push(has_diverged);
     }
 }

@@ -138,7 +138,7 @@ impl ControlState {
             registered_at: after_former.filter(|_| old.is_none()).map_or(at, |earliest| at.max(earliest)),
             signing_public_key,
             former_signing_keys,
-            recovery: RegionRecovery::default(),
+            recovery: known.map_or_else(RegionRecovery::default, |entry| entry.recovery.after_departure()),
             left_at: None,
         };
         Ok((vec![ControlChange::PutRegion(Arc::new(entry))], Vec::new()))

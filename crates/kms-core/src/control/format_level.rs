@@ -140,6 +140,7 @@ impl ControlBody {
             Self::Recovery(RecoveryBody::TrustKeys { signing_public_key, .. }) if !signing_public_key.is_empty() => {
                 FormatLevel::SIGNING_KEYS
             }
+            Self::Recovery(RecoveryBody::ReportFingerprints(_)) => FormatLevel::STAMPS,
             Self::Recovery(RecoveryBody::WithdrawDestruction { .. }) => FormatLevel::COPIES,
             Self::Recovery(RecoveryBody::KeepKeys { store_lost: true, .. }) => FormatLevel::SIGNING_KEYS,
             Self::Recovery(_) | Self::DeclareAuditBreak(_) => FormatLevel::RECOVERY,

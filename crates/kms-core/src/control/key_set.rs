@@ -153,6 +153,13 @@ impl KeySet {
         self.holders.contains_key(region)
     }
 
+    /// Returns whether the primary Region has last reported the key as disabled or pending deletion. A deletion that waits
+    /// there for the replicas begins its waiting period when another Region becomes the primary.
+    #[must_use]
+    pub fn is_not_enabled_in_primary(&self) -> bool {
+        self.holders.get(&self.primary).and_then(|holder| holder.kept.as_ref()).is_some_and(|kept| !kept.enabled)
+    }
+
     /// Removes a replica Region with everything that the key set has for it.
     pub(super) fn release(&mut self, region: &RegionName) {
         self.holders.remove(region);

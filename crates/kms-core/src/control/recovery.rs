@@ -1,6 +1,6 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
-use super::{InitialProperties, RestoreMaterial, SealedBox};
+use super::{FileKind, Fingerprints, InitialProperties, RestoreMaterial, SealedBox};
 use crate::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,15 @@ pub struct RegionRecovery {
     pub unconfirmed: Option<UnconfirmedKeys>,
     /// When the Region last registered with an empty store.
     pub store_lost_at: Option<Timestamp>,
+    /// The files that the Region uses and has used. They stay on record when it leaves.
+    pub fingerprints: Fingerprints,
+}
+
+impl RegionRecovery {
+    /// Returns what is kept of a Region that leaves the cluster.
+    pub(super) fn after_departure(&self) -> Self {
+        Self { fingerprints: self.fingerprints.clone(), ..Self::default() }
+    }
 }
 
 impl fmt::Debug for RegionRecovery {
@@ -152,6 +161,8 @@ pub enum RecoveryBody {
     },
     /// Adds material versions, boxes and a holder from the proposing Region's backup.
     RestoreMaterial(Box<RestoreMaterial>),
+    /// Reports files that the proposing Region uses now. Needs [`super::FormatLevel::STAMPS`].
+    ReportFingerprints(BTreeMap<FileKind, String>),
 }
 
 /// See [`RecoveryBody::ResealMaterial`].

@@ -7,6 +7,7 @@ use crate::control::{
     RecoveryBody, RegionEntry, ReportImport,
 };
 use crate::regional::{InstallMaterial, KeyRecord, NewMaterial, RegionalBody, RegionalState};
+use crate::set_aside::is_set_aside;
 use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::sync::Arc;
 
@@ -44,6 +45,8 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
+    /// Keep the key resource, and submit this command only after the days of [`crate::set_aside`].
+    SetAside(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
     /// Open boxes, install their material, and report those that do not open.
@@ -134,9 +137,7 @@ impl Place<'_> {
     ) -> Option<Task> {
         let holder = set.and_then(|set| set.holders.get(self.region));
         Some(match step {
-            Step::Destroy => {
-                Task::SubmitOnceCertain(RegionalBody::DestroyReplica { key_id, created_at: record?.created_at })
-            }
+            Step::Destroy => self.end_resource(set, record?)?,
             Step::CreateResource => Task::Submit(creation(set?, holder?.added_at, self.properties(set?, holder?)?)),
             Step::Install { materials, complete } => self.install(set?, record?, materials, complete)?,
             Step::ReportReady => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
@@ -159,6 +160,24 @@ impl Place<'_> {
                 Task::Propose(ControlBody::ReportImport(report))
             }
         })
+    }
+
+    /// Returns the task for a key resource that the key set no longer names.
+    fn end_resource(&self, set: Option<&Arc<KeySet>>, record: &KeyRecord) -> Option<Task> {
+        let KeyRecord { key_id, created_at, .. } = *record;
+        let destroy = RegionalBody::DestroyReplica { key_id, created_at };
+        if !is_set_aside(self.region, self.control, record) {
+            return Some(Task::SubmitOnceCertain(destroy));
+        }
+        let is_allowed = forbidden_step(self.region, self.control, None, &key_id, &Step::CreateResource).is_none();
+        let Some((set, holder)) = set.filter(|_| is_allowed).and_then(|set| Some((set, set.holders.get(self.region)?)))
+        else {
+            return Some(Task::SetAside(destroy));
+        };
+        let RegionalBody::CreateReplica(new) = creation(set, holder.added_at, self.properties(set, holder)?) else {
+            return None;
+        };
+        Some(Task::SubmitOnceCertain(RegionalBody::RenewReplica { created_at, new }))
     }
 
     fn install(&self, set: &Arc<KeySet>, record: &KeyRecord, ids: Vec<KeyMaterialId>, complete: bool) -> Option<Task> {

@@ -7,6 +7,7 @@ mod deletion;
 mod grant;
 mod import;
 mod material;
+mod renew;
 mod restore;
 
 use super::{
@@ -98,6 +99,7 @@ impl RegionalState {
             RegionalBody::BeginDeletion(key_id) => self.begin_deletion(at, key_id),
             RegionalBody::DestroyKey(key_id) => self.destroy_key(at, key_id),
             RegionalBody::DestroyReplica { key_id, created_at } => self.destroy_replica(key_id, *created_at),
+            RegionalBody::RenewReplica { created_at, new } => self.renew_replica(*created_at, new),
             RegionalBody::DestroyRecorded(key_id) => self.destroy_recorded(key_id),
             RegionalBody::HoldDates(dates) => Ok(self.hold_dates(dates)),
             RegionalBody::ResolveDates(dates, resolution) => self.resolve_dates(dates, *resolution),

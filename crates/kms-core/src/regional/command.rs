@@ -131,6 +131,13 @@ pub enum RegionalBody {
         /// When the resource was created.
         created_at: Timestamp,
     },
+    /// Replaces a resource that is set aside with a new one, which gets its material, but no alias and no grant.
+    RenewReplica {
+        /// When the former resource was created.
+        created_at: Timestamp,
+        /// The new resource.
+        new: Box<CreateReplica>,
+    },
     /// Destroys a single-Region key that the control log has on record as destroyed, in the same way.
     DestroyRecorded(KeyId),
     /// Holds dates of a store that is a copy. Skips those that the keys no longer have.
@@ -200,6 +207,7 @@ impl RegionalBody {
             | Self::BeginDeletion(_)
             | Self::DestroyKey(_)
             | Self::DestroyReplica { .. }
+            | Self::RenewReplica { .. }
             | Self::Amend(_)
             | Self::AdmitMaterial
             | Self::DestroyRecorded(_)

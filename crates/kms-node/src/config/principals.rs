@@ -8,7 +8,8 @@ use fields::{Field, Section};
 use kms_crypto::SecretAccessKey;
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
 use kms_types::{AccountId, Partition};
-use std::collections::BTreeMap;
+use sha2::{Digest as _, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -35,6 +36,8 @@ pub struct Principal {
     pub tags: BTreeMap<String, String>,
     /// SPIFFE URI of the client certificate that identifies this principal on gRPC.
     pub certificate: Option<String>,
+    /// SHA-256 of all fields, for [`principals_fingerprint`].
+    digest: [u8; 32],
 }
 
 impl Principal {
@@ -65,8 +68,22 @@ impl Principal {
 /// [`ConfigError`] with every mistake; a file that its group or others may read is refused.
 pub fn load_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
     let text = read_private_text(path).map_err(|problem| ConfigError::one(path, problem))?;
+    parse_principals(&text, path, partition)
+}
+
+/// Returns the fingerprint of a principals file. Its encoding, its comments and the order of its sections do not count.
+pub fn principals_fingerprint(principals: &[Principal]) -> String {
+    let digests: BTreeSet<_> = principals.iter().map(|principal| principal.digest).collect();
+    hex::encode(digests.iter().fold(Sha256::new(), Sha256::chain_update).finalize())
+}
+
+/// Parses the text of the principals file at `path`, like [`load_principals`].
+///
+/// # Errors
+/// [`ConfigError`] with every mistake.
+pub fn parse_principals(text: &str, path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
     let mut problems = Vec::new();
-    let sections = fields::read(&text, &mut problems);
+    let sections = fields::read(text, &mut problems);
     if !problems.is_empty() {
         return Err(ConfigError::new(path, problems));
     }
@@ -100,7 +117,7 @@ struct Checker<'a> {
 
 impl Checker<'_> {
     fn principal(&mut self, section: Section) -> Option<Principal> {
-        let line = section.line;
+        let (line, digest) = (section.line, section.digest());
         let policies: Vec<Option<NamedPolicy>> = section
             .policies
             .into_iter()
@@ -130,6 +147,7 @@ impl Checker<'_> {
             None => self.problem("secret_key", line, "is missing"),
         };
         Some(Principal {
+            digest,
             access_key: access_key?,
             secret_key: secret_key?,
             arn: arn?,

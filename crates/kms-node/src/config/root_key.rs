@@ -6,6 +6,7 @@ use super::RootKeyProvider;
 use super::private_file::{read_private_file, read_private_text};
 use crate::entropy::SystemEntropy;
 use kms_crypto::{CryptoError, PassphraseParams, RootKey};
+use kms_types::{ClusterId, RegionName};
 use std::path::Path;
 use zeroize::Zeroizing;
 
@@ -93,6 +94,12 @@ impl RootKeyProvider {
         }
     }
 
+    /// Returns the fingerprint of this provider's key in a Region: the kind of provider, a colon, and the check value.
+    /// It does not help to guess a passphrase, because the salt is not in it.
+    pub(crate) fn fingerprint(&self, key: &RootKey, cluster_id: &ClusterId, region: &RegionName) -> String {
+        format!("{}:{}", self.kind(), hex::encode(key.check_value(&format!("{cluster_id}/{region}"))))
+    }
+
     /// Names the key for a message.
     pub(crate) fn describe(&self) -> String {
         match self {
@@ -128,6 +135,18 @@ pub fn create_root_key(path: &Path) -> Result<(), RootKeyError> {
     let source =
         kms_files::files::create_private(path, RootKey::generate(&SystemEntropy)?.expose_for_file().as_bytes());
     source.map_err(|source| RootKeyError::Write { path: path.display().to_string(), source })
+}
+
+/// Returns the fingerprint that a Region reports while it uses the root key in this file.
+///
+/// # Errors
+/// [`RootKeyError::File`] when the file is missing, readable by others, or not a root key.
+pub fn root_key_file_fingerprint(
+    path: &Path,
+    cluster_id: &ClusterId,
+    region: &RegionName,
+) -> Result<String, RootKeyError> {
+    Ok(RootKeyProvider::File(path.to_owned()).fingerprint(&read_root_key(path)?, cluster_id, region))
 }
 
 /// Reads a root key.

@@ -34,8 +34,17 @@ const OWN: [&str; 20] = [
     "audit.danger_go_on_after_damage",
 ];
 /// Sections and keys whose value in the cluster takes precedence over the one in a Region's former file.
-const SHARED: [&str; 8] =
-    ["day_length", "unknown_principals", "identity", "sts", "attestation", "backup.recipients", "quotas", "raft"];
+const SHARED: [&str; 9] = [
+    "day_length",
+    "unknown_principals",
+    "identity",
+    "sts",
+    "attestation",
+    "backup.recipients",
+    "backup.self_restore",
+    "quotas",
+    "raft",
+];
 /// Those that a reload applies.
 const RELOADED: [&str; 2] = ["sts", "log.filter"];
 

@@ -3,6 +3,7 @@
 mod extend_lease;
 mod held_dates;
 mod key_counts;
+mod set_aside;
 
 pub(super) use key_counts::KeyCounts;
 
@@ -136,6 +137,8 @@ impl ClusterService {
             identity_lease_holds: lease.is_some_and(|lease| lease.holds()),
             identity_extension_left_ms: lease.and_then(|lease| lease.extension_left()).map(millis),
             held_date_count: count(handles.service.published().read(|regional, _| regional.held_dates(None).count())),
+            set_aside_count: count(handles.set_aside.count()),
+            file_differences: crate::node::fingerprints::differences(handles, &state),
             accounts: handles.identity.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
             settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
@@ -252,6 +255,20 @@ impl Cluster for ClusterService {
         request: Request<pb::ResolveHeldDatesRequest>,
     ) -> Result<Response<pb::ResolveHeldDatesResponse>, Status> {
         held_dates::resolve(&self.handles, request).await
+    }
+
+    async fn list_set_aside(
+        &self,
+        request: Request<pb::ListSetAsideRequest>,
+    ) -> Result<Response<pb::ListSetAsideResponse>, Status> {
+        set_aside::list(&self.handles, request.get_ref()).map(Response::new)
+    }
+
+    async fn resolve_set_aside(
+        &self,
+        request: Request<pb::ResolveSetAsideRequest>,
+    ) -> Result<Response<pb::ResolveSetAsideResponse>, Status> {
+        set_aside::resolve(&self.handles, request).await
     }
 }
 

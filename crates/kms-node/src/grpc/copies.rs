@@ -8,8 +8,11 @@ pub(super) use consent::{Consent, give_up};
 pub(super) use probed::Probed;
 pub(super) use survey::Survey;
 
+use super::gate;
+use super::recording::Call;
 use crate::node::handles::Handles;
 use futures::StreamExt as _;
+use kms_audit::Elements;
 use kms_core::copies::{AffectedKey, Departure, Loss, LossPlan};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::copies_server::Copies;
@@ -18,7 +21,7 @@ use kms_service::ControlLog as _;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -28,7 +31,7 @@ const NAMED_MAX: usize = 100;
 const PART_KEYS_MAX: usize = 250;
 /// Longest wait for the newest control state. Without a majority, the plan uses the state of this Region.
 const CATCH_UP_DEADLINE: Duration = Duration::from_secs(2);
-/// Longest wait for the destruction of this node's keys.
+/// Longest wait for the destruction of this node's keys, and the time for which a call allows it.
 const DESTRUCTION_DEADLINE: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug)]
@@ -84,8 +87,12 @@ impl Copies for CopiesService {
 
     async fn await_destruction(
         &self,
-        _: Request<pb::AwaitDestructionRequest>,
+        request: Request<pb::AwaitDestructionRequest>,
     ) -> Result<Response<Messages<pb::AwaitDestructionResponse>>, Status> {
+        if gate::is_administrator(&self.handles, &request) {
+            Call::change("AllowDestruction", Elements::new()).make(&self.handles, request, async |_| Ok(())).await?;
+            *self.handles.may_destroy_until.lock() = Some(Instant::now() + DESTRUCTION_DEADLINE);
+        }
         let (destroyed, shutdown) = (self.handles.keks_destroyed.clone(), self.shutdown.clone());
         let outcome = async move {
             tokio::select! {

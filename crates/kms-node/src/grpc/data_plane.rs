@@ -323,6 +323,7 @@ fn plan_message(plan: &PromotePlan) -> pb::PromotePlan {
         committed_index: plan.committed_index,
         target_applied_index: plan.target_applied_index,
         unreachable_regions: plan.unreachable.iter().map(ToString::to_string).collect(),
+        is_not_enabled: plan.is_not_enabled,
         would_be_lost: plan.would_be_lost.clone(),
         staged_material_id: plan.staged.map(|id| id.to_string()).unwrap_or_default(),
         obstacles: plan.obstacles.clone(),

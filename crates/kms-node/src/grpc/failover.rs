@@ -71,6 +71,7 @@ impl Failover for FailoverService {
                 .filter(|region| **region != set.primary)
                 .map(ToString::to_string)
                 .collect(),
+            is_not_enabled: set.is_not_enabled_in_primary(),
             obstacle: obstacle.unwrap_or_default(),
         });
         Ok(Response::new(pb::PlanPromotionsResponse {

@@ -27,7 +27,9 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
     let is_reading = matches!(method, Some((_, Need::Anyone | Need::Right(Rights::Read))));
     // It is the way to a majority when every Region is a copy, so there is nothing to catch up with.
     let precedes_a_leader = matches!(method, Some(("AcceptRestored", _)));
-    if !is_reading && !precedes_a_leader {
+    // An administrator's call allows the destruction.
+    let may_change = !is_reading || matches!(method, Some(("AwaitDestruction", _)));
+    if may_change && !precedes_a_leader {
         // A Region that was away, or has a new or older store, may not know a revocation yet.
         handles.caught_up.done().await;
     }
@@ -42,10 +44,7 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
         Some((method, Need::Right(needed))) => (method, needed),
         None => return Err(Status::unimplemented("this Region does not know the method")),
     };
-    // The list wins over a certificate that claims more.
-    let listed = handles.control.state().operators().named.get(name).map(|entry| entry.rights);
-    let lacking = [Some(*held), listed].into_iter().flatten().find(|rights| !rights.include(needed));
-    let Some(rights) = lacking else { return Ok(()) };
+    let Some(rights) = lacking(handles, &certificate.identity, needed) else { return Ok(()) };
     if method == "CreateOperator" && held.include(needed) {
         // The authority's key has made a new administrator under a name that is taken. That operator did not call.
         tracing::warn!(serial = %certificate.serial, %name, "a new certificate has the name of another operator");
@@ -58,4 +57,17 @@ pub(super) async fn admit(handles: &Arc<Handles>, head: &Parts) -> Result<(), St
         tonic::Request::from_parts(MetadataMap::from_headers(head.headers.clone()), head.extensions.clone(), ());
     let recording = Call::own(method, is_reading, Elements::new()).begin(handles, &request)?;
     recording.finish::<()>(Err(refusal)).await.map(drop)
+}
+
+/// Returns whether the caller of an admitted call is an operator with the right `admin`.
+pub(super) fn is_administrator<T>(handles: &Handles, request: &tonic::Request<T>) -> bool {
+    let caller = request.extensions().get::<Peer>().map(|peer| &peer.certificate.identity);
+    caller.is_some_and(|it| matches!(it, PeerIdentity::Operator(..)) && lacking(handles, it, Rights::Admin).is_none())
+}
+
+/// Returns an operator's rights if they do not include `needed`. The list wins over a certificate that claims more.
+fn lacking(handles: &Handles, caller: &PeerIdentity, needed: Rights) -> Option<Rights> {
+    let PeerIdentity::Operator(name, held) = caller else { return None };
+    let listed = handles.control.state().operators().named.get(name).map(|entry| entry.rights);
+    [Some(*held), listed].into_iter().flatten().find(|rights| !rights.include(needed))
 }

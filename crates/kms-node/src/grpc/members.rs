@@ -8,8 +8,8 @@ use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_control::{ControlRole, ControlStatus, MemberPart};
 use kms_core::control::{
-    ControlBody, ControlOutcome, ControlState, HolderStatus, KeySet, MemberEntry, MemberStanding, MembershipBody,
-    NewMember, RegionRole,
+    ControlBody, ControlOutcome, ControlState, FileKind, HolderStatus, KeySet, MemberEntry, MemberStanding,
+    MembershipBody, NewMember, RegionRole,
 };
 use kms_core::copies::{Copies, Departure, LossPlan};
 use kms_proto::cluster::v1 as pb;
@@ -176,6 +176,23 @@ impl Members for MembersService {
         let settings = exported.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.into_iter();
         let settings = settings.map(|it| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files });
         Ok(Response::new(pb::ListSettingsResponse { settings: settings.collect() }))
+    }
+
+    async fn list_fingerprints(
+        &self,
+        _: Request<pb::ListFingerprintsRequest>,
+    ) -> Result<Response<pb::ListFingerprintsResponse>, Status> {
+        let cluster = crate::node::fingerprints::of_cluster(&self.handles, &self.handles.control.state());
+        let all = cluster.regions.into_iter().flat_map(|(region, of_region)| {
+            let region = region.to_string();
+            let one = move |(kind, values): (FileKind, _)| pb::RegionFingerprints {
+                region: region.clone(),
+                kind: kind.as_str().to_owned(),
+                values,
+            };
+            of_region.0.into_iter().map(one)
+        });
+        Ok(Response::new(pb::ListFingerprintsResponse { fingerprints: all.collect() }))
     }
 
     async fn add_member(

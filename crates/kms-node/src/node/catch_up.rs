@@ -54,10 +54,15 @@ pub(super) async fn run(
     patience: Duration,
     stop: CancellationToken,
 ) {
-    let (review, signed) = (&handles.review, signed.as_deref());
+    let review = &handles.review;
+    // A control state that has gone back has earlier checkpoints than the store remembers. They prove no copy.
+    let signed = || signed.as_deref().filter(|_| !handles.control.was_rewound());
     let work = async {
-        handles.caught_up.run(&handles.control, patience, review.attempt(&handles, signed)).await;
-        tokio::join!(handles.missing.await_first_try(&handles.pending, &stop), review.run(&handles, signed, patience));
+        handles.caught_up.run(&handles.control, patience, async { review.attempt(&handles, signed()).await }).await;
+        tokio::join!(
+            handles.missing.await_first_try(&handles.pending, &stop),
+            review.run(&handles, signed(), patience)
+        );
     };
     stop.run_until_cancelled(work).await;
 }

@@ -44,7 +44,7 @@ impl ConfiguredFiles {
         // While a root key is changed, either key may be the one that opens the store.
         let previous = config.previous_root_key.as_ref();
         let root_key = config.root_key.check().or_else(|error| previous.and_then(|key| key.check().ok()).ok_or(error));
-        let recipient = config.backup_folder.as_ref().map(|folder| read_recipient(&folder.recipient)).transpose();
+        let recipient = folder_recipient(config);
         match (tls, principals, attestation_roots, root_key, recipient) {
             (Ok(tls), Ok(principals), Ok(attestation_roots), Ok(()), Ok(backup_recipient)) => {
                 Ok(Self { tls, principals, attestation_roots, backup_recipient })
@@ -55,7 +55,7 @@ impl ConfiguredFiles {
                     principals.err().map(anyhow::Error::from),
                     attestation_roots.err().map(anyhow::Error::from),
                     root_key.err().map(anyhow::Error::from),
-                    recipient.err().map(anyhow::Error::from),
+                    recipient.err(),
                 ];
                 let mut wrong: Vec<String> =
                     tls.chain(others.into_iter().flatten()).map(|e| with_causes(e.as_ref())).collect();
@@ -65,6 +65,19 @@ impl ConfiguredFiles {
             }
         }
     }
+}
+
+/// Reads the recipient of the backup folder. One that was withdrawn from `backup.recipients` must get no further key.
+fn folder_recipient(config: &NodeConfig) -> anyhow::Result<Option<BackupRecipient>> {
+    let Some(folder) = &config.backup_folder else { return Ok(None) };
+    let recipient = read_recipient(&folder.recipient)?;
+    anyhow::ensure!(
+        !config.backup_recipients.omit(&recipient.fingerprint()),
+        "backup.recipient: {} has the fingerprint {}, which is not in backup.recipients; correct the file or the list",
+        folder.recipient.display(),
+        hex::encode(recipient.fingerprint()),
+    );
+    Ok(Some(recipient))
 }
 
 /// Puts the identity providers in force. Returns them with the files that cannot be used, which stop no start.

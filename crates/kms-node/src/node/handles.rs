@@ -5,6 +5,7 @@ use super::audit::store_trouble::StoreTrouble;
 use super::backup_folder::BackupFolder;
 use super::backups::Backups;
 use super::catch_up::CaughtUp;
+use super::fingerprints::OwnFingerprints;
 use super::identities::KnownPrincipals;
 use super::issuers::Issuers;
 use super::kek_rotation::KekRotation;
@@ -17,13 +18,14 @@ use super::reconciler::PendingKeys;
 use super::registration::Registration;
 use super::review::Review;
 use super::root_key_change::RootKeyChange;
+use super::set_aside::SetAside;
 use super::traces::Traces;
 use super::unacknowledged::Unacknowledged;
 use crate::config::NodeConfig;
 use crate::listen::{Admission, Stopping};
 use crate::signatures::RegionSigner;
 use crate::tls::NodeTls;
-use kms_control::{ControlNode, ControlRole, SnapshotProgress};
+use kms_control::{ControlNode, ControlRole, Doubt, SnapshotProgress};
 use kms_core::control::RegionRole;
 use kms_service::{CallLog, Clock, Service};
 use kms_types::ClusterId;
@@ -60,6 +62,12 @@ pub(crate) struct Handles {
     pub(crate) root_key_change: RootKeyChange,
     /// Cancelled when this node has left the cluster and has destroyed its Region KEKs.
     pub(crate) keks_destroyed: CancellationToken,
+    /// Until when an operator allows this node to destroy its keys as soon as it is removed.
+    pub(crate) may_destroy_until: Mutex<Option<Instant>>,
+    /// Keys that wait for their return or their destruction.
+    pub(crate) set_aside: SetAside,
+    /// The fingerprints of this node's files.
+    pub(crate) fingerprints: OwnFingerprints,
     /// The last complete backup.
     pub(crate) backups: Backups,
     /// Absent unless configured.
@@ -143,6 +151,9 @@ impl Handles {
             return Some("this node is stopping".into());
         }
         let status = self.control.status();
+        if status.doubt == Some(Doubt::Diverged) {
+            return Some(format!("this Region is not ready: {}", Doubt::Diverged).into());
+        }
         if status.role == ControlRole::Stopped {
             return Some("the control log of this Region has stopped".into());
         }

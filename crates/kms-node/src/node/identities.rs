@@ -2,7 +2,7 @@
 //! Its secrets are sealed to Regions that lack them, and its session token keys are renewed.
 
 use super::beat;
-use crate::config::Principal;
+use crate::config::{Principal, principals_fingerprint};
 use arc_swap::ArcSwap;
 use kms_aws::DuplicateAccessKey;
 use kms_core::control::ControlChange;
@@ -37,6 +37,8 @@ pub(crate) struct FilePrincipals {
     pub(crate) by_certificate: BTreeMap<String, Arc<Identity>>,
     /// All of them, each with the access key with which it signs requests.
     pub(crate) all: Vec<Arc<Identity>>,
+    /// Identifies the contents of the file.
+    pub(crate) fingerprint: String,
 }
 
 impl FilePrincipals {
@@ -46,7 +48,11 @@ impl FilePrincipals {
             Some((uri, Arc::new(principal.identity(None))))
         });
         let all = principals.iter().map(|principal| Arc::new(principal.identity(Some(&principal.access_key))));
-        Self { by_certificate: with_certificate.collect(), all: all.collect() }
+        Self {
+            by_certificate: with_certificate.collect(),
+            all: all.collect(),
+            fingerprint: principals_fingerprint(principals),
+        }
     }
 }
 

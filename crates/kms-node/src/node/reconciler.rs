@@ -143,6 +143,10 @@ impl kms_control::ControlObserver for Observer {
         }
     }
 
+    fn diverged(&self, has_diverged: bool) {
+        self.published.set_diverged(has_diverged);
+    }
+
     fn replaced(&self, index: u64, state: &ControlState) {
         self.published.replace_control(state.clone());
         self.tls.revoke(&state.operators());

@@ -4,10 +4,11 @@
 //! no line                       register
 //! line with other keys          open the kept keys with the root key and use them; without it, register the new keys,
 //!                               which wait for an operator
-//! line with this Region's keys  check that the kept keys are there and open
+//! line with this Region's keys  check that the kept keys are there and open; report the fingerprints of its files
 //! ```
 
 use super::beat;
+use super::fingerprints::{self, RootKeyUse};
 use super::handles::Handles;
 use super::kek_rotation::KekRotation;
 use super::reconciler;
@@ -19,6 +20,7 @@ use kms_core::control::{
 use kms_crypto::{Entropy, SealingKey};
 use kms_service::{ControlLog as _, FormerKeys};
 use kms_store::Store;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -110,10 +112,19 @@ impl RegionLine {
             (self.refused, self.kept, self.former.0) = (None, None, Vec::new());
         }
         let registration = &self.handles.registration;
+        // Read before the line, which is then at least as new.
+        let may_be_behind = self.handles.service.published().may_be_behind();
         let line = self.line();
         if let Some(line) = line.as_ref().filter(|line| registration.is_in(line)) {
             if line.recovery.unconfirmed.is_none() {
+                // An older line does not show that the root key has changed since.
+                if may_be_behind && !line.recovery.wrapped_keys.is_empty() {
+                    return Ok(STEP_PAUSE);
+                }
                 let pause = self.keep_keys(line).await?;
+                if !may_be_behind && pause == SETTLED_PAUSE {
+                    self.report_fingerprints(line).await;
+                }
                 self.use_former_keys(line).await?;
                 return Ok(pause);
             }
@@ -221,9 +232,22 @@ impl RegionLine {
         }
         let (config, store, entropy) =
             (self.handles.keks.root_keys(), Arc::clone(&self.store), Arc::clone(&self.entropy));
-        let (keks, old) = (self.handles.registration.keyring.keks(), present.clone());
-        let renewed = move || region_keys::keep_keys(&config, store.as_ref(), &keks, &old, entropy.as_ref());
-        let Some(wrapped) = spawn_blocking(renewed).await?? else {
+        let (keks, old) = (self.handles.registration.keyring.keks(), line.clone());
+        let renewed = move || {
+            let root_key = fingerprints::examine_root_key(&config, store.as_ref(), &old)?;
+            // The former root key may be stolen, and the latest one must go on recovering a lost disk.
+            if root_key == RootKeyUse::Former {
+                tracing::error!(
+                    "this Region has changed its root key, and this node uses a former one; change it again"
+                );
+                return anyhow::Ok((root_key, None));
+            }
+            let old = &old.recovery.wrapped_keys;
+            Ok((root_key, region_keys::keep_keys(&config, store.as_ref(), &keks, old, entropy.as_ref())?))
+        };
+        let (root_key, wrapped) = spawn_blocking(renewed).await??;
+        *self.handles.fingerprints.root_key.lock() = Some(root_key);
+        let Some(wrapped) = wrapped else {
             self.kept = Some(present);
             return Ok(SETTLED_PAUSE);
         };
@@ -231,6 +255,17 @@ impl RegionLine {
         let body = RecoveryBody::KeepKeys { sealing_public_key, wrapped, store_lost: false };
         self.propose(ControlBody::Recovery(body)).await;
         Ok(STEP_PAUSE)
+    }
+
+    /// Reports the files that are not the ones in the line.
+    async fn report_fingerprints(&self, line: &RegionEntry) {
+        let reported = &line.recovery.fingerprints;
+        let files = fingerprints::in_use(&self.handles).into_iter();
+        let changed: BTreeMap<_, _> =
+            files.filter(|(kind, it)| reported.present(*kind).unwrap_or_default() != it).collect();
+        if !changed.is_empty() && self.handles.control.state().format_level() >= FormatLevel::STAMPS {
+            self.propose(ControlBody::Recovery(RecoveryBody::ReportFingerprints(changed))).await;
+        }
     }
 
     /// Records in the line that the store was lost. Without a majority, or below the format level for it, the

@@ -4,8 +4,12 @@
 //! left, stops as well but keeps its data: it learns its end from a single other Region, and may hold single-Region keys
 //! that exist nowhere else.
 //!
+//! One wrong entry of any member can remove a Region. So the node destroys at once only if an operator has called it for
+//! that, as `meridian region remove` does. Otherwise it serves nothing and waits for seven days first.
+//!
 //! ```text
 //! mark     a file beside the store; from now on every start continues here
+//! wait     unless an operator has allowed the destruction
 //! KEKs     overwritten and removed: nothing that they wrap opens any more, not even with the root key
 //! store    overwritten and removed: its copy of the control log has the Region's own keys, wrapped under the root key
 //! ```
@@ -21,6 +25,7 @@ use anyhow::Context as _;
 use kms_audit::{MembershipChange, ServiceEvent};
 use kms_control::ControlError;
 use kms_core::control::{ControlState, MemberStanding};
+use kms_core::set_aside::DAYS;
 use kms_files::files;
 use kms_types::with_causes;
 use std::fs::{self, File, OpenOptions};
@@ -28,9 +33,14 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
 
-/// File in the data directory of a node that is no longer a member. Holds the node's number.
+/// File in the data directory of a node that is no longer a member. Holds the node's number, and while its keys
+/// are kept also the milliseconds that are left.
 pub const MARKER: &str = "removed";
+/// Longest and shortest time between two updates of the time that is left.
+const TICK_MAX: Duration = Duration::from_secs(60);
+const TICK_MIN: Duration = Duration::from_millis(20);
 /// Longest wait until the store is closed, so that nothing is written after it is destroyed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause between two checks.
@@ -40,6 +50,74 @@ const CLOSE_PAUSE: Duration = Duration::from_millis(50);
 fn has_left(state: &ControlState, config: &NodeConfig) -> bool {
     let removed = state.member(config.node_id).is_some_and(|entry| entry.standing == MemberStanding::Removed);
     removed && state.member_of(&config.region).is_none()
+}
+
+/// Returns the number of the node whose keys are kept in the data directory, and the time that is left.
+fn kept(config: &NodeConfig) -> Option<(u64, Duration)> {
+    let text = fs::read_to_string(config.data_dir.join(MARKER)).ok()?;
+    let (node_id, millis) = text.trim().split_once(' ')?;
+    Some((node_id.parse().ok()?, Duration::from_millis(millis.parse().ok()?)))
+}
+
+fn keep(config: &NodeConfig, left: Duration) -> io::Result<()> {
+    let text = format!("{} {}", config.node_id, left.as_millis());
+    files::replace(&config.data_dir.join(MARKER), text.as_bytes(), 0o600)
+}
+
+fn kept_keys(config: &NodeConfig, node_id: u64, left: Duration) -> String {
+    format!(
+        "node {node_id} was removed from cluster {} without an operator's call to it, so {} keeps its keys until that node \
+         has run for another {} minutes. `meridian node --back-up-to FILE` saves them, and `meridian node --destroy` \
+         destroys them now",
+        config.cluster_id,
+        config.data_dir.display(),
+        left.as_secs().div_ceil(60),
+    )
+}
+
+/// Waits while a removed node keeps its keys. Returns `false` if `shutdown` comes first. Only the time for which the node
+/// runs counts, because it has no other Region to check its clock against.
+///
+/// # Errors
+/// Fails when the keys are those of another node.
+pub(super) async fn wait_out(config: &NodeConfig, shutdown: &CancellationToken) -> anyhow::Result<bool> {
+    let Some((node_id, mut left)) = kept(config) else { return Ok(true) };
+    if node_id != config.node_id {
+        return Err(NodeError::configuration(kept_keys(config, node_id, left)).into());
+    }
+    tracing::error!("{}", kept_keys(config, node_id, left));
+    let tick = (config.day_length.days(1) / 20).clamp(TICK_MIN, TICK_MAX);
+    while !left.is_zero() {
+        if shutdown.run_until_cancelled(tokio::time::sleep(tick)).await.is_none() {
+            return Ok(false);
+        }
+        left = left.saturating_sub(tick);
+        if kept(config).is_none() {
+            // An operator has destroyed the keys, or has moved the directory away.
+            return Err(
+                NodeError::configuration("this node is no longer a member, and no longer keeps its keys").into()
+            );
+        }
+        if let Err(error) = keep(config, left) {
+            tracing::warn!(%error, "the time that is left cannot be stored; a restart adds to it");
+        }
+    }
+    begin(config).map(|()| true)
+}
+
+/// Destroys the keys that a removed node keeps, without waiting. Succeeds again afterwards.
+///
+/// # Errors
+/// Fails when the data directory is not that of a removed node, or something cannot be destroyed.
+pub fn destroy_now(config: &NodeConfig) -> Result<(), NodeError> {
+    let Ok(text) = fs::read_to_string(config.data_dir.join(MARKER)) else {
+        let directory = config.data_dir.display();
+        return Err(NodeError::configuration(format!("{directory} is not the data directory of a removed node")));
+    };
+    // The configuration may be that of the Region's next node.
+    let node_id = text.split_whitespace().next().and_then(|number| number.parse().ok()).unwrap_or(config.node_id);
+    let removed = NodeConfig { node_id, ..config.clone() };
+    begin(&removed).and_then(|()| destroy(&removed)).map_err(NodeError::of)
 }
 
 /// Refuses to start a node that is no longer a member, after destroying what an earlier attempt has left. Another node
@@ -66,6 +144,9 @@ pub(super) fn refuse_removed(config: &NodeConfig) -> anyhow::Result<()> {
 /// # Errors
 /// The error of [`refuse_removed`].
 pub(super) fn check_member(config: &NodeConfig) -> anyhow::Result<()> {
+    if let Some((node_id, left)) = kept(config) {
+        return Err(NodeError::configuration(kept_keys(config, node_id, left)).into());
+    }
     match fs::read_to_string(config.data_dir.join(MARKER)) {
         Ok(number) if number.trim() == config.node_id.to_string() => Err(farewell(config).into()),
         _ => Ok(()),
@@ -73,7 +154,7 @@ pub(super) fn check_member(config: &NodeConfig) -> anyhow::Result<()> {
 }
 
 /// Returns the error with which a node ends after its control log has stopped. When its Region has left the cluster, its
-/// KEKs are destroyed first, and its audit log records the removal.
+/// audit log records the removal, and its KEKs are destroyed first if an operator has allowed that.
 pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig, handles: &Handles) -> anyhow::Error {
     let is_former = matches!(error, ControlError::NoLongerMember { .. });
     // Here a restart does not help: another version must read the command.
@@ -84,10 +165,16 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
     if !is_former || !has_left(&handles.control.state(), config) {
         return error.into();
     }
-    tracing::warn!(region = %config.region, "this Region has left the cluster; its keys are destroyed now");
-    match begin(config) {
-        Ok(()) => handles.keks_destroyed.cancel(),
-        Err(failure) => tracing::error!(error = format!("{failure:#}"), "the Region KEKs could not be destroyed yet"),
+    if handles.may_destroy_until.lock().is_some_and(|until| Instant::now() <= until) {
+        tracing::warn!(region = %config.region, "this Region has left the cluster; its keys are destroyed now");
+        match begin(config) {
+            Ok(()) => handles.keks_destroyed.cancel(),
+            Err(failure) => {
+                tracing::error!(error = format!("{failure:#}"), "the Region KEKs could not be destroyed yet")
+            }
+        }
+    } else if let Err(failure) = keep(config, config.day_length.days(DAYS)) {
+        tracing::error!(error = %failure, "this Region has left the cluster, and its keys stay until its disk is destroyed");
     }
     let event = ServiceEvent::ChangeMembership { region: &config.region, change: MembershipChange::Removed };
     if let Err(failure) = handles.audit.report(event).await {
@@ -100,8 +187,15 @@ pub(super) async fn control_log_stopped(error: ControlError, config: &NodeConfig
 ///
 /// # Errors
 /// `outcome`, or why the node does not start again.
-pub(super) async fn after_end(outcome: anyhow::Result<()>, config: NodeConfig) -> anyhow::Result<()> {
+pub(super) async fn after_end(
+    outcome: anyhow::Result<()>,
+    config: NodeConfig,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<()> {
     if outcome.is_err() && config.data_dir.join(MARKER).exists() {
+        if !wait_out(&config, shutdown).await? {
+            return Ok(());
+        }
         return Err(spawn_blocking(move || end(&config)).await?);
     }
     outcome

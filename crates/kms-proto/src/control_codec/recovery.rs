@@ -4,7 +4,8 @@ use super::{key_set, parts};
 use crate::format::Format;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
-    KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, RestoreMaterial, UnconfirmedKeys,
+    FileKind, Fingerprints, KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, RestoreMaterial,
+    UnconfirmedKeys,
 };
 use kms_types::{KeyMaterialId, Timestamp};
 use pb::recovery_command::Body;
@@ -51,6 +52,10 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             primary_epoch: b.primary_epoch,
             on_behalf_of: b.on_behalf_of.as_ref().map(ToString::to_string),
         }),
+        RecoveryBody::ReportFingerprints(report) => {
+            let all = Fingerprints(report.iter().map(|(kind, it)| (*kind, vec![it.clone()])).collect());
+            Body::ReportFingerprints(pb::ReportFingerprints { fingerprints: fingerprints(&all) })
+        }
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
                 key_id: key_id.to_string(),
@@ -97,6 +102,11 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             primary_epoch: m.primary_epoch,
             on_behalf_of: m.on_behalf_of.map(|region| format.region(&region)).transpose()?,
         })),
+        Body::ReportFingerprints(m) => {
+            let all = parse_fingerprints(format, m.fingerprints)?.0.into_iter();
+            let report = all.map(|(kind, mut values)| Ok((kind, format.required(values.pop(), "fingerprint")?)));
+            RecoveryBody::ReportFingerprints(report.collect::<Result<_, FormatError>>()?)
+        }
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -117,13 +127,17 @@ pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery>
             since_ms: key.since.millis(),
         }),
         store_lost_at_ms: recovery.store_lost_at.map(Timestamp::millis),
+        fingerprints: fingerprints(&recovery.fingerprints),
     };
     (*recovery != RegionRecovery::default()).then_some(message)
 }
 
-pub(super) fn parse_of_region(value: Option<pb::RegionRecovery>) -> RegionRecovery {
-    let Some(value) = value else { return RegionRecovery::default() };
-    RegionRecovery {
+pub(super) fn parse_of_region(
+    format: Format,
+    value: Option<pb::RegionRecovery>,
+) -> Result<RegionRecovery, FormatError> {
+    let Some(value) = value else { return Ok(RegionRecovery::default()) };
+    Ok(RegionRecovery {
         wrapped_keys: value.wrapped_sealing_key,
         former_wrapped_keys: value.former_wrapped_keys,
         unconfirmed: value.unconfirmed.map(|key| UnconfirmedKeys {
@@ -132,7 +146,20 @@ pub(super) fn parse_of_region(value: Option<pb::RegionRecovery>) -> RegionRecove
             since: Timestamp::from_millis(key.since_ms),
         }),
         store_lost_at: value.store_lost_at_ms.map(Timestamp::from_millis),
-    }
+        fingerprints: parse_fingerprints(format, value.fingerprints)?,
+    })
+}
+
+fn fingerprints(all: &Fingerprints) -> Vec<pb::Fingerprints> {
+    all.0
+        .iter()
+        .map(|(kind, values)| pb::Fingerprints { kind: kind.as_str().to_owned(), values: values.clone() })
+        .collect()
+}
+
+fn parse_fingerprints(format: Format, all: Vec<pb::Fingerprints>) -> Result<Fingerprints, FormatError> {
+    let parse = |it: pb::Fingerprints| Ok((format.required(FileKind::parse(&it.kind), "kind of file")?, it.values));
+    Ok(Fingerprints(all.into_iter().map(parse).collect::<Result<_, FormatError>>()?))
 }
 
 pub(super) fn kept(value: &KeptProperties) -> pb::KeptProperties {

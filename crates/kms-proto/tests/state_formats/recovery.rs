@@ -3,8 +3,8 @@
 use crate::samples::{at, initial, ireland, material, multi, sealed, single, virginia};
 use crate::strategies;
 use kms_core::control::{
-    ControlBody, ControlChange, Holder, HolderStatus, KeptProperties, RecoveryBody, RegionEntry, RegionRecovery,
-    RegionRole, ResealMaterial, UnconfirmedKeys,
+    ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus, KeptProperties, RecoveryBody,
+    RegionEntry, RegionRecovery, RegionRole, ResealMaterial, UnconfirmedKeys,
 };
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
@@ -30,6 +30,12 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
             RecoveryBody::ResealMaterial(ResealMaterial { key_id, region: ireland(), registered_at: at(3), boxes }),
         ),
         ("withdraw-destruction", RecoveryBody::WithdrawDestruction { key_id: single(), reported_at: at(3) }),
+        (
+            "report-fingerprints",
+            RecoveryBody::ReportFingerprints(
+                [(FileKind::RootKey, "file:01".into()), (FileKind::Recipient, String::new())].into(),
+            ),
+        ),
         ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
@@ -44,7 +50,7 @@ fn trust(signing_public_key: Vec<u8>) -> RecoveryBody {
 }
 
 /// The entry of a Region with new keys that await confirmation.
-fn line(signing_public_key: Vec<u8>) -> ControlChange {
+fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChange {
     let unconfirmed = UnconfirmedKeys { sealing_public_key: vec![6; 5], signing_public_key, since: at(4) };
     ControlChange::PutRegion(Arc::new(RegionEntry {
         region: virginia(),
@@ -58,6 +64,7 @@ fn line(signing_public_key: Vec<u8>) -> ControlChange {
             former_wrapped_keys: Vec::new(),
             unconfirmed: Some(unconfirmed),
             store_lost_at: Some(at(4)),
+            fingerprints,
         },
         left_at: None,
     }))
@@ -69,8 +76,12 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let unopened = BTreeSet::from([material(1), material(2)]);
     set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
     vec![
-        ("region-recovery", line(Vec::new())),
-        ("region-unconfirmed-keys", line(vec![5; 4])),
+        ("region-recovery", line(Vec::new(), Fingerprints::default())),
+        ("region-unconfirmed-keys", line(vec![5; 4], Fingerprints::default())),
+        (
+            "region-fingerprints",
+            line(Vec::new(), Fingerprints([(FileKind::Principals, vec!["0a".into(), "0b".into()])].into())),
+        ),
         ("key-set-recovery", ControlChange::PutKeySet(Arc::new(set))),
     ]
 }
@@ -96,7 +107,8 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
     );
     let properties = (strategies::key(), strategies::time(), kept())
         .prop_map(|(key_id, added_at, kept)| RecoveryBody::KeepProperties { key_id, added_at, kept });
-    prop_oneof![keep, trust, report, reseal, properties].prop_map(ControlBody::Recovery)
+    let files = btree_map(file_kind(), "[a-f0-9]{0,8}", 0..3).prop_map(RecoveryBody::ReportFingerprints);
+    prop_oneof![keep, trust, report, reseal, properties, files].prop_map(ControlBody::Recovery)
 }
 
 pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
@@ -112,13 +124,19 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         proptest::collection::vec(strategies::bytes(), 0..3),
         option::of(unconfirmed),
         option::of(strategies::time()),
+        btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
     )
-        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at)| RegionRecovery {
+        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints)| RegionRecovery {
             wrapped_keys,
             former_wrapped_keys,
             unconfirmed,
             store_lost_at,
+            fingerprints,
         })
+}
+
+fn file_kind() -> impl Strategy<Value = FileKind> {
+    prop_oneof![Just(FileKind::RootKey), Just(FileKind::Principals), Just(FileKind::Recipient)]
 }
 
 pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {

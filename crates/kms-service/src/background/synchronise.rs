@@ -44,6 +44,14 @@ impl Service {
             if !is_allowed(&task) {
                 return Ok(None);
             }
+            if matches!(task, Task::SetAside(_)) {
+                // A control state that lags, or is still empty, looks the same.
+                if self.catch_up().await.is_err() || !matches!(self.next_task(key_id), Some(Task::SetAside(_))) {
+                    return Ok(Some(Progress::Waiting));
+                }
+                self.published().note_set_aside(*key_id);
+                return Ok(Some(Progress::Quiet));
+            }
             if self.carry_out(key_id, task).await? == Progress::Waiting {
                 return Ok(Some(Progress::Waiting));
             }
@@ -51,7 +59,7 @@ impl Service {
         Err(KmsError::Internal)
     }
 
-    fn next_task(&self, key_id: &KeyId) -> Option<Task> {
+    pub(super) fn next_task(&self, key_id: &KeyId) -> Option<Task> {
         let (knowledge, has_sealing_key) = (self.published().knowledge(), self.has_own_sealing_key());
         let (region, latest, day) = (self.region(), self.clock().latest(), self.config().day_length);
         let default_policy = &|account: &_| kms_policy::default_key_policy(self.partition(), account);
@@ -69,7 +77,7 @@ impl Service {
             Task::Install(install) => self.install(&install).await,
             Task::Reseal { to, materials } => self.reseal(key_id, &to, &materials).await,
             Task::ActivateOnceInstalled(set, material) => self.drive_rotation(&set, material).await,
-            Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
+            Task::SetAside(_) | Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
         }
     }
 

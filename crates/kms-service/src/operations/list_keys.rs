@@ -3,6 +3,7 @@
 use super::page::{Limits, Pages};
 use crate::authorise::Resource;
 use crate::{Authenticated, KmsError, Service};
+use kms_core::set_aside;
 use kms_policy::Action;
 use kms_types::{KeyArn, KeyId};
 
@@ -42,14 +43,15 @@ impl Service {
         let mut last = after;
         let mut keys = Vec::new();
         let mut more = false;
-        self.published().read(|regional, _| {
+        self.published().read(|regional, control| {
             for (scanned, record) in regional.keys_after(after.as_ref()).enumerate() {
                 if keys.len() == size || scanned == SCAN_MAX {
                     more = true;
                     return;
                 }
                 last = Some(record.key_id);
-                if record.account == caller.account() {
+                let set = control.key_set(&record.key_id).map(AsRef::as_ref);
+                if record.account == caller.account() && set_aside::is_held(self.region(), set, record) {
                     keys.push(self.key_arn(record.account, record.key_id));
                 }
             }

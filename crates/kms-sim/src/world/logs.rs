@@ -55,7 +55,7 @@ impl World {
         if !applied.changes.is_empty() {
             self.trace(|world| format!("{} applies {:?}", world.sites[at].region, command.body));
             self.note_waiting_for_import(at, &command.body);
-            if let RegionalBody::CreateReplica(body) = &command.body {
+            if let RegionalBody::CreateReplica(body) | RegionalBody::RenewReplica { new: body, .. } = &command.body {
                 self.ledger().uncreated.remove(&(at, body.key_id));
             }
             self.record(at, &command.body, &applied.changes);

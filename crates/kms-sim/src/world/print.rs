@@ -312,6 +312,7 @@ impl<'a> Print<'a> {
                 body.versions.iter().for_each(|version| self.material(version.material_id));
             }
             RecoveryBody::WithdrawDestruction { .. } => unreachable!("an exploration has no single-Region keys"),
+            RecoveryBody::ReportFingerprints(_) => unreachable!("an exploration has no files"),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.put(25);
                 self.key(key_id);

@@ -2,6 +2,7 @@
 
 mod service_user;
 
+use super::confirm::confirm;
 use super::signals;
 use crate::exit::{Exit, Reported, exit_of};
 use crate::output;
@@ -20,6 +21,7 @@ use std::path::PathBuf;
 Examples:
   meridian node --config /etc/meridian/node.toml
   meridian node --config node.toml --check        only check the file and those that it names
+  meridian node --config node.toml --back-up-to F  back up a node that does not run, such as a replaced one
   kill -HUP PID                                   reload certificates, principals and the log filter
   MERIDIAN__LOG__FILTER=debug meridian node --config node.toml
 
@@ -33,6 +35,19 @@ pub(crate) struct NodeArgs {
     /// runs this file; root checks as its user. Does not affect a running node.
     #[arg(long)]
     check: bool,
+    /// Write a backup of this node's disk to a new file, then exit. The node must not be running. It may have been
+    /// replaced or removed.
+    #[arg(long, value_name = "FILE", conflicts_with = "check")]
+    back_up_to: Option<PathBuf>,
+    /// Public key to which that backup is encrypted; `backup.recipients` must have it [default: `backup.recipient`].
+    #[arg(long, value_name = "FILE", requires = "back_up_to")]
+    recipient: Option<PathBuf>,
+    /// Destroy the keys that a removed node keeps for seven days, then exit.
+    #[arg(long, conflicts_with_all = ["check", "back_up_to"])]
+    destroy: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, requires = "destroy")]
+    yes: bool,
     /// Process that owns this node; the node is killed when that process ends.
     #[arg(long, hide = true, value_name = "PID")]
     parent_pid: Option<i32>,
@@ -45,6 +60,9 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     }
     if args.check {
         return check(&Written::read(args.config.as_deref(), Variables::of_process())?.with_unit());
+    }
+    if args.destroy || args.back_up_to.is_some() {
+        return work_on_disk(&args);
     }
     hardening::raise_lock_capability();
     // Before any file is read: without a handler, SIGHUP ends the process.
@@ -64,6 +82,22 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     // The parts of the node may still log while they are dropped.
     drop(runtime);
     outcome.map_err(|error| logged(&log, &error.into()))
+}
+
+/// Backs up or destroys the data of a node that does not serve.
+fn work_on_disk(args: &NodeArgs) -> anyhow::Result<()> {
+    let config = Written::read(args.config.as_deref(), Variables::of_process())?.check()?;
+    let directory = config.data_dir.display();
+    if let Some(file) = &args.back_up_to {
+        hardening::harden_process();
+        let keys = super::server_runtime()?.block_on(node::export(&config, args.recipient.as_deref(), file))?;
+        output::line(format_args!("{} has the {keys} keys of {directory}.", file.display()));
+    } else {
+        confirm(&format!("Destroy the keys in {directory}?"), args.yes)?;
+        node::removal::destroy_now(&config)?;
+        output::line(format_args!("The keys in {directory} are destroyed. Its audit log is left."));
+    }
+    Ok(())
 }
 
 fn check(written: &Written) -> anyhow::Result<()> {

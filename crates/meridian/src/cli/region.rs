@@ -12,6 +12,8 @@ mod remove;
 mod replace;
 mod restored;
 mod sealing_key;
+mod secrets;
+mod set_aside;
 
 pub(crate) use restored::accept_copied_cluster;
 
@@ -108,6 +110,7 @@ enum RegionCommand {
     },
     ExtendLease(extend_lease::ExtendLeaseArgs),
     HeldDates(held_dates::HeldDatesArgs),
+    SetAside(set_aside::SetAsideArgs),
     /// Begin a new epoch of the Region KEK and wait until everything is re-wrapped.
     RotateKek {
         /// Region.
@@ -154,6 +157,7 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
             runtime.block_on(restored::accept(&client, &regions, yes, args.output))
         }
         RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&connect()?, &extend, args.output)),
+        RegionCommand::SetAside(keys) => runtime.block_on(set_aside::run(&connect()?, &keys, args.output)),
         RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&connect()?, &held, args.output)),
         RegionCommand::RotateKek { region, destroy_old, yes } => {
             let client = connect()?;

@@ -4,7 +4,7 @@ use super::Step;
 use crate::control::{
     ADDRESS_BYTES_MAX, ControlChange, ControlEffect, ControlState, DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey,
     FormatLevel, HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, Refusal, RegionEntry, RegionRecovery, ReportDestroyed,
+    RELEASED_MAX, Refusal, RegionEntry, ReportDestroyed,
 };
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::BTreeSet;
@@ -228,7 +228,7 @@ fn put_member(node: &NewMember, standing: MemberStanding, since: Timestamp) -> C
 fn former(entry: &RegionEntry, left_at: Timestamp) -> RegionEntry {
     RegionEntry {
         sealing_public_key: Vec::new(),
-        recovery: RegionRecovery::default(),
+        recovery: entry.recovery.after_departure(),
         left_at: Some(left_at),
         ..entry.clone()
     }

@@ -1,12 +1,13 @@
 //! Keys of Regions that lost their disk, and material that other Regions seal for them again.
 
 use super::{Step, put, signing_keys};
+use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
 use crate::control::{
-    ControlChange, ControlState, DestroyedKey, FormatLevel, KeptProperties, RecoveryBody, Refusal, RegionEntry,
-    RegionRole, RegisterRegion, ResealMaterial, UnconfirmedKeys,
+    ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody, Refusal,
+    RegionEntry, RegionRole, RegisterRegion, ResealMaterial, UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Longest wrapped keys, in bytes. Version 2 has at most 125.
@@ -33,6 +34,7 @@ impl ControlState {
             }
             RecoveryBody::ResealMaterial(body) => self.reseal_material(region, body),
             RecoveryBody::RestoreMaterial(body) => self.restore_material(region, at, body),
+            RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, report),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -78,6 +80,16 @@ impl ControlState {
         let mut entry = old.clone();
         entry.recovery.wrapped_keys = wrapped.to_vec();
         entry.recovery.store_lost_at = lost_at.or(old.recovery.store_lost_at);
+        put_line(old, entry)
+    }
+
+    fn report_fingerprints(&self, region: &RegionName, report: &BTreeMap<FileKind, String>) -> Step {
+        if report.values().any(|fingerprint| fingerprint.len() > FINGERPRINT_BYTES_MAX) {
+            return Err(Refusal::Malformed);
+        }
+        let old = self.line(region)?;
+        let mut entry = old.clone();
+        entry.recovery.fingerprints = old.recovery.fingerprints.after(report);
         put_line(old, entry)
     }
 

@@ -21,9 +21,9 @@ impl ControlState {
     /// A command that is not listed here is refused, so a new one is safe by default.
     fn witness_needs(&self, body: &ControlBody) -> bool {
         match body {
-            // Its own entry, and the audit logs.
+            // Its own entries, and the audit logs.
             ControlBody::RegisterRegion(body) => body.role == RegionRole::Witness,
-            ControlBody::Recovery(RecoveryBody::KeepKeys { .. })
+            ControlBody::Recovery(RecoveryBody::KeepKeys { .. } | RecoveryBody::ReportFingerprints(_))
             | ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)

@@ -46,6 +46,11 @@ impl BackupRecipients {
             Self::These(known) => known.contains(fingerprint),
         }
     }
+
+    /// Returns whether the list names recipients, and not this one. An empty list only switches backup files off.
+    pub(crate) fn omit(&self, fingerprint: &[u8; 32]) -> bool {
+        !self.include(fingerprint) && *self != Self::These(BTreeSet::new())
+    }
 }
 
 impl Checker {

@@ -2,6 +2,7 @@
 
 use super::{Problem, SecretAccessKey};
 use kms_files::text_file::{TomlFault, line_at};
+use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use toml::Spanned;
@@ -29,6 +30,47 @@ pub(super) struct Section {
     pub(super) boundary: Option<Field<String>>,
     pub(super) tags: Option<Field<BTreeMap<String, String>>>,
     pub(super) certificate: Option<Field<String>>,
+}
+
+impl Section {
+    /// Returns the SHA-256 of all values. The control log keeps the result, so a field that is absent must add nothing.
+    pub(super) fn digest(&self) -> [u8; 32] {
+        let mut sha256 = Sha256::new();
+        let mut add = |name: &str, value: &[u8]| {
+            sha256.update(format!("{name} {} ", value.len()));
+            sha256.update(value);
+        };
+        let Self {
+            line: _,
+            access_key,
+            secret_key,
+            arn,
+            account,
+            administrator,
+            policies,
+            boundary,
+            tags,
+            certificate,
+        } = self;
+        let named = [
+            ("access_key", access_key),
+            ("arn", arn),
+            ("account", account),
+            ("boundary", boundary),
+            ("certificate", certificate),
+        ];
+        let texts = named.into_iter().filter_map(|(name, field)| Some((name, field.as_ref()?)));
+        for (name, field) in texts.chain(policies.iter().map(|policy| ("policy", policy))) {
+            add(name, field.value.replace("\r\n", "\n").as_bytes());
+        }
+        for (key, value) in tags.iter().flat_map(|tags| &tags.value) {
+            add("tag", key.as_bytes());
+            add("value", value.as_bytes());
+        }
+        secret_key.iter().for_each(|secret| add("secret_key", secret.value.expose().as_ref()));
+        add("administrator", &[u8::from(*administrator)]);
+        sha256.finalize().into()
+    }
 }
 
 /// Reads the sections, in the order of the file. What has another form than it must have is among `problems`.

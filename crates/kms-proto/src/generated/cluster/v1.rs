@@ -211,6 +211,12 @@ pub struct StatusResponse {
     /// Deletion and expiry dates from a copy of the data directory, which wait for a decision; see ListHeldDates.
     #[prost(uint64, tag = "36")]
     pub held_date_count: u64,
+    /// Keys that are set aside; see ListSetAside.
+    #[prost(uint64, tag = "50")]
+    pub set_aside_count: u64,
+    /// The node's files that are not those of the other Regions, or not the Region's latest.
+    #[prost(message, repeated, tag = "51")]
+    pub file_differences: ::prost::alloc::vec::Vec<FileDifference>,
     /// Whether audit records can be written: "writing", "full", "exhausted" or "device-failed".
     #[prost(string, tag = "40")]
     pub audit_state: ::prost::alloc::string::String,
@@ -253,8 +259,8 @@ pub struct StatusResponse {
     /// Accounts in the principals file, ascending. Commands about users and roles use it by default if there is only one.
     #[prost(string, repeated, tag = "90")]
     pub accounts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Why the Region does not take part in elections: "new-disk", "older-store" or "state-differs". Empty if its store is
-    /// not in doubt.
+    /// Why the Region does not take part in elections: "new-disk", "older-store", "state-differs" or "diverged". Empty if
+    /// its store is not in doubt.
     #[prost(string, tag = "62")]
     pub doubt: ::prost::alloc::string::String,
     /// The same reason as text.
@@ -534,6 +540,50 @@ pub struct AcceptRestoredResponse {
     #[prost(uint64, tag = "2")]
     pub applied_index: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FileDifference {
+    /// "root-key", "principals" or "recipient".
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// The Regions that have replaced this file with another one.
+    #[prost(string, repeated, tag = "2")]
+    pub withdrawn_in: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Regions that have another one.
+    #[prost(string, repeated, tag = "3")]
+    pub other_in: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetAsideKey {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// When its material is destroyed.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSetAsideRequest {
+    /// Continue after this key ID.
+    #[prost(string, tag = "1")]
+    pub after_key_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSetAsideResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<SetAsideKey>,
+    /// More keys exist. Call again with the last key ID.
+    #[prost(bool, tag = "2")]
+    pub truncated: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveSetAsideRequest {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// Destroy the key now. Otherwise it returns.
+    #[prost(bool, tag = "2")]
+    pub destroy: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ResolveSetAsideResponse {}
 pub mod cluster_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -599,6 +649,18 @@ pub mod cluster_client {
         ) -> rpc::Reply<'_, super::ResolveHeldDatesResponse> {
             self.0.unary("/meridian.cluster.v1.Cluster/ResolveHeldDates", request)
         }
+        pub fn list_set_aside(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSetAsideRequest>,
+        ) -> rpc::Reply<'_, super::ListSetAsideResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/ListSetAside", request)
+        }
+        pub fn resolve_set_aside(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ResolveSetAsideRequest>,
+        ) -> rpc::Reply<'_, super::ResolveSetAsideResponse> {
+            self.0.unary("/meridian.cluster.v1.Cluster/ResolveSetAside", request)
+        }
     }
 }
 pub mod cluster_server {
@@ -641,6 +703,14 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::ResolveHeldDatesRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ResolveHeldDatesResponse>>> + Send;
+        fn list_set_aside(
+            &self,
+            request: tonic::Request<super::ListSetAsideRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListSetAsideResponse>>> + Send;
+        fn resolve_set_aside(
+            &self,
+            request: tonic::Request<super::ResolveSetAsideRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ResolveSetAsideResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Cluster>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -668,6 +738,12 @@ pub mod cluster_server {
                 }
                 "/meridian.cluster.v1.Cluster/ResolveHeldDates" => {
                     call.unary(it, |it, request| Box::pin(it.resolve_held_dates(request)))
+                }
+                "/meridian.cluster.v1.Cluster/ListSetAside" => {
+                    call.unary(it, |it, request| Box::pin(it.list_set_aside(request)))
+                }
+                "/meridian.cluster.v1.Cluster/ResolveSetAside" => {
+                    call.unary(it, |it, request| Box::pin(it.resolve_set_aside(request)))
                 }
 
                 _ => rpc::unknown_method(),
@@ -2996,6 +3072,25 @@ pub struct NodeSetting {
     #[prost(string, repeated, tag = "3")]
     pub files: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListFingerprintsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListFingerprintsResponse {
+    /// As in the control log. Those of the answering Region include what it has not reported yet.
+    #[prost(message, repeated, tag = "1")]
+    pub fingerprints: ::prost::alloc::vec::Vec<RegionFingerprints>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionFingerprints {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    /// "root-key", "principals" or "recipient".
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Oldest first. The last one is in use, or empty if the Region no longer has such a file.
+    #[prost(string, repeated, tag = "3")]
+    pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddMemberRequest {
     #[prost(string, tag = "1")]
@@ -3079,6 +3174,12 @@ pub mod members_client {
         ) -> rpc::Reply<'_, super::ListSettingsResponse> {
             self.0.unary("/meridian.cluster.v1.Members/ListSettings", request)
         }
+        pub fn list_fingerprints(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListFingerprintsRequest>,
+        ) -> rpc::Reply<'_, super::ListFingerprintsResponse> {
+            self.0.unary("/meridian.cluster.v1.Members/ListFingerprints", request)
+        }
         pub fn add_member(
             &mut self,
             request: impl tonic::IntoRequest<super::AddMemberRequest>,
@@ -3119,6 +3220,10 @@ pub mod members_server {
             &self,
             request: tonic::Request<super::ListSettingsRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListSettingsResponse>>> + Send;
+        fn list_fingerprints(
+            &self,
+            request: tonic::Request<super::ListFingerprintsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListFingerprintsResponse>>> + Send;
         fn add_member(
             &self,
             request: tonic::Request<super::AddMemberRequest>,
@@ -3147,6 +3252,9 @@ pub mod members_server {
                 }
                 "/meridian.cluster.v1.Members/ListSettings" => {
                     call.unary(it, |it, request| Box::pin(it.list_settings(request)))
+                }
+                "/meridian.cluster.v1.Members/ListFingerprints" => {
+                    call.unary(it, |it, request| Box::pin(it.list_fingerprints(request)))
                 }
                 "/meridian.cluster.v1.Members/AddMember" => {
                     call.unary(it, |it, request| Box::pin(it.add_member(request)))
@@ -3849,6 +3957,10 @@ pub struct PlannedPromotion {
     /// Why the answering Region cannot become the primary Region; empty if it can.
     #[prost(string, tag = "5")]
     pub obstacle: ::prost::alloc::string::String,
+    /// The key is disabled or pending deletion in its primary Region. A scheduled deletion there stops waiting for the
+    /// replicas once the key has moved.
+    #[prost(bool, tag = "50")]
+    pub is_not_enabled: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PromoteKeysRequest {

@@ -157,6 +157,10 @@ pub struct PromotePlan {
     pub obstacles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, tag = "11")]
     pub plan_hash: ::prost::alloc::string::String,
+    /// The key is disabled or pending deletion in `from_region`. A scheduled deletion there stops waiting for the replicas
+    /// once the key has moved.
+    #[prost(bool, tag = "50")]
+    pub is_not_enabled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteResult {

@@ -183,7 +183,7 @@ pub struct OneReplica {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 50")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -206,7 +206,26 @@ pub mod recovery_command {
         /// Needs format level 7.
         #[prost(message, tag = "11")]
         WithdrawDestruction(super::WithdrawDestruction),
+        /// Needs format level 8.
+        #[prost(message, tag = "50")]
+        ReportFingerprints(super::ReportFingerprints),
     }
+}
+/// The files that the proposing Region uses now. It names those that have changed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportFingerprints {
+    /// By kind, ascending; each with one value.
+    #[prost(message, repeated, tag = "1")]
+    pub fingerprints: ::prost::alloc::vec::Vec<Fingerprints>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fingerprints {
+    /// "root-key", "principals" or "recipient".
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Oldest first. The last one is in use, or empty if the Region no longer has such a file.
+    #[prost(string, repeated, tag = "2")]
+    pub values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Removes a destruction from the record, because an operator has brought the key back to the proposing Region.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1067,7 +1086,7 @@ pub struct Refusal {
 // ---- Rows of the control state ----
 
 /// Row 0x10, then the Region name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegionEntry {
     #[prost(uint32, tag = "1")]
     pub format: u32,
@@ -1092,7 +1111,7 @@ pub struct RegionEntry {
     #[prost(uint64, optional, tag = "9")]
     pub left_at_ms: ::core::option::Option<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegionRecovery {
     /// The Region's sealing key and signing key, wrapped under its root key.
     #[prost(bytes = "vec", tag = "1")]
@@ -1104,6 +1123,9 @@ pub struct RegionRecovery {
     /// Wrapped keys from before an operator confirmed new ones, oldest first. Needs format level 7.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub former_wrapped_keys: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// By kind, ascending. Needs format level 8.
+    #[prost(message, repeated, tag = "50")]
+    pub fingerprints: ::prost::alloc::vec::Vec<Fingerprints>,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -16,7 +16,7 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
         (None, None) => return Err(Failure::usage("name a key, --from or --back-to").into()),
     };
     match args.output {
-        Format::Table => output::line(output::facts(11, &plan.facts())),
+        Format::Table => output::line(output::facts(if plan.not_enabled.is_empty() { 11 } else { 12 }, &plan.facts())),
         Format::Json if args.plan => output::plan_json(&plan)?,
         Format::Json => {}
     }

@@ -5,13 +5,14 @@
 
 use super::inherited;
 use super::node_file::{NodeFile, NodeOptions};
+use super::secrets::{self, RootKey};
 use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY};
-use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
 use kms_client::Client;
 use kms_client::cluster::{Cluster, set_endpoint};
 use kms_client::members::{Member, MemberList};
+use kms_core::control::FileKind;
 use kms_core::orders::host_and_port;
 use kms_files::files;
 use kms_node::config::{self, Peer};
@@ -32,8 +33,9 @@ pub(super) struct Directory {
     host: String,
     peers: Vec<Peer>,
     node_file: NodeFile,
-    /// The Region's root key, if the operator's machine has it.
+    /// The file of the node's root key, if the operator's machine has it.
     root_key: Option<PathBuf>,
+    compared_root_key: RootKey,
 }
 
 /// Returns the directory of the cluster file.
@@ -45,7 +47,7 @@ impl Directory {
     /// Puts together the directory `path` for a node.
     ///
     /// # Errors
-    /// Fails when a file or the cluster's settings cannot be read.
+    /// Fails when a file or the cluster's settings cannot be read, or only withdrawn secrets are here.
     pub(super) async fn prepare(
         (cluster_file, path): (&Path, PathBuf),
         client: &Client,
@@ -60,16 +62,19 @@ impl Directory {
         let mut peers = others.map(|member| peer(member, client)).collect::<anyhow::Result<Vec<Peer>>>()?;
         peers.push(node.clone());
         let places = [path.clone(), base.join(node.region.as_str())];
+        let known = kms_client::members::fingerprints(client, members).await?;
+        let of_others = cluster.endpoints.iter().map(|(region, _)| base.join(region.as_str()));
         let mut directory = Self {
             cluster_file: cluster_file.to_owned(),
             partition: Partition::parse(&members.partition).unwrap_or_default(),
             authority: Authority::open(&cluster.cluster_id, &base.join("ca"))?,
-            principals: principals(base, &places, &cluster.endpoints)?,
+            principals: secrets::principals(&places.iter().cloned().chain(of_others).collect::<Vec<_>>(), &known)?,
             cluster_id: cluster.cluster_id,
             host: host.to_owned(),
             peers,
             node_file: NodeFile::parse("", &path)?,
             root_key: places.iter().map(|place| place.join(ROOT_KEY)).find(|file| file.exists()),
+            compared_root_key: RootKey::Same,
             path,
             node,
         };
@@ -80,19 +85,28 @@ impl Directory {
         if let Some(former) = &former {
             file.continue_from(former, &directory.host);
         }
-        file.inherit(inherited::ask(client, members, &directory.node.region, base).await?, former.is_some());
+        let inherited = inherited::ask(client, members, &directory.node.region, base).await?;
+        file.inherit(inherited, former.is_some(), &known.current(FileKind::Recipient));
+        secrets::check_recipient(&file, &known)?;
         // A Region that is added again does not have the port of its former node.
         let is_new = members.serving(&directory.node.region).is_err();
         let mut options = options;
         options.grpc_port = options.grpc_port.or(is_new.then_some(port));
         file.apply(options);
+        let owner = (&directory.cluster_id, &directory.node.region);
+        directory.compared_root_key = RootKey::of(&file, directory.root_key.as_deref(), owner, &known)?;
         directory.node_file = file;
         Ok(directory)
     }
 
     /// Returns whether the node gets a root key that the Region did not have.
     pub(super) fn has_new_root_key(&self) -> bool {
-        self.root_key.is_none() && self.node_file.names_root_key_file()
+        matches!(self.compared_root_key, RootKey::New(_))
+    }
+
+    /// Returns what a plan says about the root key.
+    pub(super) fn describe_root_key(&self) -> String {
+        self.compared_root_key.describe()
     }
 
     /// Creates the empty directory, which shows that it can be written.
@@ -109,6 +123,8 @@ impl Directory {
     /// Fails when a file cannot be written.
     pub(super) fn write(&self) -> anyhow::Result<()> {
         self.common(&DEFAULTS).write_credentials(&self.path, &self.node, std::slice::from_ref(&self.host))?;
+        // The directory may have had an older one.
+        files::replace(&self.path.join(PRINCIPALS), self.principals.as_bytes(), 0o600)?;
         let root_key = self.path.join(ROOT_KEY);
         match &self.root_key {
             _ if root_key.exists() || !self.node_file.names_root_key_file() => {}
@@ -146,25 +162,4 @@ pub(super) fn peer(member: &Member, client: &Client) -> anyhow::Result<Peer> {
     let address = recorded.or_else(|| client.address_of(&region));
     let address = address.with_context(|| format!("the address of {region} is not known"))?.to_owned();
     Ok(Peer { region, node_id: member.node_id, address, role: member.region_role() })
-}
-
-/// Reads the principals file, which is the same in every Region, from the directory of any of them.
-fn principals(base: &Path, own: &[PathBuf; 2], known: &[(RegionName, String)]) -> anyhow::Result<Zeroizing<String>> {
-    let others = known.iter().map(|(region, _)| base.join(region.as_str()));
-    for directory in own.iter().cloned().chain(others) {
-        let path = directory.join(PRINCIPALS);
-        match std::fs::read_to_string(&path) {
-            Ok(text) => return Ok(Zeroizing::new(text)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error).with_context(|| format!("cannot read {}", path.display())),
-        }
-    }
-    let place = own[0].join(PRINCIPALS);
-    Err(Failure::configuration(format!(
-        "no Region's directory in {} has a {PRINCIPALS}; copy the one of a running Region to {} (mode 0600) and repeat the \
-         command",
-        base.display(),
-        place.display()
-    ))
-    .into())
 }

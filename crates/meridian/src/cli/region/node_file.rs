@@ -6,14 +6,18 @@ use crate::exit::Failure;
 use anyhow::Context as _;
 use clap::Args;
 use kms_core::orders::host_and_port;
+use kms_crypto::BackupRecipient;
 use kms_files::{files, text_file};
 use kms_node::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// Keys that identify a node and its certificate. A former file never gives them.
 const IDENTITY: [&str; 7] = ["region", "partition", "cluster_id", "node_id", "bootstrap", "tls", "peer"];
+/// The key that names the recipient of the backup folder.
+const RECIPIENT: &str = "backup.recipient";
 /// Addresses to listen on. On another host only their ports stay.
 const LISTENERS: [&str; 3] = ["api.listen", "grpc.listen", "ops.listen"];
 
@@ -97,6 +101,33 @@ impl NodeFile {
         ["root_key.file", "root_key.credential"].iter().any(|key| self.text(key) == Some(ROOT_KEY))
     }
 
+    /// Returns the kind of the root key's provider, as it begins the key's fingerprint.
+    pub(super) fn root_key_provider(&self) -> &'static str {
+        let has = |key| self.get(key).is_some();
+        if has("root_key.file") || has("root_key.credential") {
+            "file"
+        } else if has("root_key.pkcs11_module") {
+            "pkcs11"
+        } else {
+            "passphrase"
+        }
+    }
+
+    /// Returns the fingerprint of the backup folder's recipient; `None` if it has none, or its file is only on the machine.
+    pub(super) fn recipient(&self) -> Option<String> {
+        let name = self.text(RECIPIENT)?;
+        let copied = self.files.iter().find(|(copy, _)| copy == name).map(|(_, contents)| contents.clone());
+        let text = copied.or_else(|| text_file::read(&self.directory.join(name)).ok())?;
+        Some(hex::encode(BackupRecipient::parse(&text).ok()?.fingerprint()))
+    }
+
+    /// Returns whether `backup.recipients` names recipients, and not this one.
+    pub(super) fn omits_recipient(&self, fingerprint: &str) -> bool {
+        let listed = self.get("backup.recipients").and_then(Value::as_array).filter(|listed| !listed.is_empty());
+        let allows = |it: &Value| it.as_str().is_some_and(|it| it == "any" || it.eq_ignore_ascii_case(fingerprint));
+        listed.is_some_and(|listed| !listed.iter().any(allows))
+    }
+
     /// Returns whether the node runs as a systemd service.
     pub(super) fn is_for_systemd(&self) -> bool {
         self.text("root_key.credential").is_some() || self.text("data_dir") == Some(SYSTEMD_DATA_DIR)
@@ -140,15 +171,18 @@ impl NodeFile {
     }
 
     /// Adds the cluster's settings. Those that may differ between Regions stay as the former file has them, unless the
-    /// former node itself reported them. `has_former` says that there was such a file.
-    pub(super) fn inherit(&mut self, inherited: Inherited, has_former: bool) {
+    /// former node itself reported them. `has_former` says that there was such a file. Its recipient stays only if it is
+    /// one of the cluster's present `recipients`.
+    pub(super) fn inherit(&mut self, inherited: Inherited, has_former: bool, recipients: &BTreeSet<&str>) {
         // A recipient or an issuer that was withdrawn on the machine must not return from an old copy of its file.
-        let is_withdrawn = |key: &&String| inherited.are_own && !inherited.settings.iter().any(|it| it.key == **key);
+        let is_withdrawn = |key: &&String| !inherited.settings.iter().any(|it| it.key == **key);
         for key in self.settings().shared_keys().filter(is_withdrawn) {
             self.set(key, None);
         }
+        let has_recipient = self.recipient().is_some_and(|own| recipients.contains(own.as_str()));
         for setting in inherited.settings {
-            let stays = has_former && !inherited.are_own && !setting.is_shared() && self.get(&setting.key).is_some();
+            let is_own = !setting.is_shared() && (setting.key != RECIPIENT || has_recipient);
+            let stays = has_former && !inherited.are_own && is_own && self.get(&setting.key).is_some();
             if !stays {
                 self.put(setting);
             }
@@ -305,14 +339,19 @@ mod tests {
         let numbers =
             |new: &NodeFile| ["limits.requests_max", "quotas.grants_per_key"].map(|key| new.get(key)?.as_integer());
         let (mut silent, mut answering, mut added) = (continued("one"), continued("one"), file(DEFAULTS));
-        silent.inherit(inherited(false), true);
-        answering.inherit(inherited(true), true);
-        added.inherit(inherited(false), false);
+        silent.inherit(inherited(false), true, &BTreeSet::new());
+        answering.inherit(inherited(true), true, &BTreeSet::new());
+        added.inherit(inherited(false), false, &BTreeSet::new());
         assert_eq!([&silent, &answering, &added].map(numbers), [[50, 2], [60, 2], [60, 2]].map(|it| it.map(Some)));
         assert_eq!([&silent, &added].map(|new| new.text("log.format")), [Some("text"); 2]);
-        let mut withdrawn = file("[backup]\nrecipients = ['any']\n");
-        withdrawn.inherit(inherited(true), true);
-        assert_eq!(withdrawn.get("backup.recipients"), None);
+        for are_own in [true, false] {
+            let mut withdrawn = file("[backup]\nrecipients = ['any']\nself_restore = true\n");
+            withdrawn.inherit(inherited(are_own), true, &BTreeSet::new());
+            assert_eq!((withdrawn.get("backup.recipients"), withdrawn.get("backup.self_restore")), (None, None));
+        }
+        let settings = file("[backup]\nself_restore = true\n").settings().export().unwrap();
+        added.inherit(Inherited { settings, are_own: false }, false, &BTreeSet::new());
+        assert_eq!(added.get("backup.self_restore"), Some(&true.into()));
     }
 
     #[test]

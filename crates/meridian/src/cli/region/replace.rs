@@ -102,7 +102,11 @@ async fn prepare(
         }
     };
     let new_root_key = directory.as_ref().is_some_and(Directory::has_new_root_key);
-    Ok((NewNode { region: node.region, node_id: node.node_id, address: node.address, new_root_key }, directory))
+    let root_key = directory.as_ref().map_or_else(|| "as before".to_owned(), Directory::describe_root_key);
+    Ok((
+        NewNode { region: node.region, node_id: node.node_id, address: node.address, new_root_key, root_key },
+        directory,
+    ))
 }
 
 /// Changes the members, and then writes the directory.

@@ -58,6 +58,11 @@ impl Events {
     pub(super) async fn record_changes(&self, changes: &mut Changes) -> anyhow::Result<()> {
         // Read before the state, which then holds everything up to here.
         let applied = self.handles.control.applied_index();
+        if applied < changes.recorded_to.index() {
+            // The control log has gone back to the leader's, and uses the later indexes again.
+            self.note(applied).await?;
+            changes.recorded_to.0.store(applied, Ordering::Release);
+        }
         let own = self.own_changes_after(changes.recorded_to.index());
         let known = if changes.ask_log && !own.is_empty() { self.recorded_changes().await? } else { BTreeSet::new() };
         changes.ask_log = true;

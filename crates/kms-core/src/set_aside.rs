@@ -1,0 +1,171 @@
+//! Multi-Region keys that a Region has lost its right to, although no caller has deleted them.
+//!
+//! The cause is the removal of the Region, or a control state that was replaced with an older one. Both can be mistakes,
+//! and the Region may have the last copy. So the key resource is unusable, and stays in the store for [`DAYS`] days.
+
+use crate::control::{
+    Activation, ControlBody, ControlState, FormatLevel, Holder, HoldingEnd, InitialProperties, KeptProperties, KeyEnd,
+    KeySet, Mark, MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, RestoreMaterial, SealedBox,
+    SharedChange,
+};
+use crate::regional::{KeyRecord, Lifecycle, LocalMaterial};
+use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, RotationType};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Days for which material stays wrapped. It is the shortest waiting period of `ScheduleKeyDeletion`.
+pub const DAYS: u32 = 7;
+
+/// Why a key that is set aside cannot return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// The format level is too low.
+    #[error("it can return after `meridian upgrade finish`")]
+    Upgrade,
+    /// Other Regions hold the key.
+    #[error("other Regions hold it; it returns with its material when its owner replicates it to this Region again")]
+    NotHeld,
+    /// The key's owner has deleted it in the other Regions.
+    #[error("its owner has deleted it")]
+    Deleted,
+}
+
+/// Returns whether a key resource may be used: it is of a single-Region key, or the one that the key set names.
+#[must_use]
+pub fn is_held(region: &RegionName, set: Option<&KeySet>, record: &KeyRecord) -> bool {
+    let holder = set.and_then(|set| set.holders.get(region));
+    !record.is_multi_region() || holder.is_some_and(|holder| holder.added_at == record.created_at)
+}
+
+/// Returns whether a key resource is not held, and has material that no caller has deleted.
+#[must_use]
+pub fn is_set_aside(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
+    let is_kept = |version: &LocalMaterial| version.is_present() && !was_deleted(region, control, record, version);
+    !is_held(region, control.key_set(&record.key_id).map(AsRef::as_ref), record)
+        && !matches!(record.lifecycle, Lifecycle::Deleting { .. })
+        && record.materials.iter().any(is_kept)
+}
+
+/// Returns whether the history shows a caller's deletion of a version, which an older copy of the store has missed.
+fn was_deleted(region: &RegionName, control: &ControlState, record: &KeyRecord, version: &LocalMaterial) -> bool {
+    let holdings = control.history(&record.key_id).into_iter().flat_map(|history| &history.holdings);
+    let mut ends = holdings.filter(|it| it.region == *region).filter_map(|it| Some((it.material_id, it.ended?)));
+    ends.any(|(material_id, (mark, end))| {
+        mark.at >= record.created_at
+            && match end {
+                HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted => is_request(region, control, mark),
+                HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn => material_id == version.material_id,
+                HoldingEnd::KeyGivenUp => false,
+            }
+    })
+}
+
+/// Returns whether the entry that ended a Region's key resource carried out `ScheduleKeyDeletion`. The journal has neither
+/// old entries nor the leader's release of replicas, which happens only during a removal.
+fn is_request(region: &RegionName, control: &ControlState, mark: Mark) -> bool {
+    let entry = control.journal_after(mark.index.saturating_sub(1)).next().filter(|entry| entry.index == mark.index);
+    let mut nodes = control.members().filter(|entry| entry.node.region == *region);
+    match entry {
+        Some(entry) => entry.change != SharedChange::ChangeMembers,
+        None => !nodes.any(|it| it.standing == MemberStanding::Leaving || it.since >= mark.at),
+    }
+}
+
+/// Returns whether the control log has never known a key, because it went back to a time before its creation. No operator
+/// has given such a key up, so it returns without a command.
+#[must_use]
+pub fn returns_automatically(control: &ControlState, record: &KeyRecord) -> bool {
+    control.key_set(&record.key_id).is_none() && control.history(&record.key_id).is_none()
+}
+
+/// Generated material by version, and by the Region to which it is sealed.
+pub type Boxes = BTreeMap<KeyMaterialId, BTreeMap<RegionName, SealedBox>>;
+
+/// Returns the Regions to which a returning Region seals a version: itself, and the holders that must confirm the return
+/// if the key has had that version.
+#[must_use]
+pub fn receivers<'a>(
+    region: &'a RegionName,
+    control: &'a ControlState,
+    key_id: &KeyId,
+    material_id: &KeyMaterialId,
+) -> Vec<&'a RegionName> {
+    let set =
+        control.key_set(key_id).filter(|set| control.may_join(key_id, region) && control.has_had(set, material_id));
+    set.into_iter().flat_map(|set| control.confirming_holders(set, region)).chain([region]).collect()
+}
+
+/// Returns the command that makes the Region a holder again. `boxes` has its material, sealed to the [`receivers`].
+///
+/// # Errors
+/// Why the control log would refuse it.
+pub fn return_command(
+    region: &RegionName,
+    control: &ControlState,
+    record: &KeyRecord,
+    boxes: &Boxes,
+) -> Result<ControlBody, Obstacle> {
+    if control.format_level() < FormatLevel::STAMPS {
+        return Err(Obstacle::Upgrade);
+    }
+    let (key_id, set) = (record.key_id, key_set_of(region, record, boxes));
+    match control.key_set(&key_id) {
+        None if control.key_end(&key_id) == Some(KeyEnd::Deleted) => Err(Obstacle::Deleted),
+        None => Ok(ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(set)))),
+        // Another Region has returned the key before.
+        Some(_) if control.may_join(&key_id, region) => {
+            let (versions, joins) = (set.materials, Some(properties(record)));
+            let body = RestoreMaterial {
+                key_id,
+                versions,
+                on_demand_rotations: 0,
+                joins,
+                primary_epoch: None,
+                on_behalf_of: None,
+            };
+            Ok(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))))
+        }
+        Some(_) => Err(Obstacle::NotHeld),
+    }
+}
+
+/// Returns the key set that a key resource implies, with the Region as its only holder. It has no rotation schedule.
+/// Versions without an entry in `boxes` get an empty box, as in a backup.
+#[must_use]
+pub fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> KeySet {
+    let version = |(place, local): (usize, &LocalMaterial)| {
+        let empty = || BTreeMap::from([(region.clone(), SealedBox { source: region.clone(), bytes: Vec::new() })]);
+        let sealed = boxes.get(&local.material_id).cloned().unwrap_or_else(empty);
+        let is_staged = local.is_pending() && place > 0 && record.materials.last() == Some(local);
+        MaterialVersion {
+            material_id: local.material_id,
+            created_at: local.created_at,
+            rotation_type: (place > 0).then_some(RotationType::OnDemand),
+            boxes: if record.origin == Origin::External { BTreeMap::new() } else { sealed },
+            activation: (!is_staged).then(|| Activation { at: local.created_at, without: BTreeSet::new(), by: None }),
+            description: local.import.as_ref().map(|import| import.description.clone()).unwrap_or_default(),
+            imported_by: BTreeSet::new(),
+        }
+    };
+    let holder =
+        Holder { kept: Some(properties(record)), ..Holder::new(record.created_at, InitialProperties::of(record)) };
+    KeySet {
+        key_id: record.key_id,
+        account: record.account,
+        spec: record.spec,
+        usage: record.usage,
+        origin: record.origin,
+        created_at: record.created_at,
+        primary: region.clone(),
+        epoch: 1,
+        holders: BTreeMap::from([(region.clone(), holder)]),
+        rotation: None,
+        on_demand_rotations: 0,
+        materials: record.materials.iter().enumerate().map(version).collect(),
+    }
+}
+
+fn properties(record: &KeyRecord) -> KeptProperties {
+    KeptProperties::of(record)
+        .unwrap_or_else(|| KeptProperties { properties: InitialProperties::of(record), enabled: true })
+}

@@ -1,0 +1,164 @@
+//! Only a caller's deletion destroys a replica at once.
+
+use super::*;
+use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial};
+use kms_core::reconcile::{Place, Task};
+use kms_core::regional::ImportMaterial;
+use kms_core::set_aside::{Obstacle, return_command, returns_automatically};
+use kms_types::{DayLength, ImportType, KeyState};
+
+/// One Region, and the control log.
+struct Site {
+    region: RegionName,
+    log: Log,
+    state: RegionalState,
+}
+
+impl Site {
+    /// Returns the member `region` in a cluster without keys.
+    fn new(region: RegionName) -> Self {
+        let mut log = Log { state: ControlState::default(), now: 0 };
+        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
+        let node = |node_id, region| NewMember { node_id, region, address: "host:1".to_owned(), witness: false };
+        log.does(&a(), ControlBody::Membership(MembershipBody::Record(vec![node(1, a()), node(2, b())])));
+        for region in [a(), b()] {
+            log.does(&region, directory::register(&[1], RegionRole::Full));
+        }
+        Self { region, log, state: RegionalState::default() }
+    }
+
+    /// Takes steps until the key is in line or set aside. Returns whether it is set aside.
+    fn settle(&mut self) -> bool {
+        loop {
+            let (region, control, regional) = (&self.region, &self.log.state, &self.state);
+            let (knowledge, day, default_policy) = (Knowledge::Current, DayLength::default(), &|_: &_| String::new());
+            let place = Place {
+                region,
+                control,
+                regional,
+                knowledge,
+                has_sealing_key: true,
+                latest: at(0),
+                day,
+                default_policy,
+            };
+            match place.next_task(&key()) {
+                None => return false,
+                Some(Task::SetAside(_)) => return true,
+                Some(Task::Submit(body) | Task::SubmitOnceCertain(body)) => edit(&mut self.state, body),
+                Some(Task::Propose(body)) => drop(self.log.does(&self.region, body)),
+                Some(Task::Install(install)) => {
+                    let opened = install.materials.iter().map(|id| NewMaterial { material_id: *id, wrapped: vec![1] });
+                    edit(&mut self.state, install.command(opened.collect()).unwrap());
+                }
+                Some(other) => unreachable!("{other:?}"),
+            }
+        }
+    }
+
+    fn create(&mut self, origin: Origin) {
+        let ControlBody::CreateKeySet(body) = create(KeySpec::SymmetricDefault) else { unreachable!() };
+        let first = body.first.clone().filter(|_| origin == Origin::AwsKms);
+        self.log.does(&a(), ControlBody::CreateKeySet(CreateKeySet { origin, first, ..body }));
+    }
+
+    fn offer(&mut self) {
+        let (key_id, material_id) = (key(), material(1));
+        let offer = OfferImportedMaterial { key_id, expected_epoch: 1, material_id, description: String::new() };
+        self.log.does(&a(), ControlBody::OfferImportedMaterial(offer));
+    }
+
+    fn import(&mut self) {
+        self.settle();
+        let (material, import_type) =
+            (NewMaterial { material_id: material(1), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
+        let body = ImportMaterial { key_id: key(), material, import_type, expires_at: None, description: None };
+        edit(&mut self.state, RegionalBody::ImportMaterial(Box::new(body)));
+        self.settle();
+    }
+
+    fn replicate_without_boxes(&mut self) {
+        let (boxes, initial, primary_tags) = (BTreeMap::new(), InitialProperties::default(), BTreeMap::new());
+        let body = AddReplica { key_id: key(), expected_epoch: 1, replica: b(), boxes, initial, primary_tags };
+        self.log.does(&a(), ControlBody::AddReplica(body));
+    }
+
+    fn return_command(&self) -> Result<ControlBody, Obstacle> {
+        let boxes = BTreeMap::from([(material(1), BTreeMap::from([(self.region.clone(), sealed())]))]);
+        return_command(&self.region, &self.log.state, self.state.key(&key()).unwrap(), &boxes)
+    }
+
+    fn has_material(&self) -> bool {
+        self.state.key(&key()).is_some_and(|record| record.has_material(&material(1)))
+    }
+}
+
+#[test]
+fn a_key_that_is_given_up_or_lost_is_set_aside_and_returns_as_it_was() {
+    for (origin, is_given_up) in [Origin::AwsKms, Origin::External].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
+        let mut site = Site::new(a());
+        let before = site.log.state.clone();
+        site.create(origin);
+        if origin == Origin::External {
+            site.offer();
+            site.import();
+        }
+        site.settle();
+        edit(&mut site.state, RegionalBody::DisableKey(key()));
+        let store = site.state.clone();
+        if is_given_up {
+            site.log
+                .does(&b(), ControlBody::Membership(MembershipBody::GiveUpKeys { node_id: 1, keys: [key()].into() }));
+        } else {
+            site.log.state = before;
+        }
+        assert!(site.settle() && site.has_material());
+        assert_eq!(returns_automatically(&site.log.state, store.key(&key()).unwrap()), !is_given_up);
+        site.log.does(&a(), site.return_command().unwrap());
+        assert!(!site.settle());
+        assert_eq!(site.state, store);
+        assert!(site.log.state.key_set(&key()).unwrap().is_not_enabled_in_primary());
+    }
+}
+
+#[test]
+fn a_released_replica_is_set_aside_and_one_that_its_owner_deleted_is_destroyed() {
+    for is_request in [true, false] {
+        let mut site = Site::new(b());
+        site.create(Origin::AwsKms);
+        site.log.replicate();
+        site.settle();
+        if is_request {
+            // The store is an older copy, which does not have the scheduled deletion.
+            site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
+        } else {
+            let begin = MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() };
+            for body in [begin, MembershipBody::ReleaseReplicas { node_id: 2, keys: [key()].into() }] {
+                site.log.does(&a(), ControlBody::Membership(body));
+            }
+        }
+        assert_eq!((site.settle(), site.has_material()), (!is_request, !is_request));
+    }
+}
+
+#[test]
+fn imported_material_outlasts_a_control_state_that_lacks_the_replica_or_the_version() {
+    let mut site = Site::new(b());
+    site.create(Origin::External);
+    let without_replica = site.log.state.clone();
+    site.replicate_without_boxes();
+    let without_version = site.log.state.clone();
+    site.offer();
+    site.import();
+    site.log.state = without_version;
+    assert!(!site.settle() && site.has_material());
+    site.log.state = without_replica;
+    assert!(site.settle());
+    assert_eq!(site.return_command(), Err(Obstacle::NotHeld));
+    site.offer();
+    site.replicate_without_boxes();
+    assert!(!site.settle());
+    let record = site.state.key(&key()).unwrap();
+    assert_eq!((record.state(), record.created_at), (KeyState::Enabled, site.log.added_at(&b())));
+}

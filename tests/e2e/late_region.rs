@@ -1,0 +1,67 @@
+//! A Region that returns after the others were restored from older copies takes their state, and loses no key material.
+
+use aws_sdk_kms::types::KeyState;
+use meridian_tests::installed::Installed;
+use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
+use serde_json::Value;
+use std::process::Command;
+
+async fn set_aside(cluster: &Installed) -> Vec<Value> {
+    let listed = cluster.cli(&["region", "set-aside", AP, "--output", "json"]).await.done().json();
+    listed.as_array().unwrap().iter().map(|key| key["key_id"].clone()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_replicas_aside() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    cluster.serve_http();
+    cluster.start_all().await;
+    let (us, ap) = (cluster.kms(US), cluster.kms(AP));
+    let (wanted, unwanted) = (keys::create_primary(&us).await, keys::create_primary(&us).await);
+    for region in [US, EU] {
+        assert!(cluster.stop(region).0.success());
+        let data = cluster.data_dir(region);
+        assert!(Command::new("cp").arg("-a").args([&data, &data.with_extension("copy")]).status().unwrap().success());
+        cluster.start_again(region).await;
+    }
+    let own = keys::create_primary(&ap).await;
+    ap.create_alias().alias_name("alias/own").target_key_id(&own).send().await.unwrap();
+    let ciphertext = keys::encrypt(&ap, &own, b"late").await;
+    for key_id in [&wanted, &unwanted] {
+        keys::replicate(&us, &ap, key_id).await;
+    }
+    for region in REGIONS {
+        cluster.kill(region);
+    }
+    for region in [US, EU] {
+        let data = cluster.data_dir(region);
+        std::fs::remove_dir_all(&data).unwrap();
+        std::fs::rename(data.with_extension("copy"), &data).unwrap();
+        cluster.start_again(region).await;
+    }
+    drop(cluster.cli(&["region", "accept-restored", US, EU, "--yes"]).await.done());
+    let later = keys::create_primary(&us).await;
+
+    cluster.start_again(AP).await;
+    keys::replicate(&us, &ap, &later).await;
+    keys::state_becomes(&ap, "alias/own", &KeyState::Enabled).await;
+    assert_eq!(keys::decrypt(&ap, &ciphertext).await, b"late");
+    eventually("two replicas are set aside", || async { (set_aside(&cluster).await.len() == 2).then_some(()) }).await;
+    assert_eq!(keys::state(&ap, &wanted).await, None);
+    assert_eq!(ap.list_keys().send().await.unwrap().keys().len(), 2);
+    assert!(cluster.cli(&["status"]).await.stdout.contains("has set aside 2 multi-Region keys"));
+
+    cluster.kill(AP);
+    cluster.start_again(AP).await;
+    let refused = cluster.cli(&["region", "set-aside", AP, "--key", &wanted, "--return", "--yes"]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("replicates it"), "{refused:?}");
+    drop(cluster.cli(&["region", "set-aside", AP, "--key", &unwanted, "--destroy", "--yes"]).await.done());
+    assert_eq!(set_aside(&cluster).await, [wanted.as_str()]);
+    keys::replicate(&us, &ap, &wanted).await;
+    eventually("nothing is set aside, and the cluster is healthy", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await;
+        let late = &status.json()["regions"][2];
+        (status.code == 0 && late["keys_set_aside"] == 0 && late["key_count"] == 3).then_some(())
+    })
+    .await;
+}
