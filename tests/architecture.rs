@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 24] = [
+const OURS: [(&str, &[&str]); 25] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -25,6 +25,7 @@ const OURS: [(&str, &[&str]); 24] = [
     ("kms-audit", &["kms-types"]),
     ("kms-figures", &["kms-types"]),
     ("kms-proto", &["kms-core", "kms-types"]),
+    ("kms-backup", &["kms-core", "kms-crypto", "kms-proto", "kms-types"]),
     (
         "kms-service",
         &["kms-attestation", "kms-audit", "kms-core", "kms-crypto", "kms-policy", "kms-types", "kms-web-identity"],
@@ -36,6 +37,7 @@ const OURS: [(&str, &[&str]); 24] = [
         &[
             "kms-audit",
             "kms-aws",
+            "kms-backup",
             "kms-control",
             "kms-core",
             "kms-crypto",
@@ -50,13 +52,14 @@ const OURS: [(&str, &[&str]); 24] = [
             "kms-types",
         ],
     ),
-    ("kms-client", &["kms-core", "kms-files", "kms-proto", "kms-tls", "kms-types"]),
+    ("kms-client", &["kms-backup", "kms-core", "kms-crypto", "kms-files", "kms-proto", "kms-tls", "kms-types"]),
     ("kms-console", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     (
         "meridian",
         &[
             "kms-audit",
             "kms-aws",
+            "kms-backup",
             "kms-client",
             "kms-console",
             "kms-control",

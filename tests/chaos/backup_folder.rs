@@ -1,5 +1,5 @@
 //! A Region with a backup folder is killed under writes and loses its disk, or gets an older copy back. After
-//! `meridian restore` it has every change that a client saw acknowledged.
+//! its own merge, or `meridian restore`, it has every change that a client saw acknowledged.
 
 use crate::alone;
 use crate::faults::copy;
@@ -187,11 +187,19 @@ async fn kill_under_writes(cluster: &mut Installed, writers: Vec<Writer>, random
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_disk_takes_no_acknowledged_change_with_it() {
+    lose_disks(Random::for_test("chaos", "a_lost_disk_takes_no_acknowledged_change_with_it"), false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_that_restores_itself_needs_only_its_start() {
+    lose_disks(Random::for_test("chaos", "a_region_that_restores_itself_needs_only_its_start"), true).await;
+}
+
+async fn lose_disks(mut random: Random, self_restore: bool) {
     let _alone = alone().await;
-    let mut random = Random::for_test("chaos", "a_lost_disk_takes_no_acknowledged_change_with_it");
     let (mut cluster, folder) = (Installed::make(&REGIONS, &[]), BackupFolder::create());
     cluster.serve_http();
-    cluster.configure(EU, &folder.section());
+    cluster.configure(EU, &format!("{}self_restore = {self_restore}\n", folder.section()));
     cluster.start_all().await;
     let mut writers = Vec::new();
     for number in 0..WRITERS {
@@ -219,7 +227,9 @@ async fn a_lost_disk_takes_no_acknowledged_change_with_it() {
             std::fs::rename(&older, &data).unwrap();
         }
         cluster.start_again(EU).await;
-        drop(folder.restore(&cluster, &["--to", EU, "--yes"]).await.done());
+        if !self_restore {
+            drop(folder.restore(&cluster, &["--to", EU, "--yes"]).await.done());
+        }
         for writer in &mut writers {
             writer.check_changed().await;
         }

@@ -1,6 +1,6 @@
-"""Runs the commands of `docs/operations.md`, none of which may fail: `python -m runbooks MERIDIAN`.
+"""Runs the commands of `docs/operations.md` and `docs/backups.md`, none of which may fail: `python -m runbooks MERIDIAN`.
 
-Each section is a runbook of its own and gets a new development cluster, because most of them begin with a failure.
+Each section of the first is a runbook of its own and gets a new development cluster, because most of them begin with a failure.
 """
 
 import os
@@ -12,7 +12,8 @@ from harness.checks import claim, run
 from harness.cluster import Cluster
 from harness.page import follow, sections
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "operations.md"
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+OPERATIONS, BACKUPS = DOCS / "operations.md", DOCS / "backups.md"
 # The default of the commands on the page.
 PORT = 8700
 # Far more than the commands of a section need, also on a busy machine.
@@ -21,13 +22,13 @@ SECTION_SECONDS = 300
 
 @claim
 def the_commands_of_each_runbook_print_what_it_shows():
-    for section in sections(PAGE):
-        print(f"   {section}", flush=True)
+    for page, section in [*((OPERATIONS, section) for section in sections(OPERATIONS)), (BACKUPS, None)]:
+        print(f"   {section or page.name}", flush=True)
         with Cluster(BINARY, base=PORT) as cluster:
             tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
             work = cluster.work.name
             environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work}
-            follow(PAGE, work, environment, SECTION_SECONDS, section, talkative=True)
+            follow(page, work, environment, SECTION_SECONDS, section, talkative=True)
 
 
 if __name__ == "__main__":

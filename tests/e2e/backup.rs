@@ -54,6 +54,17 @@ async fn describe(kms: &Kms, key_id: &str) -> aws_sdk_kms::types::KeyMetadata {
     kms.describe_key().key_id(key_id).send().await.unwrap().key_metadata.unwrap()
 }
 
+/// Restarts the Region with an empty disk, and empties further directories meanwhile.
+async fn lose(cluster: &Cluster, more: &[PathBuf]) {
+    cluster.chaos(&["kill", US]).await;
+    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
+    for directory in more {
+        std::fs::remove_dir_all(directory).unwrap();
+        std::fs::create_dir(directory).unwrap();
+    }
+    cluster.chaos(&["restart", US]).await;
+}
+
 fn ids(list: &Value) -> Vec<&str> {
     list.as_array().unwrap().iter().map(|id| id.as_str().unwrap()).collect()
 }
@@ -121,9 +132,8 @@ async fn a_region_gets_back_what_only_its_backup_has() {
     })
     .await;
 
-    cluster.chaos(&["kill", US]).await;
-    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
-    cluster.chaos(&["restart", US]).await;
+    // The folder is lost too, so only the file has the keys.
+    lose(&cluster, &[cluster.data_dir().join("backups").join(US)]).await;
     eventually("the multi-Region key is back", || async {
         us.decrypt().ciphertext_blob(blob(&shared_blob)).send().await.ok()
     })
@@ -131,6 +141,7 @@ async fn a_region_gets_back_what_only_its_backup_has() {
     us.describe_key().key_id(&symmetric).send().await.unwrap_err();
 
     let restored = files.restore(&cluster, &[]).await;
+    drop(cluster.cli_async(&["region", "stop-waiting", US, "--yes"]).await.done());
     let mut expected = vec![symmetric.as_str(), &mac_key, &signer];
     expected.sort_unstable();
     assert_eq!(ids(&restored["returning_keys"]), expected);
@@ -164,10 +175,10 @@ async fn a_region_gets_back_what_only_its_backup_has() {
     let search = ["audit", "search", "--operation", "RestoreKeys", "--region", US, "--output", "json"];
     let records = cluster.cli_async(&search).await.done().stdout;
     assert!(records.contains("destroyedKeyIds") && records.contains(&destroyed), "{records}");
-    eventually("the destruction is withdrawn", || async {
-        cluster.log(US).contains("no longer counts as destroyed").then_some(())
-    })
-    .await;
+
+    // The key is like any other now.
+    lose(&cluster, &[]).await;
+    keys::state_becomes(&us, &destroyed, &KeyState::Enabled).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

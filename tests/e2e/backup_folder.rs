@@ -12,7 +12,7 @@ use std::process::Command;
 const ROOT: &str = "arn:aws:iam::111122223333:root";
 const SECRET_TEXT: &str = "a description that only the recipient reads";
 
-async fn start(regions: &[&str], folder: &BackupFolder, more: &str) -> Installed {
+pub(crate) async fn start(regions: &[&str], folder: &BackupFolder, more: &str) -> Installed {
     let mut cluster = Installed::make(regions, &[]);
     cluster.serve_http();
     regions.iter().for_each(|region| cluster.configure(region, &(folder.section() + more)));
@@ -20,21 +20,21 @@ async fn start(regions: &[&str], folder: &BackupFolder, more: &str) -> Installed
     cluster
 }
 
-async fn status(cluster: &Installed) -> Value {
+pub(crate) async fn status(cluster: &Installed) -> Value {
     cluster.cli(&["status", "--output", "json"]).await.json()["regions"][0].clone()
 }
 
-async fn folder_becomes(cluster: &Installed, state: &str) {
+pub(crate) async fn folder_becomes(cluster: &Installed, state: &str) {
     let has_state = || async { (status(cluster).await["backup_folder"]["state"] == state).then_some(()) };
     eventually(&format!("the backup folder is {state}"), has_state).await;
 }
 
-async fn grant(kms: &Kms, key_id: &str) -> String {
+pub(crate) async fn grant(kms: &Kms, key_id: &str) -> String {
     let grant = kms.create_grant().key_id(key_id).grantee_principal(ROOT).operations(GrantOperation::Decrypt);
     grant.send().await.unwrap().grant_id.unwrap()
 }
 
-async fn grants(kms: &Kms, key_id: &str) -> Vec<String> {
+pub(crate) async fn grants(kms: &Kms, key_id: &str) -> Vec<String> {
     let listed = kms.list_grants().key_id(key_id).send().await.unwrap();
     listed.grants().iter().map(|grant| grant.grant_id.clone().unwrap()).collect()
 }

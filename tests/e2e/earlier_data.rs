@@ -82,3 +82,32 @@ async fn data_backup_and_drill_report_of_format_level_6_stay_usable() {
     drop(cluster.cli_async(&["restore", &backup, "--identity", &identity, "--to", US, "--yes"]).await.done());
     all_decrypt().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_and_backup_folder_of_format_level_7_stay_usable() {
+    let facts: Value = serde_json::from_slice(&std::fs::read(vectors().join("v4.json")).unwrap()).unwrap();
+    let archive = Some(vectors().join("v4.tar.xz"));
+    let cluster = Cluster::start_with(ClusterOptions { archive, ..Default::default() });
+    let path = |name: &str| cluster.data_dir().join(name).to_str().unwrap().to_owned();
+    let us = cluster.direct(US);
+    let is_complete = async || {
+        for ciphertext in facts["ciphertexts"].as_array().unwrap() {
+            let blob = STANDARD.decode(ciphertext["blob"].as_str().unwrap()).unwrap();
+            let context = keys::context(&[("made", "by the released version")]);
+            let plaintext = keys::decrypt_with(&us, &blob, context).await;
+            assert_eq!(plaintext, ciphertext["plaintext"].as_str().unwrap().as_bytes());
+        }
+        let key_id = us.describe_key().key_id("alias/single").send().await.unwrap().key_metadata.unwrap().key_id;
+        assert_eq!(us.list_grants().key_id(key_id).send().await.unwrap().grants().len(), 1);
+    };
+    is_complete().await;
+
+    cluster.chaos(&["kill", US]).await;
+    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
+    cluster.chaos(&["restart", US]).await;
+    for (source, keys) in [("backups/us-east-1", "backups"), ("kept/us-east-1.backup", "kept/backup-keys")] {
+        let (source, identity) = (path(source), path(&format!("{keys}/identity.key")));
+        drop(cluster.cli_async(&["restore", &source, "--identity", &identity, "--to", US, "--yes"]).await.done());
+        is_complete().await;
+    }
+}

@@ -67,6 +67,7 @@ mod restored;
 mod roles;
 mod scheduled_rotation;
 mod secrets;
+mod self_restore;
 mod shares;
 mod small_disk;
 mod staged_rotation;

@@ -24,7 +24,7 @@ from harness.regions import AP, EU, US
 from .machines import CONFIRM, Machines, Reactions
 from .tools import ROOT, call
 
-PAGES = ("install.md", "operations.md", "root-key.md", "security.md")
+PAGES = ("install.md", "operations.md", "backups.md", "root-key.md", "security.md")
 ADMIN = "admin"
 SA = "sa-east-1"
 PLUGIN = "meridian-kubernetes-plugin"

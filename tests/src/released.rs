@@ -7,7 +7,7 @@ use std::process::Command;
 
 /// Released commits whose data directories this version takes over, and which take over its own until an upgrade is
 /// finished.
-const COMMITS: [&str; 3] = ["716dded", "7c222fe", "a7a353e"];
+const COMMITS: [&str; 4] = ["716dded", "7c222fe", "a7a353e", "8122e6b"];
 
 /// A released version.
 #[derive(Debug)]
@@ -58,8 +58,9 @@ fn build(source: &Path, target: &Path, commit: &str, kept: &Path) {
     // Cargo distinguishes the crates of two checkouts by their versions alone.
     let manifest = source.join("Cargo.toml");
     let text = std::fs::read_to_string(&manifest).expect("the manifest can be read");
-    let marked = text.replacen("\nversion = \"0.1.0\"\n", &format!("\nversion = \"0.1.0+{commit}\"\n"), 1);
-    assert_ne!(text, marked, "the manifest has the version of all crates");
+    let line =
+        text.lines().find(|line| line.starts_with("version = ")).expect("the manifest has the version of all crates");
+    let marked = text.replacen(line, &format!("{}+{commit}\"", line.trim_end_matches('"')), 1);
     std::fs::write(&manifest, marked).expect("the manifest can be written");
     // Cargo puts every version's binary in the same place, where other tests expect the present one.
     let (present, aside) = (target.join("debug/meridian"), target.join("debug/meridian.present"));

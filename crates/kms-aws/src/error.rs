@@ -152,7 +152,7 @@ impl ErrorRow {
             E::InvalidImportToken => Self::caller("InvalidImportTokenException"),
             E::ExpiredImportToken => Self::caller("ExpiredImportTokenException"),
             E::DryRun => Self::caller("DryRunOperationException"),
-            E::DependencyTimeout | E::OutcomeUnknown | E::NoBackup => {
+            E::DependencyTimeout | E::OutcomeUnknown | E::NoBackup | E::Restoring => {
                 Self::service("DependencyTimeoutException", StatusCode::SERVICE_UNAVAILABLE)
             }
             E::KeyUnavailable => Self::service("KeyUnavailableException", StatusCode::INTERNAL_SERVER_ERROR),

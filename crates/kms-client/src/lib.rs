@@ -1,7 +1,7 @@
 //! A typed client for the operators of a cluster. It never prints, prompts or exits.
 //!
 //! A [`Client`] holds the connections. The modules [`status`], [`members`], [`keys`] and [`copies`] read. The modules
-//! [`promote`], [`rotation`], [`add`], [`replace`], [`remove`], [`trust`], [`recover`] and [`upgrade`] each have a
+//! [`promote`], [`rotation`], [`add`], [`replace`], [`remove`], [`trust`], [`recover`], [`restore`] and [`upgrade`] each have a
 //! `plan`, which changes nothing, and an `apply`, which carries out that plan. OVERVIEW.md has the rules.
 
 pub mod access;
@@ -21,6 +21,7 @@ pub mod promote;
 pub mod recover;
 pub mod remove;
 pub mod replace;
+pub mod restore;
 pub mod rotation;
 pub mod status;
 pub mod text;

@@ -13,7 +13,7 @@ mod settings;
 mod slow_links;
 
 pub use files::FileDifference;
-pub use region::{AuditHead, AuditStatus, BackupFolder, PeerStatus, RegionStatus};
+pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, RegionStatus};
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
 

@@ -1,13 +1,11 @@
 //! What a backup has of a Region. [`crate::restore`] decides what returns from it.
 
 mod shared;
-mod store_history;
 
 pub use shared::SharedBackup;
-pub use store_history::StoreHistory;
 
-use crate::control::{ControlState, Holder, HolderStatus, KeySet};
-use crate::regional::{AliasRecord, GrantRecord, KeyRecord, LastUse, RegionalState};
+use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, KeySet};
+use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalChange, RegionalState};
 use kms_types::Timestamp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,6 +18,8 @@ pub const GRANTS_PER_PART: usize = 100;
 pub struct KeyBackup {
     /// The key resource.
     pub record: Arc<KeyRecord>,
+    /// Its stamps; `None` in a backup from below [`FormatLevel::STAMPS`].
+    pub stamps: Option<KeyStamps>,
     /// The key set of a multi-Region key, without sealed material.
     pub set: Option<Arc<KeySet>>,
     /// The aliases; only in the first part, like the last use.
@@ -38,11 +38,13 @@ impl KeyBackup {
     /// Returns everything that a Region has of its keys, ordered by key ID. The rows are shared, not copied.
     #[must_use]
     pub fn all(regional: &RegionalState, control: &ControlState) -> Vec<Self> {
+        let is_stamped = control.format_level() >= FormatLevel::STAMPS;
         let one = |record: &Arc<KeyRecord>| {
             let key_id = &record.key_id;
             let aliases = regional.aliases_of(key_id).filter_map(|name| regional.alias(&record.account, name));
             Self {
                 record: Arc::clone(record),
+                stamps: is_stamped.then(|| regional.stamps(record).into_owned()),
                 set: control.key_set(key_id).cloned(),
                 aliases: aliases.cloned().collect(),
                 last_use: regional.last_use(key_id).cloned(),
@@ -56,9 +58,24 @@ impl KeyBackup {
 
     /// Returns a key resource and its key set as a backup has them, without aliases, grants and last use.
     #[must_use]
-    pub fn of_resource(record: &Arc<KeyRecord>, set: Option<&KeySet>) -> Self {
+    pub fn of_resource(record: &Arc<KeyRecord>, stamps: Option<KeyStamps>, set: Option<&KeySet>) -> Self {
         let (record, set) = (Arc::clone(record), set.map(|set| Arc::new(without_boxes(set))));
-        Self { record, set, aliases: Vec::new(), last_use: None, grants: Vec::new(), part: 0, more: false }
+        Self { record, stamps, set, aliases: Vec::new(), last_use: None, grants: Vec::new(), part: 0, more: false }
+    }
+
+    /// Returns the rows of the regional state, in the order of a file.
+    pub fn rows(&self) -> impl Iterator<Item = RegionalChange> {
+        let key_id = self.record.key_id;
+        let stamps = self.stamps.iter().map(move |stamps| RegionalChange::PutStamps(key_id, stamps.clone().into()));
+        let aliases = self.aliases.iter().cloned().map(RegionalChange::PutAlias);
+        let last_use = self.last_use.iter().map(move |used| RegionalChange::PutLastUse(key_id, used.clone().into()));
+        let grants = self.grants.iter().cloned().map(RegionalChange::PutGrant);
+        [RegionalChange::PutKey(Arc::clone(&self.record))]
+            .into_iter()
+            .chain(stamps)
+            .chain(aliases)
+            .chain(last_use)
+            .chain(grants)
     }
 
     /// Divides a key into parts for the file, and removes sealed material, which no other Region could open.

@@ -4,7 +4,8 @@
 //! Region. Both have the form `apply(&mut state, position, &command) -> Applied { outcome, changes, effects }`, without
 //! I/O, clock, randomness or panics. Times, IDs and sealed or wrapped bytes are part of the command. A refusal is an
 //! ordinary outcome, the same on every node. [`reconcile`] compares the two states and returns what this Region still
-//! has to do; [`schedule`] returns what is due; [`copies`] returns where key material is, and what a loss would cost.
+//! has to do; [`schedule`] returns what is due; [`copies`] returns where key material is, and what a loss would cost;
+//! [`merge`] combines the store with backups and copies.
 //!
 //! **Who decides.** Each property belongs to one log, and only that log's `apply` decides about it. A value read from a
 //! published state may cause a proposal but never replaces the decision, because another change may be acknowledged at
@@ -33,6 +34,7 @@ pub mod behind;
 pub mod control;
 pub mod copies;
 pub mod lease;
+pub mod merge;
 pub mod orders;
 pub mod reconcile;
 pub mod regional;
@@ -42,6 +44,7 @@ pub mod set_aside;
 pub mod state_matrix;
 pub mod steady_clock;
 pub mod survivors;
+pub mod unstamped;
 
 pub use state_matrix::StateFault;
 
@@ -55,7 +58,7 @@ pub struct LogPosition {
 }
 
 /// Automatic rotation: when it is next due, and its period.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RotationSchedule {
     /// Period in days, 90 to 2560.
     pub period_days: u32,

@@ -10,7 +10,7 @@ use crate::control::{
     ControlBody, ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion,
     RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
-use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, Lifecycle, RegionalBody};
+use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
@@ -62,10 +62,10 @@ pub enum Step {
     },
 }
 
-/// Returns the command for [`Step::CreateResource`]. `added_at` is when the Region became a holder. The command also gives
-/// other properties to a resource that is still being created.
+/// Returns the command for [`Step::CreateResource`]. `added_at` is when the Region became a holder. Up to `listed` the resource
+/// lacks no alias, grant or import. The command also gives other properties to a resource that is still being created.
 #[must_use]
-pub fn creation(set: &KeySet, added_at: Timestamp, kept: KeptProperties) -> RegionalBody {
+pub fn creation(set: &KeySet, added_at: Timestamp, kept: KeptProperties, listed: Stamp) -> RegionalBody {
     let InitialProperties { policy, policy_names, description, tags } = kept.properties;
     RegionalBody::CreateReplica(Box::new(CreateReplica {
         key_id: set.key_id,
@@ -79,6 +79,7 @@ pub fn creation(set: &KeySet, added_at: Timestamp, kept: KeptProperties) -> Regi
         policy_names,
         tags,
         disabled: !kept.enabled,
+        stamps: KeyStamps { listed, ..kept.stamps.unwrap_or_default() },
     }))
 }
 
@@ -211,18 +212,6 @@ pub fn withdrawn_report(
     let (region, registered_at) = (entry.region.clone(), entry.registered_at);
     let body = ResealMaterial { key_id: set.key_id, region, registered_at, boxes };
     Some(ControlBody::Recovery(RecoveryBody::ResealMaterial(body)))
-}
-
-/// Returns the independent properties of this Region's key resource if the control log lacks them or has outdated ones.
-/// The Region recovers them from there after losing its disk.
-#[must_use]
-pub fn properties_to_keep(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<KeptProperties> {
-    let holder =
-        set.holders.get(region).filter(|h| h.status == HolderStatus::Ready && h.added_at == record.created_at)?;
-    match &holder.kept {
-        Some(kept) if kept.match_record(record) => None,
-        _ => KeptProperties::of(record),
-    }
 }
 
 fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {

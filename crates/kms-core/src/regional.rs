@@ -1,6 +1,5 @@
 //! The regional state, which belongs to a single Region.
 
-mod amendment;
 mod apply;
 mod command;
 mod deadlines;
@@ -10,18 +9,17 @@ mod held;
 mod last_use;
 mod outcome;
 mod record;
-mod restore;
+mod stamps;
 mod state;
 
-pub use amendment::{Amend, Amendment, RowChange};
 pub use command::{
-    CreateKey, CreateReplica, ExpectMaterial, ImportMaterial, InstallMaterial, NewMaterial, RegionalBody,
-    RegionalCommand, RotateMaterial, ScheduleDeletion, SetAlias,
+    CreateKey, CreateReplica, ExpectMaterial, GrantRange, ImportMaterial, InstallMaterial, Merge, NewMaterial,
+    RegionalBody, RegionalCommand, RotateMaterial, ScheduleDeletion, SetAlias,
 };
 pub use grant::{GrantConstraints, GrantPrincipal, GrantRecord, NewGrant};
-pub use held::{Adoption, KeyDate, Resolution};
+pub use held::{KeyDate, Resolution};
 pub use last_use::LastUse;
 pub use outcome::{RegionalApplied, RegionalChange, RegionalOutcome, RegionalRefusal};
 pub use record::{AliasRecord, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
-pub use restore::{Restoration, RestoreKey};
+pub use stamps::{KeyStamps, Property, Removal, Stamp, TOMBSTONES_KEPT_FOR};
 pub use state::{RegionalLoader, RegionalState};

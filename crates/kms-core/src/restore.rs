@@ -1,45 +1,56 @@
 //! The decisions of a restore: what returns from a backup, and the commands that bring it back.
 //!
-//! [`Restorer::plan`] compares one key of a backup with the two states and returns the next step. The caller takes the
-//! step and plans again until none is left, so an interrupted restore continues where it stopped.
+//! [`Source::batches`] gives the order. [`Restorer::plan`] compares one key with the two states and returns the next step.
+//! The caller takes the step and plans again until none is left, so an interrupted restore continues where it stopped.
 //!
-//! * Key material that the backup has and the cluster lacks is added, unless it was deleted on purpose. A restore
-//!   destroys no material.
-//! * Aliases, grants and imported material return only from a backup whose state the store has missed
-//!   ([`crate::backup::StoreHistory`]), and only once. Otherwise they were deleted, not lost.
-//! * Of several such backups the newest decides the policy, the key state, the aliases and the grants, in whichever
-//!   order they are restored. It replaces what exists only with the operator's consent.
+//! The Region's own rows get their [merge](crate::merge) with the source. A key set gets the versions that it lacks.
 
 mod key_set;
 mod report;
 mod rows;
 mod shared;
+mod source;
 mod step;
 
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
+pub use source::{Batch, FolderMerge, Replay, Source};
 pub use step::{Action, Step};
 
 use crate::backup::{BackupOrigin, KeyBackup, SharedBackup};
-use crate::control::{ControlState, Subject};
-use crate::regional::{KeyRecord, RegionalState};
+use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody, Subject};
+use crate::merge::is_destroyed;
+use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState};
 use kms_types::{GrantId, KeyId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use step::Draft;
 
-/// How an operator restores a backup.
+/// Where the stamps of a source come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stamping {
+    /// The source has them.
+    Recorded,
+    /// It is a folder without stamps that has the Region's present store too. They are the times of its records.
+    Folder,
+    /// It has none, and the store has missed its state ([`crate::unstamped::StoreHistory`]).
+    Missed,
+    /// It has none, and the store has made it. So the store has lost nothing of it.
+    Own,
+}
+
+/// How a source is restored.
 #[derive(Clone, Debug)]
 pub struct Terms {
-    /// The state from which the backup was made.
+    /// When the source was last written, and by which store.
     pub origin: BackupOrigin,
-    /// The answer of [`crate::backup::StoreHistory::missed_until`].
-    pub missed_until: Option<Timestamp>,
-    /// Whether the backup has every change up to now. It then only adds, and leaves no record for keys that lack
-    /// nothing.
-    pub is_current: bool,
+    /// Where its stamps come from.
+    pub stamping: Stamping,
+    /// Whether the control state is current. Otherwise no key set changes, and a later restore must complete this one.
+    pub is_certain: bool,
     /// Whether the cluster was created again after a total loss.
     pub new_cluster: bool,
-    /// In a new cluster, the [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do
-    /// not return: names then mean the present principals, and grants for users and roles are skipped.
+    /// The [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do not return. In a
+    /// new cluster, names then mean the present principals, and grants for users and roles are skipped.
     pub landmarks: Option<SharedBackup>,
     /// Whether only single-Region keys return, without aliases and grants.
     pub keys_only: bool,
@@ -50,11 +61,11 @@ pub struct Terms {
 impl Terms {
     /// Returns the terms of a restore without options.
     #[must_use]
-    pub const fn new(origin: BackupOrigin, missed_until: Option<Timestamp>) -> Self {
+    pub const fn new(origin: BackupOrigin, stamping: Stamping) -> Self {
         Self {
             origin,
-            missed_until,
-            is_current: false,
+            stamping,
+            is_certain: true,
             new_cluster: false,
             landmarks: None,
             keys_only: false,
@@ -63,7 +74,7 @@ impl Terms {
     }
 }
 
-/// Whether a newer backup may replace properties, aliases and grants that exist.
+/// Whether a source with later stamps may replace properties, aliases and grants that exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
     /// It may. Plans are made with this too.
@@ -85,14 +96,14 @@ pub struct Offer<'a> {
     pub consent: Consent,
 }
 
-/// The present state of the Region. The control state must be current.
+/// The present state of the Region.
 #[derive(Clone, Copy)]
 pub struct Present<'a> {
     /// The regional state.
     pub regional: &'a RegionalState,
     /// The control state.
     pub control: &'a ControlState,
-    /// The latest time that it may be now.
+    /// The time for the stamps of an operator's request.
     pub now: Timestamp,
     /// Returns whether the principals file has an ARN.
     pub in_principals_file: &'a dyn Fn(&str) -> bool,
@@ -118,8 +129,8 @@ pub struct KeyPlan {
 pub struct Restorer {
     region: RegionName,
     terms: Terms,
-    /// Single-Region keys that count as destroyed.
-    destroyed: BTreeSet<KeyId>,
+    /// The destructions that the control log has on record.
+    destroyed: BTreeMap<KeyId, Timestamp>,
     /// The epochs of the landmarks in this cluster, by their epochs in the backup.
     epochs: BTreeMap<NameEpoch, NameEpoch>,
 }
@@ -127,9 +138,8 @@ pub struct Restorer {
 impl Restorer {
     /// Prepares the comparison.
     #[must_use]
-    pub fn new(region: &RegionName, terms: Terms, regional: &RegionalState, control: &ControlState) -> Self {
-        let reported = control.destroyed_for(terms.origin.taken_at);
-        let destroyed = regional.unreported().copied().chain(reported).collect();
+    pub fn new(region: &RegionName, terms: Terms, control: &ControlState) -> Self {
+        let destroyed = control.destroyed_in(region);
         let landmarks = terms.landmarks.iter().flat_map(|landmarks| landmarks.directory.former_principals());
         let here = landmarks.filter_map(|former| {
             Some((former.deleted, control.identities().deletion_of(&former.id, &former.unique_id)?))
@@ -142,17 +152,19 @@ impl Restorer {
     #[must_use]
     pub fn plan(&self, offer: &Offer<'_>, present: &Present<'_>) -> KeyPlan {
         let key = offer.key;
-        let names = self.names(key.record.policy_names, present.control);
-        let record = key.record.returning(present.now, names, present.control.format_level());
-        let mut report = KeyReport::new(record.key_id);
-        let step = match record.is_multi_region() {
+        let (saved, mut report) = (self.translated(key, present), KeyReport::new(key.record.key_id));
+        let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
-            true => self.plan_multi_region(offer, &record, present, &mut report),
-            false => self.plan_single_region(offer, &record, present, &mut report),
+            true if !self.terms.is_certain => {
+                let existing = present.regional.key(&report.key_id).filter(|it| it.created_at == key.record.created_at);
+                let step = existing.and_then(|it| self.plan_rows(offer, &saved, Some(it), present, &mut report));
+                step.filter(|step| matches!(step.0, Draft::Rows(..)))
+            }
+            true => self.plan_multi_region(offer, &saved, present, &mut report),
+            false => self.plan_single_region(offer, &saved, present, &mut report),
         };
-        if report.fate == Fate::Exists && report.has_changes() {
-            report.fate = Fate::Completes;
-        }
+        let step = step.or_else(|| self.plan_orphaned_aliases(offer, present, &mut report));
+        report.settle();
         if key.part == 0 {
             return KeyPlan { report, step };
         }
@@ -164,25 +176,45 @@ impl Restorer {
     fn plan_single_region(
         &self,
         offer: &Offer<'_>,
-        record: &KeyRecord,
+        saved: &(KeyRecord, KeyStamps),
         present: &Present<'_>,
         report: &mut KeyReport,
     ) -> Option<Step> {
-        let existing = present.regional.key(&record.key_id);
-        if existing.is_none() {
-            // A key that is missing in the store from which the backup was made was destroyed there.
-            let is_destroyed = self.terms.missed_until.is_none() || self.destroyed.contains(&record.key_id);
-            if is_destroyed && !self.terms.brought_back.contains(&record.key_id) {
+        let (record, key_id) = (&saved.0, saved.0.key_id);
+        let Some(existing) = present.regional.key(&key_id) else {
+            if self.is_destroyed(saved, present) {
                 report.fate = Fate::Destroyed;
                 return None;
             }
             report.fate = Fate::Returns;
             report.obstacle = self.forbidding(record, present.control);
-            if report.obstacle.is_some() {
-                return None;
-            }
-        }
-        self.plan_rows(offer, record, existing, present, report)
+            return self.plan_rows(offer, saved, None, present, &mut *report).filter(|_| report.obstacle.is_none());
+        };
+        self.plan_rows(offer, saved, Some(existing), present, report).or_else(|| {
+            // A void record would keep the key from returning once more from an older backup.
+            let state = present.regional.stamps(existing).of(&Property::State).time();
+            let reported_at = *self.destroyed.get(&key_id).filter(|at| **at < state)?;
+            let body = ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
+            let is_left = present.control.has_destruction(&self.region, key_id, reported_at);
+            let may_propose = self.terms.is_certain && present.control.format_level() >= FormatLevel::COPIES;
+            (is_left && may_propose).then(|| Step(Draft::Ready(Box::new(Action::Propose(body)))))
+        })
+    }
+
+    /// Returns whether a key that the Region lacks was destroyed after its last state in the source.
+    fn is_destroyed(&self, (record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> bool {
+        let (key_id, destroyed) = (&record.key_id, self.destruction(&record.key_id, present));
+        let is_unstamped = match self.terms.stamping {
+            _ if record.is_multi_region() || self.terms.brought_back.contains(key_id) => false,
+            Stamping::Recorded | Stamping::Folder => false,
+            // A later file may be from an older copy. Below this level the record also outlasts a key's return.
+            Stamping::Missed => destroyed.is_some() && present.control.format_level() >= FormatLevel::COPIES,
+            Stamping::Own => true,
+        };
+        let is_unreported = present.regional.is_unreported(key_id) && destroyed.is_none();
+        is_unstamped
+            || is_destroyed(stamps.of(&Property::State), destroyed)
+            || is_unreported && !self.terms.brought_back.contains(key_id)
     }
 
     /// Returns the epoch in this cluster for a text of the backup.

@@ -166,6 +166,6 @@ pub fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> Key
 }
 
 fn properties(record: &KeyRecord) -> KeptProperties {
-    KeptProperties::of(record)
-        .unwrap_or_else(|| KeptProperties { properties: InitialProperties::of(record), enabled: true })
+    let enabled = matches!(record.lifecycle, Lifecycle::Enabled | Lifecycle::Creating);
+    KeptProperties { properties: InitialProperties::of(record), enabled, stamps: None }
 }

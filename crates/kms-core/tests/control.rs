@@ -53,8 +53,8 @@ use kms_core::control::{
 };
 use kms_core::reconcile::{Step, next_step};
 use kms_core::regional::{
-    CreateReplica, InstallMaterial, NewMaterial, RegionalBody, RegionalCommand, RegionalOutcome, RegionalState,
-    ScheduleDeletion,
+    CreateReplica, InstallMaterial, KeyStamps, NewMaterial, RegionalBody, RegionalCommand, RegionalOutcome,
+    RegionalState, ScheduleDeletion, Stamp,
 };
 use kms_core::schedule::{Due, due};
 use kms_core::{LogPosition, RotationSchedule};
@@ -391,6 +391,7 @@ fn resource(created_at: Timestamp) -> RegionalState {
         policy_names: Default::default(),
         tags: BTreeMap::new(),
         disabled: false,
+        stamps: KeyStamps::since(Stamp::at(created_at)),
     };
     edit(&mut state, RegionalBody::CreateReplica(Box::new(create)));
     state

@@ -1,21 +1,27 @@
 //! Key resources of one Region: states, aliases, tags, rotation and deletion.
 #![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
+#[path = "regional/amendments.rs"]
+mod amendments;
 #[path = "regional/folder.rs"]
 mod folder;
 #[path = "regional/grants.rs"]
 mod grants;
 #[path = "regional/imports.rs"]
 mod imports;
+#[path = "regional/laws.rs"]
+mod laws;
 #[path = "regional/restored.rs"]
 mod restored;
+#[path = "regional/stamps.rs"]
+mod stamps;
 #[path = "regional/uses.rs"]
 mod uses;
 
 use kms_core::regional::{
-    CreateKey, CreateReplica, InstallMaterial, KeyRecord, Lifecycle, NewMaterial, RegionalBody, RegionalChange,
-    RegionalCommand, RegionalOutcome, RegionalRefusal as Refusal, RegionalState, RotateMaterial, ScheduleDeletion,
-    SetAlias,
+    CreateKey, CreateReplica, InstallMaterial, KeyRecord, KeyStamps, Lifecycle, NewMaterial, RegionalBody,
+    RegionalChange, RegionalCommand, RegionalOutcome, RegionalRefusal as Refusal, RegionalState, Removal,
+    RotateMaterial, ScheduleDeletion, SetAlias, Stamp,
 };
 use kms_core::{RotationSchedule, StateFault, state_matrix};
 use kms_types::{
@@ -24,6 +30,7 @@ use kms_types::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+#[derive(Clone)]
 struct Region {
     state: RegionalState,
     now: u64,
@@ -130,6 +137,7 @@ fn create_replica(key_id: KeyId) -> RegionalBody {
         policy_names: Default::default(),
         tags: BTreeMap::new(),
         disabled: false,
+        stamps: KeyStamps::since(Stamp::at(at(1))),
     }))
 }
 
@@ -164,6 +172,19 @@ fn rotate(key_id: KeyId, n: u8, rotation_type: RotationType, next: Option<u64>) 
     })
 }
 
+fn policy(key_id: KeyId, text: &str) -> RegionalBody {
+    RegionalBody::PutKeyPolicy(key_id, text.to_owned(), NameEpoch::FIRST)
+}
+
+fn tag(key_id: KeyId, name: &str) -> RegionalBody {
+    RegionalBody::Tag(key_id, BTreeMap::from([(name.to_owned(), String::new())]))
+}
+
+fn install() -> RegionalBody {
+    let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
+    RegionalBody::InstallMaterial(body)
+}
+
 fn every_day(next: u64) -> Option<RotationSchedule> {
     Some(RotationSchedule { period_days: 90, next_at: at(next) })
 }
@@ -175,8 +196,7 @@ fn in_state(lifecycle: Lifecycle) -> Region {
     if lifecycle == Lifecycle::Creating {
         return region;
     }
-    let install = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
-    region.does(RegionalBody::InstallMaterial(install));
+    region.does(install());
     match lifecycle {
         Lifecycle::Disabled => region.does(RegionalBody::DisableKey(multi())),
         Lifecycle::PendingDeletion { deletion_date, .. } => {
@@ -307,6 +327,11 @@ fn destroying_a_key_removes_every_row_of_it_and_nothing_else() {
         RegionalChange::DeleteKey(key(1)),
         // So that it can be reported to the control log.
         RegionalChange::PutUnreported(key(1)),
+        // The tombstones have the times of the requests for the aliases and for the deletion.
+        RegionalChange::PutRemoval(Removal::Alias(account(), alias("a")), Stamp::at(at(4))),
+        RegionalChange::PutRemoval(Removal::Alias(account(), alias("b")), Stamp::at(at(5))),
+        RegionalChange::DeleteStamps(key(1)),
+        RegionalChange::PutRemoval(Removal::Key(key(1)), Stamp::at(at(7)).next_step()),
     ];
     assert_eq!(changes, gone);
     assert_eq!(region.state.aliases().map(|a| a.name.clone()).collect::<Vec<_>>(), [alias("c")]);

@@ -8,7 +8,8 @@
 //! The data key is random and sealed to the recipient with HPKE as in `sealing.rs`; `info` contains everything before
 //! it. The associated data of a record contain the SHA-256 of everything before the first record, the record's number,
 //! and its kind. So records cannot be changed, reordered, removed or moved to another file, and a file without its last
-//! record is incomplete.
+//! record is incomplete. In the folder of a Region that restores itself, the header has the data key once more, sealed to
+//! the Region.
 
 use crate::aead::{Cipher, NONCE_BYTES, TAG_BYTES};
 use crate::kdf::fields;
@@ -24,6 +25,7 @@ use zeroize::Zeroizing;
 const MAGIC: [u8; 4] = *b"MRDB";
 const VERSION: u8 = 1;
 const KEY_LABEL: &str = "meridian/v1/backup/data-key";
+const REGION_KEY_LABEL: &str = "meridian/v1/backup/data-key-for-region";
 const RECORD_LABEL: &str = "meridian/v1/backup/record";
 const RECORD: u8 = b'R';
 const END: u8 = b'E';
@@ -178,13 +180,36 @@ impl BackupSealer {
         header: &[u8],
         entropy: &dyn Entropy,
     ) -> Result<(Self, Vec<u8>), CryptoError> {
+        Self::begin_under(&Secret::draw(entropy)?, recipient, header, entropy)
+    }
+
+    /// Begins a file that the Region opens too. `header` returns the header around the data key that is sealed to it.
+    ///
+    /// # Errors
+    /// As [`Self::begin`].
+    pub fn begin_for_region(
+        recipient: &BackupRecipient,
+        region: &SealingPublicKey,
+        header: impl FnOnce(Vec<u8>) -> Vec<u8>,
+        entropy: &dyn Entropy,
+    ) -> Result<(Self, Vec<u8>), CryptoError> {
+        let key = Secret::draw(entropy)?;
+        let sealed = region.seal_secret(&fields(&[REGION_KEY_LABEL.as_bytes()]), key.expose(), entropy)?;
+        Self::begin_under(&key, recipient, &header(sealed), entropy)
+    }
+
+    fn begin_under(
+        key: &Secret,
+        recipient: &BackupRecipient,
+        header: &[u8],
+        entropy: &dyn Entropy,
+    ) -> Result<(Self, Vec<u8>), CryptoError> {
         let too_long = CryptoError::Length { what: "the header of a backup", found: header.len() };
         let length = u32::try_from(header.len()).ok().filter(|_| header.len() <= HEADER_BYTES_MAX).ok_or(too_long)?;
-        let key = Secret::draw(entropy)?;
         let mut start = [MAGIC.as_slice(), &[VERSION], &length.to_be_bytes(), header].concat();
         let sealed = recipient.0.seal_secret(&key_info(&start), key.expose(), entropy)?;
         start.extend_from_slice(&sealed);
-        Ok((Self(Position::new(&key, &start)), start))
+        Ok((Self(Position::new(key, &start)), start))
     }
 
     /// Encrypts a message with key material. Returns the next bytes of the file.
@@ -304,6 +329,17 @@ impl BackupOpener {
     pub fn begin(identity: &BackupIdentity, start: &[u8]) -> Result<Self, CryptoError> {
         let Start { head, sealed_key: sealed, .. } = split(start)?;
         let key = identity.0.open_secret(&key_info(head), sealed)?;
+        let key = Secret::from_slice(&key).ok_or(CryptoError::Refused)?;
+        Ok(Self { position: Position::new(&key, start), is_complete: false })
+    }
+
+    /// Opens a file with the Region's own key. `sealed` is the data key in its header. The first record authenticates
+    /// the header.
+    ///
+    /// # Errors
+    /// [`CryptoError::Refused`] when the data key is sealed to another key.
+    pub fn begin_as_region(region: &SealingKey, sealed: &[u8], start: &[u8]) -> Result<Self, CryptoError> {
+        let key = region.open_secret(&fields(&[REGION_KEY_LABEL.as_bytes()]), sealed)?;
         let key = Secret::from_slice(&key).ok_or(CryptoError::Refused)?;
         Ok(Self { position: Position::new(&key, start), is_complete: false })
     }

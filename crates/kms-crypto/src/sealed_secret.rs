@@ -34,6 +34,14 @@ pub struct SecretInfo<'a> {
 }
 
 impl SecretInfo<'_> {
+    /// Returns the name of the secret of an access key.
+    #[must_use]
+    pub fn name_of_access_key(id: &kms_types::AccessKeyId) -> String {
+        format!("access-key/{id}")
+    }
+}
+
+impl SecretInfo<'_> {
     fn to_bytes(self) -> Result<Vec<u8>, CryptoError> {
         if self.name.len() > NAME_BYTES_MAX {
             return Err(CryptoError::Length { what: "the name of a secret", found: self.name.len() });

@@ -3,7 +3,7 @@
 pub(crate) mod api;
 pub(crate) mod audit;
 pub(crate) mod backup_file;
-pub mod backup_folder;
+pub(crate) mod backup_folder;
 pub(crate) mod backups;
 mod beat;
 mod catch_up;
@@ -48,6 +48,7 @@ mod tasks;
 pub(crate) mod traces;
 mod unacknowledged;
 pub(crate) mod unreachable_primaries;
+mod unstamped_store;
 mod workers;
 
 use crate::config::NodeConfig;
@@ -159,7 +160,7 @@ async fn serve(
     let line = RegionLine::new(Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
     tasks.spawn("list of Regions", line.run(stop.clone()));
     if let Some(folder) = &handles.backup_folder {
-        let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), Arc::clone(&parts.store), stop.clone())?;
+        let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), stop.clone())?;
         tasks.spawn("full backups", keeper);
         tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(&parts.regional), stop.clone()));
     }
@@ -298,13 +299,13 @@ async fn build(
     let OpenedStore { trouble: store_trouble, store, clock: system_clock } = open_store(config)?;
     let clock = Arc::clone(&system_clock) as Arc<dyn kms_service::Clock>;
     let region_keys = region_keys::open(config, store.as_ref(), entropy.as_ref())?;
-    let role = own_role(config);
-    let signer = Arc::new(RegionSigner::new(Arc::clone(&region_keys.signing)));
+    let (role, signer) = (own_role(config), Arc::new(RegionSigner::new(Arc::clone(&region_keys.signing))));
 
     let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
     let pending = Arc::new(PendingKeys::default());
     let fingerprints = fingerprints::OwnFingerprints::new(backup_recipient.as_ref());
-    let backup_folder = BackupFolder::configured(config, backup_recipient.filter(|_| role == RegionRole::Full));
+    let recipient = backup_recipient.filter(|_| role == RegionRole::Full);
+    let backup_folder = BackupFolder::configured(config, recipient, (&store, &published), clock.now())?;
     let system = SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) };
     let RegionalParts { regional, keyring, keks } =
         start_regional(config, region_keys, system, &published, &pending, backup_folder.clone(), failed)?;
@@ -316,7 +317,7 @@ async fn build(
     let unacknowledged = Arc::new(Unacknowledged::new(Arc::clone(&clock)));
     let missing = Arc::new(missing_material::MissingMaterial::new(&published));
     let addresses = Arc::new(PeerAddresses::new(&config.peers));
-    let review = Arc::new(review::Review::new(Arc::clone(&store), Arc::clone(&published)));
+    let review = Arc::new(review::Review::new(Arc::clone(&store), Arc::clone(&published), Arc::clone(&clock)));
     let observer = Observer {
         published: Arc::clone(&published),
         pending: Arc::clone(&pending),
@@ -494,6 +495,7 @@ fn start_regional(
     failed: &CancellationToken,
 ) -> anyhow::Result<RegionalParts> {
     let SystemParts { store, clock, entropy } = system;
+    unstamped_store::migrate(config, store.as_ref(), clock.as_ref())?;
     let regional = RegionalWriter::start(
         Arc::clone(&store),
         Arc::clone(published),
@@ -555,7 +557,6 @@ async fn start_control(
     // Ends before the request that makes the proposal, so that its caller gets the known outcome.
     let within_request = millis(config.limits.api_request_timeout) / 5 * 4;
     settings.propose_deadline_ms = settings.propose_deadline_ms.min(within_request);
-    review::changed::forget_if_copied(&config.data_dir, store.as_ref())?;
     let node = ControlNode::start(
         settings,
         kms_control::ControlPorts {

@@ -57,6 +57,11 @@ impl RegionKeys {
         keys
     }
 
+    /// Returns whether a Region has, or has had, the key with this ID.
+    pub(crate) fn has(&self, region: &RegionName, id: &[u8; 32]) -> bool {
+        self.0.get(region).is_some_and(|keys| keys.iter().any(|key| key.id() == *id))
+    }
+
     /// Adds a key of a Region.
     pub fn add(&mut self, region: RegionName, key: SigningPublicKey) {
         self.0.entry(region).or_default().push(key);

@@ -1,4 +1,4 @@
-//! Encodes the messages of backup files: the header, the shared rows, the keys, and the end.
+//! Encodes the messages of backup files: the header, the shared rows, the tombstones, the keys, and the end.
 //!
 //! Decoding accepts exactly the bytes that encoding writes. The rows of a key are encoded as in the store.
 
@@ -6,7 +6,7 @@ use crate::format::{Format, VERSION};
 use crate::{FormatError, control_codec, regional_codec, state::v1 as pb};
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::{ControlChange, KeySet};
-use kms_core::regional::RegionalChange;
+use kms_core::regional::{RegionalChange, Removal, Stamp};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use prost::Message;
 use std::sync::Arc;
@@ -14,6 +14,8 @@ use std::sync::Arc;
 const HEADER: Format = Format("backup header");
 const KEY: Format = Format("key in a backup");
 const SHARED: Format = Format("shared rows in a backup");
+const REMOVALS: Format = Format("tombstones in a backup");
+const COVERAGE: Format = Format("files that a backup covers");
 const END: Format = Format("end of a backup");
 
 /// The bytes that a Region signs begin with this label. The SHA-256 of the file before its last record follows.
@@ -36,6 +38,23 @@ pub struct BackupHeader {
     pub audit_hash: String,
     /// SHA-256 of the recipient's public key.
     pub recipient: [u8; 32],
+    /// ID of the key that signs the file. `None` exactly in a file without stamps.
+    pub signing_key_id: Option<[u8; 32]>,
+    /// The data key, sealed to the Region's own sealing key. Empty unless the Region restores itself from this file.
+    pub region_data_key: Vec<u8>,
+}
+
+/// A record between the header and the end of a backup file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BackupItem {
+    /// Users, roles, access keys, deleted principals or residency rules.
+    Shared(SharedBackup),
+    /// Tombstones.
+    Removals(Vec<(Removal, Stamp)>),
+    /// The names and lengths of other files in the folder whose whole contents this one has.
+    Coverage(Vec<(String, u64)>),
+    /// A key, or a part of one.
+    Key(KeyBackup),
 }
 
 /// The last record of a backup file.
@@ -68,6 +87,8 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         audit_sequence: header.audit_sequence,
         audit_hash: header.audit_hash.clone(),
         recipient: header.recipient.to_vec(),
+        signing_key_id: header.signing_key_id.map(Vec::from).unwrap_or_default(),
+        region_data_key: header.region_data_key.clone(),
     }
     .encode_to_vec()
 }
@@ -90,6 +111,8 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         audit_sequence: m.audit_sequence,
         audit_hash: m.audit_hash,
         recipient: HEADER.required(m.recipient.try_into().ok(), "recipient")?,
+        signing_key_id: m.signing_key_id.try_into().ok(),
+        region_data_key: m.region_data_key,
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)
@@ -98,20 +121,12 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
 /// Encodes a key without its material.
 #[must_use]
 pub fn encode_key(key: &KeyBackup) -> Vec<u8> {
-    let record = RegionalChange::PutKey(Arc::clone(&key.record));
-    let aliases = key.aliases.iter().map(|alias| RegionalChange::PutAlias(Arc::clone(alias)));
-    let last_use = key.last_use.iter().map(|used| RegionalChange::PutLastUse(key.record.key_id, used.clone().into()));
-    let grants = key.grants.iter().map(|grant| RegionalChange::PutGrant(Arc::clone(grant)));
-    let rows = [record].into_iter().chain(aliases).chain(last_use).chain(grants).map(|change| {
-        let row = regional_codec::change_to_row(&change);
-        pb::BackupRow { key: row.key, value: row.value.unwrap_or_default() }
-    });
     let key_set = key.set.as_ref().map(|set| control_codec::change_to_row(&ControlChange::PutKeySet(Arc::clone(set))));
     pb::BackupKey {
         format: VERSION,
         part: key.part,
         more: key.more,
-        rows: rows.collect(),
+        rows: key.rows().map(regional_row).collect(),
         key_set: key_set.and_then(|row| row.value),
     }
     .encode_to_vec()
@@ -129,12 +144,13 @@ pub fn decode_key(bytes: &[u8]) -> Result<KeyBackup, FormatError> {
         return Err(KEY.error("does not begin with a key resource"));
     };
     let (key_id, account) = (record.key_id, record.account);
-    let (mut aliases, mut last_use, mut grants) = (Vec::new(), None, Vec::new());
+    let (mut stamps, mut aliases, mut last_use, mut grants) = (None, Vec::new(), None, Vec::new());
     for change in changes {
         match change? {
             RegionalChange::PutAlias(alias) if alias.target == key_id && alias.account == account => {
                 aliases.push(alias);
             }
+            RegionalChange::PutStamps(of, own) if of == key_id => stamps = Some(Arc::unwrap_or_clone(own)),
             RegionalChange::PutLastUse(used, at) if used == key_id => last_use = Some(at),
             RegionalChange::PutGrant(grant) if grant.key_id == key_id && grant.account == account => {
                 grants.push(grant);
@@ -145,6 +161,7 @@ pub fn decode_key(bytes: &[u8]) -> Result<KeyBackup, FormatError> {
     let set = m.key_set.as_deref().map(|value| decode_key_set(&record.key_id, value)).transpose()?;
     let key = KeyBackup {
         record,
+        stamps,
         set,
         aliases,
         last_use: last_use.map(Arc::unwrap_or_clone),
@@ -172,10 +189,66 @@ pub fn encode_shared(shared: &SharedBackup) -> Vec<u8> {
     pb::BackupShared { format: VERSION, rows: rows.collect() }.encode_to_vec()
 }
 
-/// Returns whether the message of a record has shared rows, and not a key.
+/// Encodes tombstones.
 #[must_use]
-pub fn is_shared(bytes: &[u8]) -> bool {
-    pb::BackupShared::decode(bytes).is_ok_and(|message| !message.rows.is_empty())
+pub fn encode_removals(removals: &[(Removal, Stamp)]) -> Vec<u8> {
+    let rows =
+        removals.iter().map(|(removal, stamp)| regional_row(RegionalChange::PutRemoval(removal.clone(), *stamp)));
+    pb::BackupRemovals { format: VERSION, rows: rows.collect() }.encode_to_vec()
+}
+
+/// Decodes tombstones.
+///
+/// # Errors
+/// [`FormatError`] when [`encode_removals`] would not write these bytes.
+pub fn decode_removals(bytes: &[u8]) -> Result<Vec<(Removal, Stamp)>, FormatError> {
+    let m: pb::BackupRemovals = REMOVALS.message(bytes)?;
+    let removal = |row: &pb::BackupRow| match regional_codec::row_to_change(&row.key, &row.value)? {
+        RegionalChange::PutRemoval(removal, stamp) => Ok((removal, stamp)),
+        _ => Err(REMOVALS.error("a row that is no tombstone")),
+    };
+    let removals: Vec<_> = m.rows.iter().map(removal).collect::<Result<_, _>>()?;
+    REMOVALS.canonical(bytes, &encode_removals(&removals))?;
+    Ok(removals)
+}
+
+/// Encodes a record. It must not be empty.
+#[must_use]
+pub fn encode_item(item: &BackupItem) -> Vec<u8> {
+    match item {
+        BackupItem::Shared(shared) => encode_shared(shared),
+        BackupItem::Removals(removals) => encode_removals(removals),
+        BackupItem::Coverage(files) => {
+            let files =
+                files.iter().map(|(name, bytes)| pb::backup_coverage::File { name: name.clone(), bytes: *bytes });
+            pb::BackupCoverage { format: VERSION, files: files.collect() }.encode_to_vec()
+        }
+        BackupItem::Key(key) => encode_key(key),
+    }
+}
+
+/// Decodes a record. The field number of its rows shows its kind.
+///
+/// # Errors
+/// [`FormatError`] when [`encode_item`] would not write these bytes.
+pub fn decode_item(bytes: &[u8]) -> Result<BackupItem, FormatError> {
+    if pb::BackupShared::decode(bytes).is_ok_and(|message| !message.rows.is_empty()) {
+        return decode_shared(bytes).map(BackupItem::Shared);
+    }
+    if pb::BackupRemovals::decode(bytes).is_ok_and(|message| !message.rows.is_empty()) {
+        return decode_removals(bytes).map(BackupItem::Removals);
+    }
+    let Some(m) = pb::BackupCoverage::decode(bytes).ok().filter(|message| !message.files.is_empty()) else {
+        return decode_key(bytes).map(BackupItem::Key);
+    };
+    let item = BackupItem::Coverage(m.files.into_iter().map(|file| (file.name, file.bytes)).collect());
+    COVERAGE.canonical(bytes, &encode_item(&item))?;
+    Ok(item)
+}
+
+fn regional_row(change: RegionalChange) -> pb::BackupRow {
+    let row = regional_codec::change_to_row(&change);
+    pb::BackupRow { key: row.key, value: row.value.unwrap_or_default() }
 }
 
 /// Decodes shared rows.

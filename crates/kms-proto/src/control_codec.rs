@@ -26,6 +26,7 @@
 //! | 0x2f | | format level |
 //! | 0x30 | | operators and revoked certificates |
 //! | 0x31 | key ID | Regions that a key has left |
+//! | 0x40 | | revision of the directory |
 //! | 0x50 | account, name | instance profile |
 //!
 //! Numbers are big endian.
@@ -143,6 +144,7 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<ControlChange, FormatEr
         Some(&KEY_SET_PREFIX) => ControlChange::PutKeySet(Arc::new(key_set::decode(value)?)),
         Some(&RECENT_PREFIX) => decode_recent(key, value)?,
         Some(&prefix) if identity::has_prefix(prefix) => ControlChange::Identity(identity::decode(prefix, value)?),
+        Some(&identity::REVISION_PREFIX) => ControlChange::Identity(identity::decode_revision(value)?),
         Some(&RESIDENCY_PREFIX) => ControlChange::PutResidencyRules(Arc::new(residency::decode_rules(value)?)),
         Some(&HISTORY_PREFIX) => ControlChange::PutKeyHistory(Arc::new(residency::decode_history(value)?)),
         Some(&operators::PREFIX) => operators::parse_row(value)?,

@@ -1,23 +1,20 @@
-//! Encodes the records in a backup folder's files of changes, and the amendments that a restore derives from them.
+//! Encodes the records in a backup folder's files of changes, and the amendments that the command line of 0.2 sends.
 //!
 //! Decoding accepts exactly the bytes that encoding writes.
 
 use crate::backup_codec::{decode_key, encode_key};
 use crate::format::{Format, Row, VERSION};
-use crate::regional_codec::{self, ALIAS_PREFIX, GRANT_PREFIX, KEY_PREFIX};
+use crate::regional_codec::{self, ALIAS_PREFIX, GRANT_PREFIX, KEY_PREFIX, stamps};
 use crate::state::v1::folder_record::Kind;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::backup::KeyBackup;
-use kms_core::regional::{Amendment, RegionalChange, RowChange};
-use kms_types::{GrantId, Timestamp};
+use kms_core::regional::{RegionalChange, Removal};
+use kms_core::unstamped::Amendment;
+use kms_types::Timestamp;
 use prost::Message;
-use std::sync::Arc;
 
 const RECORD: Format = Format("record in a backup folder");
 const AMENDMENT: Format = Format("amendment");
-/// Lengths of a key ID and of an account ID in the key of a row.
-const KEY_ID_BYTES: usize = 36;
-const ACCOUNT_BYTES: usize = 12;
 
 /// One change in a backup folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,11 +23,11 @@ pub enum FolderChange {
     Probe,
     /// A new or changed key resource with its key set, and without aliases and grants.
     Key(KeyBackup),
-    /// The same, with properties from the control log or a backup.
+    /// The same in a file without stamps, with properties from the control log or a backup.
     CorrectedKey(KeyBackup),
     /// A changed key set. The key resource identifies it and has not changed.
     KeySet(KeyBackup),
-    /// A changed or deleted alias or grant, or a deleted key resource.
+    /// A changed or deleted alias or grant, a tombstone, or a deleted key resource.
     Regional(RegionalChange),
     /// A changed or deleted row of the control state.
     Shared(Row),
@@ -69,8 +66,10 @@ pub fn decode_change(bytes: &[u8]) -> Result<(Timestamp, FolderChange), FormatEr
         Some(Kind::CorrectedKey(key)) => FolderChange::CorrectedKey(decode_key(&key)?),
         Some(Kind::KeySet(key)) => FolderChange::KeySet(decode_key(&key)?),
         Some(Kind::Row(row)) => match regional_codec::row_to_change(&row.key, &row.value)? {
-            change @ (RegionalChange::PutAlias(_) | RegionalChange::PutGrant(_)) => FolderChange::Regional(change),
-            _ => return Err(RECORD.error("neither an alias nor a grant")),
+            change @ (RegionalChange::PutAlias(_) | RegionalChange::PutGrant(_) | RegionalChange::PutRemoval(..)) => {
+                FolderChange::Regional(change)
+            }
+            _ => return Err(RECORD.error("no alias, grant or tombstone")),
         },
         Some(Kind::DeletedRow(key)) => FolderChange::Regional(deletion(&key)?),
         Some(Kind::SharedRow(row)) => FolderChange::Shared(Row { key: row.key, value: Some(row.value) }),
@@ -82,43 +81,20 @@ pub fn decode_change(bytes: &[u8]) -> Result<(Timestamp, FolderChange), FormatEr
 }
 
 fn deletion(key: &[u8]) -> Result<RegionalChange, FormatError> {
-    let text = |bytes| RECORD.required(str::from_utf8(bytes).ok(), "key of a row");
-    match key.split_first() {
-        Some((&KEY_PREFIX, key_id)) => Ok(RegionalChange::DeleteKey(RECORD.key_id(text(key_id)?)?)),
-        Some((&ALIAS_PREFIX, rest)) => {
-            let (account, name) = RECORD.required(rest.split_at_checked(ACCOUNT_BYTES), "key of an alias")?;
-            Ok(RegionalChange::DeleteAlias(RECORD.account(text(account)?)?, RECORD.alias(text(name)?)?))
-        }
-        Some((&GRANT_PREFIX, rest)) => {
-            let (key_id, grant_id) = RECORD.required(rest.split_at_checked(KEY_ID_BYTES), "key of a grant")?;
-            let grant_id = GrantId::from_bytes(RECORD.required(grant_id.try_into().ok(), "grant ID")?);
-            Ok(RegionalChange::DeleteGrant(RECORD.key_id(text(key_id)?)?, grant_id))
-        }
-        _ => Err(RECORD.error("unknown kind of row")),
+    let (prefix, name) = RECORD.required(key.split_first(), "key of a row")?;
+    let kind = (1..).zip([GRANT_PREFIX, ALIAS_PREFIX, KEY_PREFIX]).find(|(_, known)| known == prefix);
+    match stamps::parse_name(kind.map_or(0, |(kind, _)| kind), name)? {
+        Removal::Grant(key_id, grant_id) => Ok(RegionalChange::DeleteGrant(key_id, grant_id)),
+        Removal::Alias(account, name) => Ok(RegionalChange::DeleteAlias(account, name)),
+        Removal::Key(key_id) => Ok(RegionalChange::DeleteKey(key_id)),
+        Removal::Tombstones => Err(RECORD.error("unknown kind of row")),
     }
-}
-
-/// Encodes an amendment.
-#[must_use]
-pub fn encode_amendment(amendment: &Amendment) -> Vec<u8> {
-    fn rows<T>(change: &RowChange<T>, put: fn(Arc<T>) -> RegionalChange) -> [Option<pb::BackupRow>; 2] {
-        [&change.from, &change.to].map(|row| {
-            let row = regional_codec::change_to_row(&put(Arc::clone(row.as_ref()?)));
-            Some(pb::BackupRow { key: row.key, value: row.value? })
-        })
-    }
-    let [from, to] = match amendment {
-        Amendment::Key(change) => rows(change, RegionalChange::PutKey),
-        Amendment::Alias(change) => rows(change, RegionalChange::PutAlias),
-        Amendment::Grant(change) => rows(change, RegionalChange::PutGrant),
-    };
-    pb::Amendment { format: VERSION, from, to }.encode_to_vec()
 }
 
 /// Decodes an amendment.
 ///
 /// # Errors
-/// [`FormatError`] when [`encode_amendment`] would not write these bytes, or they have two different rows.
+/// [`FormatError`] when the bytes are no change of one row.
 pub fn decode_amendment(bytes: &[u8]) -> Result<Amendment, FormatError> {
     use RegionalChange::{PutAlias, PutGrant, PutKey};
     let m: pb::Amendment = AMENDMENT.message(bytes)?;
@@ -127,14 +103,12 @@ pub fn decode_amendment(bytes: &[u8]) -> Result<Amendment, FormatError> {
         return Err(AMENDMENT.error("two different rows"));
     }
     let row = |row: Option<pb::BackupRow>| row.map(|row| regional_codec::row_to_change(&row.key, &row.value));
-    let amendment = match (row(m.from).transpose()?, row(m.to).transpose()?) {
-        (Some(PutKey(from)), Some(PutKey(to))) => Amendment::Key(RowChange { from: Some(from), to: Some(to) }),
-        (None, Some(PutKey(to))) => Amendment::Key(RowChange { from: None, to: Some(to) }),
-        (Some(PutAlias(from)), Some(PutAlias(to))) => Amendment::Alias(RowChange { from: Some(from), to: Some(to) }),
-        (Some(PutAlias(from)), None) => Amendment::Alias(RowChange { from: Some(from), to: None }),
-        (Some(PutGrant(from)), None) => Amendment::Grant(RowChange { from: Some(from), to: None }),
-        _ => return Err(AMENDMENT.error("not a change that a restore makes to an existing row")),
-    };
-    AMENDMENT.canonical(bytes, &encode_amendment(&amendment))?;
-    Ok(amendment)
+    match (row(m.from).transpose()?, row(m.to).transpose()?) {
+        (Some(PutKey(from)), Some(PutKey(to))) => Ok(Amendment::Key(Some(from), to)),
+        (None, Some(PutKey(to))) => Ok(Amendment::Key(None, to)),
+        (Some(PutAlias(from)), Some(PutAlias(to))) => Ok(Amendment::Alias(from, Some(to))),
+        (Some(PutAlias(from)), None) => Ok(Amendment::Alias(from, None)),
+        (Some(PutGrant(from)), None) => Ok(Amendment::Grant(from)),
+        _ => Err(AMENDMENT.error("not a change that a restore makes to an existing row")),
+    }
 }

@@ -9,9 +9,12 @@
 //! | 0x12 | key ID, material ID | wrapped material |
 //! | 0x13 | key ID, grant ID | grant |
 //! | 0x14 | key ID | last use of a key |
-//! | 0x15 | key ID | key that has returned from a backup |
+//! | 0x15 | key ID | key that 0.1 or 0.2 has restored; read only when the store gets its stamps |
 //! | 0x16 | key ID | destroyed key that the control log does not have on record yet |
-//! | 0x17 | key ID, date if any, material ID if any | held date; earlier versions do not read these rows |
+//! | 0x17 | key ID, date if any, material ID if any | held date; 0.1 does not read these rows |
+//! | 0x40 | key ID | stamps of a key; 0.2 reads neither these rows nor the following ones |
+//! | 0x41 | kind, name | tombstone |
+//! | 0x42 | | stamp of what an earlier version has written |
 //!
 //! A node loads all rows at start except wrapped material, which it reads from the store when needed.
 
@@ -19,13 +22,13 @@ mod grant;
 mod held_date;
 mod last_use;
 mod record;
+pub(crate) mod stamps;
 
 pub use crate::format::Row;
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, state::v1 as pb};
-use kms_core::backup::BackupOrigin;
-use kms_core::regional::{AliasRecord, NewMaterial, RegionalChange, Restoration};
+use kms_core::regional::{AliasRecord, NewMaterial, RegionalChange};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use prost::Message;
 use std::sync::Arc;
@@ -40,21 +43,35 @@ pub const MATERIAL_PREFIX: u8 = 0x12;
 pub const GRANT_PREFIX: u8 = 0x13;
 /// First byte of the row of a key's last use.
 pub const LAST_USE_PREFIX: u8 = 0x14;
-/// First byte of the row of a key that has returned from a backup.
-pub const RESTORATION_PREFIX: u8 = 0x15;
+/// First byte of the row of a key that an earlier version has restored.
+const RESTORATION_PREFIX: u8 = 0x15;
 /// First byte of the row of a destroyed key that the control log does not have on record yet.
 pub const UNREPORTED_PREFIX: u8 = 0x16;
 /// First byte of the row of a held date.
 pub const HELD_DATE_PREFIX: u8 = 0x17;
+/// First byte of the row of a key's stamps.
+pub const STAMPS_PREFIX: u8 = 0x40;
+/// First byte of the row of a tombstone.
+pub const REMOVAL_PREFIX: u8 = 0x41;
+/// The row with the stamp of what an earlier version has written.
+pub const UNSTAMPED_PREFIX: u8 = 0x42;
 /// The rows that form the state in memory: all except wrapped material.
-pub const STATE_PREFIXES: [u8; 7] =
-    [KEY_PREFIX, ALIAS_PREFIX, GRANT_PREFIX, LAST_USE_PREFIX, RESTORATION_PREFIX, UNREPORTED_PREFIX, HELD_DATE_PREFIX];
+pub const STATE_PREFIXES: [u8; 9] = [
+    KEY_PREFIX,
+    ALIAS_PREFIX,
+    GRANT_PREFIX,
+    LAST_USE_PREFIX,
+    UNREPORTED_PREFIX,
+    HELD_DATE_PREFIX,
+    STAMPS_PREFIX,
+    REMOVAL_PREFIX,
+    UNSTAMPED_PREFIX,
+];
 
 const ROW: Format = Format("regional row key");
 const READ_BACK: Format = Format("regional row");
 const ALIAS: Format = Format("alias");
 const MATERIAL: Format = Format("wrapped material");
-const RESTORATION: Format = Format("returned key");
 const UNREPORTED: Format = Format("destroyed key");
 
 /// Encodes a changed row.
@@ -84,16 +101,17 @@ pub fn change_to_row(change: &RegionalChange) -> Row {
             Row { key: last_use_key(key_id), value: Some(last_use::encode(last_use)) }
         }
         RegionalChange::DeleteLastUse(key_id) => Row { key: last_use_key(key_id), value: None },
-        RegionalChange::PutRestoration(key_id, restoration) => {
-            let backups = restoration.backups.iter().map(|origin| pb::key_restoration::Backup {
-                taken_at_ms: origin.taken_at.millis(),
-                store_since_ms: origin.store_since.millis(),
-            });
-            let message =
-                pb::KeyRestoration { format: VERSION, complete: restoration.complete, backups: backups.collect() };
-            Row { key: of_key(RESTORATION_PREFIX, key_id), value: Some(message.encode_to_vec()) }
+        RegionalChange::PutStamps(key_id, own) => {
+            Row { key: of_key(STAMPS_PREFIX, key_id), value: Some(stamps::message(own).encode_to_vec()) }
         }
-        RegionalChange::DeleteRestoration(key_id) => Row { key: of_key(RESTORATION_PREFIX, key_id), value: None },
+        RegionalChange::DeleteStamps(key_id) => Row { key: of_key(STAMPS_PREFIX, key_id), value: None },
+        RegionalChange::PutRemoval(removal, stamp) => {
+            Row { key: stamps::removal_key(removal), value: Some(stamps::encode(*stamp)) }
+        }
+        RegionalChange::DeleteRemoval(removal) => Row { key: stamps::removal_key(removal), value: None },
+        RegionalChange::PutUnstampedUntil(stamp) => {
+            Row { key: vec![UNSTAMPED_PREFIX], value: Some(stamps::encode(*stamp)) }
+        }
         RegionalChange::PutUnreported(key_id) => {
             let message = pb::UnreportedKey { format: VERSION };
             Row { key: of_key(UNREPORTED_PREFIX, key_id), value: Some(message.encode_to_vec()) }
@@ -140,16 +158,13 @@ pub fn row_to_change(key: &[u8], value: &[u8]) -> Result<RegionalChange, FormatE
         Some((&LAST_USE_PREFIX, rest)) => {
             RegionalChange::PutLastUse(parse_key_id(rest)?, Arc::new(last_use::decode(value)?))
         }
-        Some((&RESTORATION_PREFIX, rest)) => {
-            let message: pb::KeyRestoration = RESTORATION.message(value)?;
-            RESTORATION.version(message.format)?;
-            let backups = message.backups.iter().map(|origin| BackupOrigin {
-                taken_at: Timestamp::from_millis(origin.taken_at_ms),
-                store_since: Timestamp::from_millis(origin.store_since_ms),
-            });
-            let restoration = Restoration { complete: message.complete, backups: backups.collect() };
-            RegionalChange::PutRestoration(parse_key_id(rest)?, restoration)
+        Some((&STAMPS_PREFIX, rest)) => {
+            RegionalChange::PutStamps(parse_key_id(rest)?, Arc::new(stamps::decode_of_key(value)?))
         }
+        Some((&REMOVAL_PREFIX, rest)) => {
+            RegionalChange::PutRemoval(stamps::parse_removal(rest)?, stamps::decode(value)?)
+        }
+        Some((&UNSTAMPED_PREFIX, _)) => RegionalChange::PutUnstampedUntil(stamps::decode(value)?),
         Some((&UNREPORTED_PREFIX, rest)) => {
             let message: pb::UnreportedKey = UNREPORTED.message(value)?;
             UNREPORTED.version(message.format)?;
@@ -194,6 +209,12 @@ pub fn grant_key(key_id: &KeyId, grant_id: &GrantId) -> Vec<u8> {
 #[must_use]
 pub fn last_use_key(key_id: &KeyId) -> Vec<u8> {
     [&[LAST_USE_PREFIX], key_id.as_bytes().as_slice()].concat()
+}
+
+/// Returns the key of the row that an earlier version has written when it restored a key.
+#[must_use]
+pub fn restoration_key(key_id: &KeyId) -> Vec<u8> {
+    of_key(RESTORATION_PREFIX, key_id)
 }
 
 fn of_key(prefix: u8, key_id: &KeyId) -> Vec<u8> {

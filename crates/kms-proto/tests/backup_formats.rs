@@ -3,15 +3,19 @@
 
 use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::control::ControlChange;
-use kms_core::regional::{Amendment, RegionalChange, RowChange};
+use kms_core::regional::RegionalChange;
+use kms_core::unstamped::Amendment;
 use kms_proto::backup_codec::{
-    BackupEnd, BackupHeader, decode_end, decode_header, decode_key, encode_end, encode_header, encode_key,
+    BackupEnd, BackupHeader, BackupItem, decode_end, decode_header, decode_item, decode_key, encode_end, encode_header,
+    encode_item, encode_key,
 };
-use kms_proto::folder_codec::{FolderChange, decode_amendment, decode_change, encode_amendment, encode_change};
+use kms_proto::folder_codec::{FolderChange, decode_amendment, decode_change, encode_change};
+use kms_proto::state::v1 as pb;
 use kms_proto::{control_codec, regional_codec};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use proptest::collection::vec;
 use proptest::prelude::*;
+use prost::Message;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -39,7 +43,30 @@ fn header() -> BackupHeader {
         audit_sequence: 14,
         audit_hash: "ab".repeat(32),
         recipient: [7; 32],
+        signing_key_id: None,
+        region_data_key: Vec::new(),
     }
+}
+
+fn stamped_header() -> BackupHeader {
+    BackupHeader { signing_key_id: Some([8; 32]), region_data_key: vec![6; 10], ..header() }
+}
+
+/// Returns the records that only files with stamps have, each with the name of its stored sample.
+fn stamped_items() -> [(&'static str, BackupItem); 3] {
+    let RegionalChange::PutStamps(_, stamps) = regional("stamps") else { unreachable!("a sample of another kind") };
+    let removals = ["tombstones-dropped", "tombstone-of-grant", "tombstone-of-alias", "tombstone-of-key"].map(|name| {
+        let RegionalChange::PutRemoval(removal, stamp) = regional(name) else {
+            unreachable!("a sample of another kind")
+        };
+        (removal, stamp)
+    });
+    let covered = "prod.us-east-1.0002-0000000000000abc.000014.changes".to_owned();
+    [
+        ("stamped-key-v1.hex", BackupItem::Key(KeyBackup { stamps: Some(Arc::unwrap_or_clone(stamps)), ..key() })),
+        ("tombstones-v1.hex", BackupItem::Removals(removals.into())),
+        ("coverage-v1.hex", BackupItem::Coverage(vec![(covered, 4_096)])),
+    ]
 }
 
 fn end() -> BackupEnd {
@@ -57,7 +84,16 @@ fn key() -> KeyBackup {
         unreachable!("samples of other kinds")
     };
     let (aliases, grants) = (vec![alias], vec![grant]);
-    KeyBackup { record, set: None, aliases, last_use: Some((*last_use).clone()), grants, part: 1, more: true }
+    KeyBackup {
+        record,
+        stamps: None,
+        set: None,
+        aliases,
+        last_use: Some((*last_use).clone()),
+        grants,
+        part: 1,
+        more: true,
+    }
 }
 
 fn multi_region_key() -> KeyBackup {
@@ -68,8 +104,16 @@ fn multi_region_key() -> KeyBackup {
     let mut record = kms_core::regional::KeyRecord::clone(&key().record);
     record.key_id = set.key_id;
     let (aliases, grants) = (Vec::new(), Vec::new());
-    let whole =
-        KeyBackup { record: Arc::new(record), set: Some(set), aliases, last_use: None, grants, part: 0, more: false };
+    let whole = KeyBackup {
+        record: Arc::new(record),
+        stamps: None,
+        set: Some(set),
+        aliases,
+        last_use: None,
+        grants,
+        part: 0,
+        more: false,
+    };
     let [part] = whole.into_parts().try_into().unwrap();
     part
 }
@@ -93,6 +137,21 @@ fn stored_samples_decode_and_encode_to_the_same_bytes() {
 }
 
 #[test]
+fn stored_samples_with_stamps_decode_and_encode_to_the_same_bytes() {
+    let header = ("stamped-header-v1.hex", encode_header(&stamped_header()));
+    assert_eq!(decode_header(&header.1), Ok(stamped_header()));
+    let items = stamped_items().map(|(name, item)| {
+        assert_eq!(decode_item(&encode_item(&item)).as_ref(), Ok(&item), "{name}");
+        (name, encode_item(&item))
+    });
+    let other =
+        items.into_iter().chain([header]).filter(|(name, bytes)| vectors("backup", name).first() != Some(bytes));
+    let other: Vec<_> = other.map(|(name, bytes)| format!("{name}: {}", hex::encode(bytes))).collect();
+    assert!(other.is_empty(), "these differ from tests/vectors/backup:\n{}", other.join("\n"));
+    assert_eq!(decode_item(&vectors("backup", "key-v1.hex")[0]), Ok(BackupItem::Key(key())));
+}
+
+#[test]
 fn rows_of_another_key_are_refused() {
     let RegionalChange::PutGrant(grant) = regional("grant") else { unreachable!("a sample of another kind") };
     let mixed = KeyBackup { grants: vec![grant], ..multi_region_key() };
@@ -110,6 +169,7 @@ fn records_of_a_backup_folder_keep_their_bytes() {
         (4, FolderChange::KeySet(multi_region_key())),
         (5, FolderChange::Regional(regional("alias"))),
         (5, FolderChange::Regional(regional("grant"))),
+        (5, FolderChange::Regional(regional("tombstone-of-key"))),
         (6, FolderChange::Regional(RegionalChange::DeleteKey(grant.key_id))),
         (6, FolderChange::Regional(RegionalChange::DeleteAlias(alias.account, alias.name.clone()))),
         (6, FolderChange::Regional(RegionalChange::DeleteGrant(grant.key_id, grant.grant_id))),
@@ -129,12 +189,20 @@ fn records_of_a_backup_folder_keep_their_bytes() {
 
 #[test]
 fn an_amendment_changes_one_existing_row() {
-    let key_change = |from, to| Amendment::Key(RowChange { from, to });
-    let (one, other) = (Some(key().record), Some(multi_region_key().record));
-    let sound = key_change(one.clone(), one.clone());
-    assert_eq!(decode_amendment(&encode_amendment(&sound)), Ok(sound));
-    for unsound in [key_change(one.clone(), other), key_change(one, None), key_change(None, None)] {
-        decode_amendment(&encode_amendment(&unsound)).unwrap_err();
+    let decoded = |from: Option<&RegionalChange>, to: Option<&RegionalChange>| {
+        let row = |change| {
+            let row = regional_codec::change_to_row(change);
+            pb::BackupRow { key: row.key, value: row.value.unwrap() }
+        };
+        decode_amendment(&pb::Amendment { format: 1, from: from.map(row), to: to.map(row) }.encode_to_vec())
+    };
+    let [one, other] = [key(), multi_region_key()].map(|key| RegionalChange::PutKey(key.record));
+    assert_eq!(decoded(Some(&one), Some(&one)), Ok(Amendment::Key(Some(key().record), key().record)));
+    assert_eq!(decoded(None, Some(&one)), Ok(Amendment::Key(None, key().record)));
+    assert_eq!(decoded(Some(&regional("alias")), None), Ok(Amendment::Alias(key().aliases.remove(0), None)));
+    assert_eq!(decoded(Some(&regional("grant")), None), Ok(Amendment::Grant(key().grants.remove(0))));
+    for (from, to) in [(Some(&one), Some(&other)), (Some(&one), None), (None, None), (None, Some(&regional("grant")))] {
+        decoded(from, to).unwrap_err();
     }
 }
 
@@ -143,14 +211,15 @@ proptest! {
 
     #[test]
     fn damaged_bytes_are_refused_or_canonical(
-        which in 0_usize..4,
+        which in 0_usize..8,
         place in any::<prop::sample::Index>(),
         byte in any::<u8>(),
         cut in any::<bool>(),
         arbitrary in vec(any::<u8>(), 0..200),
     ) {
         let samples = [encode_header(&header()), encode_key(&key()), encode_key(&multi_region_key()), encode_end(&end())];
-        let mut damaged = samples[which].clone();
+        let stamped = stamped_items().map(|(_, item)| encode_item(&item));
+        let mut damaged = samples.into_iter().chain(stamped).chain([encode_header(&stamped_header())]).nth(which).unwrap();
         let at = place.index(damaged.len());
         if cut { damaged.truncate(at) } else { damaged[at] = byte }
         for bytes in [damaged, arbitrary] {
@@ -159,6 +228,9 @@ proptest! {
             }
             if let Ok(key) = decode_key(&bytes) {
                 prop_assert_eq!(&encode_key(&key), &bytes);
+            }
+            if let Ok(item) = decode_item(&bytes) {
+                prop_assert_eq!(&encode_item(&item), &bytes);
             }
             if let Ok(end) = decode_end(&bytes) {
                 prop_assert_eq!(&encode_end(&end), &bytes);

@@ -20,6 +20,8 @@ mod recovery;
 mod restore;
 #[path = "state_formats/samples.rs"]
 mod samples;
+#[path = "state_formats/stamps.rs"]
+mod stamps;
 #[path = "state_formats/strategies.rs"]
 mod strategies;
 
@@ -60,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_never_panic(kind in 0x0f_u8..0x17, key in vec(any::<u8>(), 0..80), value in vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_never_panic(kind in prop_oneof![0x0f_u8..0x18, 0x40_u8..0x43], key in vec(any::<u8>(), 0..80), value in vec(any::<u8>(), 0..200)) {
         let key = [vec![kind], key].concat();
         check_decoders(&key, &value)?;
     }

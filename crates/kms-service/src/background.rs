@@ -8,7 +8,6 @@ mod review;
 mod set_aside;
 mod synchronise;
 
-pub use destroyed::ComparedDestructions;
 pub use former_keys::FormerKeys;
 pub use set_aside::SetAsideError;
 

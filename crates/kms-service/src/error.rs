@@ -163,6 +163,10 @@ pub enum KmsError {
         "This Region accepts no new keys or key material while it cannot write its backup folder. You can retry the request."
     )]
     NoBackup,
+    /// The Region lacks changes that its backup folder has, so it cannot say that something does not exist
+    /// (`DependencyTimeoutException`).
+    #[error("This Region has not restored all changes from its backup folder yet. You can retry the request.")]
+    Restoring,
     /// This Region does not have the key's newer material yet (`KeyUnavailableException`).
     #[error(
         "The request was rejected because the key material is not available in this Region yet. You can retry the request."

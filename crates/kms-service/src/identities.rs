@@ -165,7 +165,10 @@ impl Identities {
             // Instance profiles give no access.
             IdentityChange::PutProfile(_) | IdentityChange::DeleteProfile(_) => {}
             // A former principal comes with the deletion of its user or role.
-            IdentityChange::PutFormer(_) | IdentityChange::PutRestoredAsOf(_) | IdentityChange::PutIamApi(_) => {}
+            IdentityChange::PutFormer(_)
+            | IdentityChange::PutRestoredAsOf(_)
+            | IdentityChange::PutIamApi(_)
+            | IdentityChange::PutRevision(_) => {}
         }
     }
 

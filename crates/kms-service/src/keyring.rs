@@ -10,8 +10,8 @@ use crate::{KmsError, RegionalLog};
 use kms_core::control::{KeySet, SealedBox};
 use kms_core::regional::NewMaterial;
 use kms_crypto::{
-    AsymmetricKey, CryptoError, DataKeyPair, Entropy, KekEpoch, KeyMaterial, MacKey, MessageCipher, RegionKek,
-    SealInfo, SealingKey, SealingPublicKey, WrapContext,
+    AsymmetricKey, BackupOpener, CryptoError, DataKeyPair, Entropy, KekEpoch, KeyMaterial, MacKey, MessageCipher,
+    RegionKek, SealInfo, SealingKey, SealingPublicKey, WrapContext,
 };
 use kms_types::{ClusterId, KeyId, KeyMaterialId, KeySpec, RegionName, Timestamp};
 use parking_lot::Mutex;
@@ -164,6 +164,14 @@ impl Keyring {
     pub fn opens(&self, set: &KeySet, material_id: &KeyMaterialId, sealed: &SealedBox) -> bool {
         let opened = self.open(&set.key_id, material_id, set.spec, sealed);
         opened.is_ok_and(|material| material.material_id(&set.key_id) == *material_id)
+    }
+
+    /// Opens a file of the backup folder whose data key is sealed to this Region.
+    ///
+    /// # Errors
+    /// [`KeyringError::Crypto`] if it is sealed to another key.
+    pub fn open_backup(&self, sealed: &[u8], start: &[u8]) -> Result<BackupOpener, KeyringError> {
+        Ok(BackupOpener::begin_as_region(&self.sealing.load(), sealed, start)?)
     }
 
     /// Opens a box with a former sealing key of this Region, and seals its material to the present one.

@@ -6,7 +6,6 @@
 //! service depends on no transport, and neither on Raft nor on a storage engine.
 
 mod acknowledgements;
-mod amend;
 mod assume_role;
 mod audit;
 mod authorise;
@@ -51,7 +50,7 @@ pub mod operations;
 pub use assume_role::{AssumeRoleError, AssumeRoleRequest, AssumeRoleResponse};
 pub use audit::AuditSink;
 pub use authorise::Authenticated;
-pub use background::{ComparedDestructions, FormerKeys, Progress, SetAsideError};
+pub use background::{FormerKeys, Progress, SetAsideError};
 pub use call_record::{CallLog, CallRecord};
 pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin, TlsConnection};
 pub use entry::KeyEntry;
@@ -86,6 +85,6 @@ pub use published_state::PublishedState;
 pub use recipient::{Delivered, Recipient};
 pub use request_id::RequestId;
 pub use residency::ResidencyViolation;
-pub use restore::{Restore, RestoredItem, SealedKey};
+pub use restore::{Materials, OfferedKey, Restore, RestoredItem};
 pub use service::{Ports, Quotas, Service, ServiceConfig};
 pub use sessions::{Session, SessionFault, Sessions};

@@ -6,7 +6,7 @@
 use crate::compiled_policies::CompiledPolicies;
 use crate::entry::{Home, Live};
 use crate::names::FileNames;
-use crate::{Identity, KeyEntry};
+use crate::{Identity, KeyEntry, KmsError};
 use kms_core::behind::Knowledge;
 use kms_core::control::{ControlChange, ControlState};
 use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
@@ -32,6 +32,8 @@ pub struct PublishedState {
     file_names: FileNames,
     may_be_behind: AtomicBool,
     has_diverged: AtomicBool,
+    is_folder_unread: AtomicBool,
+    awaits_changes: AtomicBool,
     /// Whether a key has lost a date since [`Self::take_lifted_date`].
     lifted_date: AtomicBool,
     states: RwLock<States>,
@@ -62,6 +64,8 @@ impl PublishedState {
             file_names: FileNames::default(),
             may_be_behind: AtomicBool::new(false),
             has_diverged: AtomicBool::new(false),
+            is_folder_unread: AtomicBool::new(false),
+            awaits_changes: AtomicBool::new(false),
             lifted_date: AtomicBool::new(false),
             states: RwLock::new(States::default()),
         }
@@ -123,6 +127,23 @@ impl PublishedState {
         self.has_diverged.load(Ordering::Acquire)
     }
 
+    /// Sets what this Region knows of its backup folder. While that `is_unread`, it may have a change that lifts a date,
+    /// so time destroys nothing. While the Region `awaits_changes` from it, it does not say that anything is missing.
+    pub fn set_folder(&self, is_unread: bool, awaits_changes: bool) {
+        self.is_folder_unread.store(is_unread, Ordering::Release);
+        self.awaits_changes.store(awaits_changes, Ordering::Release);
+    }
+
+    pub(crate) fn is_folder_unread(&self) -> bool {
+        self.is_folder_unread.load(Ordering::Acquire)
+    }
+
+    /// Refuses to answer for something that is missing here while it may still return from the backup folder. A client
+    /// such as Terraform would create it again.
+    pub(crate) fn check_complete(&self) -> Result<(), KmsError> {
+        if self.awaits_changes.load(Ordering::Acquire) { Err(KmsError::Restoring) } else { Ok(()) }
+    }
+
     /// Returns whether a deletion was cancelled or an expiry was changed since the last call.
     pub fn take_lifted_date(&self) -> bool {
         self.lifted_date.swap(false, Ordering::AcqRel)
@@ -130,12 +151,18 @@ impl PublishedState {
 
     /// Makes keys unusable whose material has expired, whether or not it may be destroyed yet.
     pub(crate) fn withhold_expired(&self, now: Timestamp) {
-        let expiring = |states: &States| states.regional.expiring_between(states.time, now).collect::<Vec<_>>();
-        if expiring(&self.states.read()).is_empty() {
-            return;
+        let states = self.states.read();
+        let is_due = states.regional.expiring_between(states.time, now).next().is_some();
+        drop(states);
+        if is_due {
+            self.advance_time(now);
         }
+    }
+
+    /// Sets the time at which entries refuse expired material, also those that a merge publishes from now on.
+    pub(crate) fn advance_time(&self, now: Timestamp) {
         let mut states = self.states.write();
-        let keys = expiring(&states);
+        let keys: Vec<_> = states.regional.expiring_between(states.time, now).collect();
         states.time = now;
         keys.iter().for_each(|key_id| self.publish(&mut states, key_id));
     }
@@ -185,8 +212,11 @@ impl PublishedState {
                 RegionalChange::PutMaterial(..)
                 | RegionalChange::DeleteMaterial(..)
                 | RegionalChange::DeleteLastUse(_)
-                | RegionalChange::PutRestoration(..)
-                | RegionalChange::DeleteRestoration(_)
+                | RegionalChange::PutStamps(..)
+                | RegionalChange::DeleteStamps(_)
+                | RegionalChange::PutRemoval(..)
+                | RegionalChange::DeleteRemoval(_)
+                | RegionalChange::PutUnstampedUntil(_)
                 | RegionalChange::PutHeldDate(_)
                 | RegionalChange::DeleteHeldDate(_)
                 | RegionalChange::PutUnreported(_)

@@ -107,6 +107,7 @@ impl Service {
         // which names exist, and no caller can for another account.
         let unknown = self.key_arn(account, KeyId::single_region([0; 16]));
         access.authorise(Resource::Absent(&unknown))?;
+        self.published().check_complete()?;
         Err(KmsError::AliasNotFound(self.alias_arn(account, name)))
     }
 

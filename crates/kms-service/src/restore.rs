@@ -1,6 +1,7 @@
 //! Takes the steps that [`kms_core::restore`] plans for the keys of a backup.
 //!
-//! The operator's command opens the backup and seals each material to this Region, as another Region would.
+//! The operator's command opens the backup and seals each material to this Region, as another Region would. A Region
+//! that restores itself has opened the material already.
 
 mod shared;
 
@@ -9,10 +10,12 @@ pub use shared::RestoredItem;
 use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
 use kms_core::backup::KeyBackup;
 use kms_core::control::{Refusal, SealedBox};
-use kms_core::regional::RegionalRefusal;
+use kms_core::merge::stamp_time;
+use kms_core::regional::{RegionalRefusal, Removal, Stamp};
 use kms_core::restore::{Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms};
+use kms_core::unstamped::Amendment;
 use kms_crypto::KeyMaterial;
-use kms_types::{GrantId, KeyMaterialId};
+use kms_types::{GrantId, KeyId, KeyMaterialId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,13 +24,22 @@ const STEPS_MAX: usize = 100;
 /// Longest pause after a step that waits for background work.
 const PAUSE: Duration = Duration::from_millis(30);
 
-/// A key of a backup with its material, sealed to this Region.
+/// The material of a backup's keys.
 #[derive(Clone, Debug)]
-pub struct SealedKey {
+pub enum Materials<'a> {
+    /// That of one key, sealed to this Region. A plan needs none.
+    Sealed(BTreeMap<KeyMaterialId, Vec<u8>>),
+    /// That of all keys, from files that this Region has opened.
+    Opened(&'a BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>),
+}
+
+/// A key of a backup with its material.
+#[derive(Clone, Debug)]
+pub struct OfferedKey<'a> {
     /// The key, or a part of it.
     pub key: KeyBackup,
-    /// Sealed material. A plan needs none.
-    pub boxes: BTreeMap<KeyMaterialId, Vec<u8>>,
+    /// Its material.
+    pub materials: Materials<'a>,
     /// The last grant of the part before.
     pub grants_after: Option<GrantId>,
     /// Whether the backup may replace what exists.
@@ -42,25 +54,56 @@ pub struct Restore<'a> {
 }
 
 impl Service {
-    /// Begins to restore a backup, or to plan it. The caller must have brought the control state up to date.
+    /// Begins to restore a backup, or to plan it.
     #[must_use]
     pub fn restore_from(&self, terms: Terms) -> Restore<'_> {
-        let restorer =
-            self.published().read(|regional, control| Restorer::new(self.region(), terms, regional, control));
+        self.published().advance_time(self.clock().earliest());
+        let restorer = self.published().read(|_, control| Restorer::new(self.region(), terms, control));
         Restore { service: self, restorer }
+    }
+
+    /// Applies a change that the command line of 0.2 has read from a backup folder.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] if the regional log fails, or the change does not fit the key.
+    pub async fn amend(&self, amendment: &Amendment) -> Result<(), KmsError> {
+        let cells = self.published().read(|regional, _| amendment.cells(regional, self.now()));
+        let refused = |refusal| KmsError::UnsupportedOperation(Some(format!("The key cannot be amended: {refusal}.")));
+        self.submit(cells.into()).await?.map_err(refused)
     }
 }
 
 impl Restore<'_> {
     /// Returns what is left to do for a key.
     #[must_use]
-    pub fn plan(&self, sealed: &SealedKey) -> KeyPlan {
-        let offer = Offer { key: &sealed.key, grants_after: sealed.grants_after, consent: sealed.consent };
-        let (published, now) = (self.service.published(), self.service.clock().latest());
+    pub fn plan(&self, offered: &OfferedKey<'_>) -> KeyPlan {
+        let offer = Offer { key: &offered.key, grants_after: offered.grants_after, consent: offered.consent };
+        let (published, now) = (self.service.published(), self.service.now());
         let in_principals_file = &|arn: &str| published.file_names().has(arn);
         published.read(|regional, control| {
+            let now = stamp_time(now, self.service.region(), control);
             self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file })
         })
+    }
+
+    /// Returns what tombstones would change.
+    #[must_use]
+    pub fn plan_removals(&self, removals: &[(Removal, Stamp)]) -> Vec<KeyReport> {
+        self.service.published().read(|regional, _| self.restorer.plan_removals(removals, regional).0)
+    }
+
+    /// Merges tombstones, and returns what they have changed.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] if the regional log fails. It is always correct to call again.
+    pub async fn restore_removals(&self, removals: &[(Removal, Stamp)]) -> Result<Vec<KeyReport>, KmsError> {
+        let plan = || self.service.published().read(|regional, _| self.restorer.plan_removals(removals, regional));
+        let (reports, mut body) = plan();
+        while let Some(next) = body {
+            self.service.submit(next).await?.map_err(|refusal| KmsError::service(refusal.to_string()))?;
+            body = plan().1;
+        }
+        Ok(reports)
     }
 
     /// Takes every step for a key. The report has an obstacle unless the key needs nothing more from this backup. It is
@@ -68,9 +111,9 @@ impl Restore<'_> {
     ///
     /// # Errors
     /// Returns a [`KmsError`] if a log fails, or the request lacks material. Some of the key may have returned then.
-    pub async fn restore(&self, details: &AuditDetails, sealed: &SealedKey) -> Result<KeyReport, KmsError> {
-        let KeyPlan { mut report, mut step } = self.plan(sealed);
-        let mut materials = BTreeMap::new();
+    pub async fn restore(&self, details: &AuditDetails, offered: &OfferedKey<'_>) -> Result<KeyReport, KmsError> {
+        let KeyPlan { mut report, mut step } = self.plan(offered);
+        let mut opened = BTreeMap::new();
         for _ in 0..STEPS_MAX {
             // Also after the last step: the consent to a removal may have been checked before that step was committed.
             if self.service.regional().is_closed().await {
@@ -78,13 +121,19 @@ impl Restore<'_> {
                 return Ok(KeyReport { obstacle, ..report });
             }
             let Some(next) = step else { return Ok(report) };
-            if next.needs_material() && materials.is_empty() {
-                materials = self.open(sealed)?;
-            }
-            if let Err(refusal) = self.take(details, sealed, self.complete(next, sealed, &materials)?).await? {
+            let materials = match &offered.materials {
+                Materials::Opened(all) => *all,
+                Materials::Sealed(boxes) => {
+                    if next.needs_material() && opened.is_empty() {
+                        opened = self.open(&offered.key, boxes)?;
+                    }
+                    &opened
+                }
+            };
+            if let Err(refusal) = self.take(details, offered, self.complete(next, offered, materials)?).await? {
                 return Ok(KeyReport { obstacle: Some(Obstacle::Refused(refusal)), ..report });
             }
-            let left = self.plan(sealed);
+            let left = self.plan(offered);
             (report.obstacle, report.lacks_material) = (left.report.obstacle, left.report.lacks_material);
             step = left.step;
         }
@@ -95,24 +144,25 @@ impl Restore<'_> {
     async fn take(
         &self,
         details: &AuditDetails,
-        sealed: &SealedKey,
+        offered: &OfferedKey<'_>,
         action: Action,
     ) -> Result<Result<(), String>, KmsError> {
-        let (service, key_id) = (self.service, &sealed.key.record.key_id);
+        let (service, key_id) = (self.service, &offered.key.record.key_id);
         Ok(match action {
             Action::Propose(body) => match service.propose(details, body).await? {
                 Ok(()) | Err(Refusal::KeyExists | Refusal::ReplicaExists | Refusal::BoxesMismatch) => Ok(()),
                 Err(refusal) => Err(refusal.to_string()),
             },
             Action::Submit(body) => match service.submit(body).await? {
-                Ok(()) | Err(RegionalRefusal::KeyExists | RegionalRefusal::KeyNotFound) => Ok(()),
+                Ok(()) | Err(RegionalRefusal::MaterialNotFound | RegionalRefusal::KeyNotFound) => Ok(()),
                 Err(refusal) => Err(refusal.to_string()),
             },
             Action::Reconcile => {
                 if service.synchronise(key_id).await? == Progress::Waiting {
                     let entry = service.published().key(key_id);
                     let is_missing = |id: &&KeyMaterialId| entry.as_ref().is_none_or(|it| !it.record.has_material(id));
-                    match sealed.boxes.keys().find(is_missing) {
+                    let present = offered.key.record.materials.iter().filter(|version| version.is_present());
+                    match present.map(|version| &version.material_id).find(is_missing) {
                         Some(id) => service.regional().await_material(key_id, id, PAUSE).await,
                         None => service.regional().await_key(key_id, PAUSE).await,
                     };
@@ -125,11 +175,11 @@ impl Restore<'_> {
     fn complete(
         &self,
         step: Step,
-        sealed: &SealedKey,
-        materials: &BTreeMap<KeyMaterialId, KeyMaterial>,
+        offered: &OfferedKey<'_>,
+        materials: &BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
     ) -> Result<Action, KmsError> {
-        let (service, key_id) = (self.service, &sealed.key.record.key_id);
-        let material = |id: &KeyMaterialId| materials.get(id).ok_or_else(|| missing(id));
+        let (service, key_id) = (self.service, &offered.key.record.key_id);
+        let material = |id: &KeyMaterialId| materials.get(&(*key_id, *id)).ok_or_else(|| missing(id));
         step.action(
             |id, region| {
                 let line = service.published().read(|_, control| control.region(region).cloned());
@@ -141,16 +191,20 @@ impl Restore<'_> {
     }
 
     /// Opens every version that the backup claims to have. The plan takes them as proof that it is of the same key.
-    fn open(&self, sealed: &SealedKey) -> Result<BTreeMap<KeyMaterialId, KeyMaterial>, KmsError> {
-        let record = &sealed.key.record;
+    fn open(
+        &self,
+        key: &KeyBackup,
+        boxes: &BTreeMap<KeyMaterialId, Vec<u8>>,
+    ) -> Result<BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>, KmsError> {
+        let record = &key.record;
         let open = |id: KeyMaterialId| {
-            let bytes = sealed.boxes.get(&id).ok_or_else(|| missing(&id))?.clone();
+            let bytes = boxes.get(&id).ok_or_else(|| missing(&id))?.clone();
             let sealed = SealedBox { source: self.service.region().clone(), bytes };
             let material = self.service.keyring().open(&record.key_id, &id, record.spec, &sealed);
             let wrong = |_opaque| {
                 KmsError::service(format!("The key material {id} is not sealed to this Region's present key."))
             };
-            Ok((id, material.map_err(wrong)?))
+            Ok(((record.key_id, id), material.map_err(wrong)?))
         };
         record
             .materials

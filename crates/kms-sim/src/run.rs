@@ -34,7 +34,7 @@ struct Run {
     kinds: Vec<Kind>,
     /// Whether more is destroyed than the cluster survives without an operator.
     has_disasters: bool,
-    /// Whether operators make backup files.
+    /// Whether operators make backup files, and copies of folders.
     has_files: bool,
     queue: BTreeMap<(Timestamp, u64), Next>,
     /// Number of entries that the queue ever had. Orders those of the same time.
@@ -83,6 +83,7 @@ enum Next {
 pub fn run(seed: u64) -> Result<(Counts, Excused), String> {
     let mut run = Run::new(seed, None);
     run.finish()?;
+    run.counts.insert("self-restore", run.world.self_restores);
     Ok((run.counts, run.world.excused.take()))
 }
 
@@ -117,10 +118,9 @@ impl Run {
             Kind::SingleRegion,
             Kind::SingleRegionImported,
         ];
-        let (has_files, has_folders) =
-            random.pick(&[(false, false), (true, false), (true, false), (false, true)]).unwrap();
-        if has_folders {
-            world.configure_folders();
+        let has_files = random.percent(60);
+        if random.percent(50) {
+            world.configure_folders(random.percent(60));
         }
         let mut run = Self {
             has_files,

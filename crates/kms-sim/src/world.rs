@@ -14,6 +14,7 @@ mod event;
 mod excuse;
 mod failover;
 mod faults;
+mod folder;
 mod ledger;
 mod line;
 mod logs;
@@ -26,8 +27,10 @@ mod recover;
 mod requests;
 mod restore;
 mod review;
+pub mod scenarios;
 mod start;
 mod stored;
+mod told;
 mod work;
 
 pub(crate) use departure::Departing;
@@ -42,9 +45,9 @@ pub use start::Start;
 
 use crate::rows::Rows;
 use crate::steps::Boxes;
-use backup::{Backup, Folder};
-use kms_core::backup::StoreHistory;
-use kms_core::behind::{Baseline, Property};
+use backup::Backup;
+use folder::{Folder, Share};
+use kms_core::behind::Baseline;
 use kms_core::control::{ControlCommand, ControlState, MemberStanding, ProposalId, RegionEntry, SealedBox};
 use kms_core::regional::RegionalState;
 use kms_core::survivors::can_elect;
@@ -79,8 +82,10 @@ pub struct World {
     new_root_keys: BTreeSet<u64>,
     /// Identifies the cluster, which is founded again after a total loss.
     cluster: u64,
-    /// The backup files of all Regions, oldest first.
+    /// The backup files and the copies of folders of all Regions, oldest first.
     pub(crate) backups: Vec<Arc<Backup>>,
+    /// How often a Region has begun to merge its folder without an operator.
+    pub(crate) self_restores: usize,
     ledger: Arc<Ledger>,
     /// The checks only read the cluster, and count their excuses here.
     pub(crate) excused: RefCell<Excused>,
@@ -141,8 +146,8 @@ pub(crate) struct Site {
     pub(crate) side: Option<u8>,
     /// An older copy of the disk.
     pub(crate) copy: Option<Arc<Disk>>,
-    /// Rises when the restores in progress end: at a restart, and when an operator reads the folder again.
-    restores: u64,
+    /// Counts the restarts, which end the restores in progress.
+    starts: u64,
     folder: Option<Box<Folder>>,
     pub(crate) clock: Offsets,
 }
@@ -155,17 +160,18 @@ pub(crate) struct Disk {
     /// The rows that the commands of this state have written, with the wrapped material.
     rows: Arc<Rows>,
     pub(crate) sealing: SealingKey,
-    /// The applied index at the first start that has not been followed by a review.
-    unreviewed: Option<u64>,
+    /// The applied index and the time at the first start that has not been followed by a review.
+    unreviewed: Option<(u64, Timestamp)>,
     /// Whether the node has evidence that this is a copy, which no review has corrected yet.
     is_copy: bool,
     /// When the store was closed for new material, because an operator gives it up.
     closed: Option<Timestamp>,
-    /// What callers have set since the last review.
-    set_by_callers: BTreeSet<(KeyId, Property)>,
-    history: StoreHistory,
-    /// The store's last write to its backup folder.
-    last_write: u64,
+    /// When the store was created.
+    since: Timestamp,
+    /// What the store has of the files in its backup folder.
+    files: BTreeMap<u64, Share>,
+    /// The changes that bind the store.
+    told: told::Told,
 }
 
 /// Differences in milliseconds between a Region's two clocks and the true time.

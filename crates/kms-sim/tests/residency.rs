@@ -41,7 +41,7 @@ struct Drawn {
 
 fn properties(is_tagged: bool) -> KeptProperties {
     let tags = is_tagged.then(|| ("data".to_owned(), "home".to_owned())).into_iter().collect();
-    KeptProperties { properties: InitialProperties { tags, ..Default::default() }, enabled: true }
+    KeptProperties { properties: InitialProperties { tags, ..Default::default() }, enabled: true, stamps: None }
 }
 
 fn any_region(random: &mut Random, count: usize) -> RegionName {

@@ -113,6 +113,7 @@ const NOTABLE: &[&str] = &[
     "deletion cancelled at the last moment",
     "disk lost",
     "folder away",
+    "folder copied",
     "held dates resolved",
     "import deleted",
     "imported material activated",
@@ -132,9 +133,10 @@ const NOTABLE: &[&str] = &[
     "partition",
     "refused",
     "replica added again",
-    "restore of a file",
     "restore of a folder",
+    "restore of a kept source",
     "root key lost",
+    "self-restore",
 ];
 
 fn fail(seed: u64, broken: &str) -> ! {

@@ -64,7 +64,7 @@ pub(crate) fn parse_hex(value: &str) -> Option<[u8; 32]> {
 }
 
 /// What started a rotation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RotationType {
     /// The schedule.
     Automatic,

@@ -45,10 +45,10 @@ pub fn check(input: &[u8]) -> bool {
         backup_codec::decode_shared(input).map(|shared| backup_codec::encode_shared(&shared)),
         backup_codec::decode_end(input).map(|end| backup_codec::encode_end(&end)),
         folder_codec::decode_change(input).map(|(at, change)| folder_codec::encode_change(at, &change)),
-        folder_codec::decode_amendment(input).map(|amendment| folder_codec::encode_amendment(&amendment)),
+        backup_codec::decode_item(input).map(|item| backup_codec::encode_item(&item)),
     ];
     encoded.iter().flatten().for_each(|encoded| assert_eq!(encoded, input));
-    opens || encoded.iter().any(Result::is_ok)
+    opens || folder_codec::decode_amendment(input).is_ok() || encoded.iter().any(Result::is_ok)
 }
 
 /// Returns the stored file and messages, and messages made of stored rows.

@@ -15,7 +15,10 @@ pub fn check(input: &[u8]) -> bool {
     true
 }
 
-/// Returns the stored rows.
+/// Returns the stored rows of the kinds that a node decodes.
 pub fn seeds() -> Vec<Vec<u8>> {
-    vectors::samples("state", "regional-row-").iter().map(|sample| join_row(&sample.key, &sample.value)).collect()
+    let is_decoded = |kind: &u8| codec::STATE_PREFIXES.contains(kind) || *kind == codec::MATERIAL_PREFIX;
+    let samples = vectors::samples("state", "regional-row-").into_iter();
+    let samples = samples.filter(|sample| sample.key.first().is_some_and(is_decoded));
+    samples.map(|sample| join_row(&sample.key, &sample.value)).collect()
 }

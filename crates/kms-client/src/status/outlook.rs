@@ -145,9 +145,11 @@ fn reload_faults(status: &RegionStatus) -> impl Iterator<Item = String> {
         .chain(status.root_key_change.iter().map(|change| change.sentence(region.as_str())))
 }
 
-/// Describes what a Region that lost its disk no longer has; `None` if it has not lost it.
+/// Describes what a Region that lost its disk no longer has; `None` if it has not lost it, or has merged its folder.
 fn store_lost(status: &RegionStatus) -> Option<String> {
-    let (region, lost) = (&status.region, time(status.store_lost_at_ms?));
+    let folder = status.backup_folder.as_ref();
+    let is_restored = folder.is_some_and(|it| it.last_merge.is_some() && it.unrestored_generations.is_empty());
+    let (region, lost) = (&status.region, time(status.store_lost_at_ms.filter(|_| !is_restored)?));
     Some(format!(
         "{region} came with an empty store ({lost}): its single-Region keys, aliases, grants and imported key material \
          from before are in backups only."

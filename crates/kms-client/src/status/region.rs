@@ -162,8 +162,27 @@ pub struct BackupFolder {
     pub full_backup_fault: Option<String>,
     /// The generation that this store writes; `None` until the folder has been opened.
     pub generation: Option<String>,
-    /// Earlier generations, whose changes have not been restored to this store.
+    /// Generations with changes that this store has not merged.
     pub unrestored_generations: Vec<String>,
+    /// Generations that another cluster of the same name has written.
+    pub foreign_generations: Vec<String>,
+    /// Whether the Region merges the folder automatically.
+    pub self_restore: bool,
+    /// Whether the Region answers with a retryable error for keys and aliases that it does not know.
+    pub waits: bool,
+    /// The last merge into this store.
+    pub last_merge: Option<FolderMerge>,
+}
+
+/// A merge of a backup folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct FolderMerge {
+    /// When it ended, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// What was merged.
+    pub summary: String,
+    /// What could not be merged.
+    pub problems: Vec<String>,
 }
 
 /// The audit log of a Region.
@@ -286,6 +305,14 @@ impl From<pb::BackupFolderStatus> for BackupFolder {
             full_backup_fault: non_empty(folder.full_backup_fault),
             generation: non_empty(folder.generation),
             unrestored_generations: folder.unrestored_generations,
+            foreign_generations: folder.foreign_generations,
+            self_restore: folder.self_restore,
+            waits: folder.waits,
+            last_merge: folder.last_merge.map(|it| FolderMerge {
+                at_ms: it.at_ms,
+                summary: it.summary,
+                problems: it.problems,
+            }),
         }
     }
 }

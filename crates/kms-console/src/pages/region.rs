@@ -131,12 +131,22 @@ async fn protection(visit: &Visit, region: &Watched) -> Vec<(&'static str, Strin
         let next = keks.next_rotation_ms.map(|at| format!("; next at {}", date(at))).unwrap_or_default();
         format!("{}{}{next}", epochs.join(", "), if keks.unfinished { "; re-wrapping" } else { "" })
     });
-    let folder = status.backup_folder.as_ref().map_or_else(|| "none".to_owned(), |folder| folder.state.to_string());
+    let folder = status.backup_folder.as_ref().map_or_else(
+        || "none".to_owned(),
+        |folder| {
+            let lacks = folder.waits || !folder.unrestored_generations.is_empty();
+            format!("{}{}", folder.state, if lacks { "; the Region lacks changes from it" } else { "" })
+        },
+    );
     let mut lines = vec![
         ("Last backup", status.last_backup_at_ms.map_or_else(|| "none".to_owned(), date)),
         ("Backup folder", folder),
         ("KEK epochs", epochs),
     ];
+    if let Some(merge) = status.backup_folder.as_ref().and_then(|folder| folder.last_merge.as_ref()) {
+        lines.push(("Last merge", format!("{}: {}", date(merge.at_ms), merge.summary)));
+        lines.extend(merge.problems.iter().map(|problem| ("Not merged", problem.clone())));
+    }
     for (kind, label) in [("cluster", "Node certificate"), ("api", "API certificate"), ("authority", "Authority")] {
         let end = detail.certificate_ends_ms.get(kind);
         lines.extend(end.map(|end| (label, format!("until {} ({})", date(*end), span(end.saturating_sub(now_ms()))))));

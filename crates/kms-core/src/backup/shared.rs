@@ -58,7 +58,8 @@ impl SharedBackup {
     /// Returns whether there is nothing to restore. The switch of the IAM API matters only together with principals.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.rows().all(|row| matches!(row, ControlChange::Identity(IdentityChange::PutIamApi(_))))
+        use IdentityChange::{PutIamApi, PutRevision};
+        self.rows().all(|row| matches!(row, ControlChange::Identity(PutIamApi(_) | PutRevision(_))))
     }
 
     /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
@@ -85,11 +86,12 @@ impl SharedBackup {
     }
 
     /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the
-    /// texts through them.
+    /// texts through them. The result also has the revision.
     #[must_use]
     pub fn landmarks(&self, epochs: impl IntoIterator<Item = NameEpoch>) -> Self {
         let former = epochs.into_iter().filter_map(|epoch| self.directory.last_deleted_until(epoch));
-        former.map(|former| ControlChange::Identity(IdentityChange::PutFormer(Arc::clone(former)))).collect()
+        let former = former.map(|former| IdentityChange::PutFormer(Arc::clone(former)));
+        former.chain(self.directory.revision().map(IdentityChange::PutRevision)).map(ControlChange::Identity).collect()
     }
 
     /// Returns whether a grant may return to a new cluster. Its grantee must not be deleted, and its name must not be

@@ -16,6 +16,7 @@ use super::{
     RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial, UpdatePrimary,
 };
 use crate::LogPosition;
+use crate::regional::KeyStamps;
 use kms_types::{KeyId, KeySpec, Origin, RegionName, RotationType, Timestamp, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -39,6 +40,7 @@ impl ControlState {
         let histories = self.histories_after(&changes, mark, &command.body);
         changes.extend(histories);
         changes.extend(self.left_regions_after(&changes));
+        changes.extend(self.revision_after(&changes, command.at));
         if outcome == ControlOutcome::Done {
             changes.extend(self.journal_changes(position.index, command));
         }
@@ -98,7 +100,9 @@ impl ControlState {
             ControlBody::RaiseFormat(level) => Ok((self.raise_format(*level), Vec::new())),
             ControlBody::Membership(body) => self.change_members(at, body),
             ControlBody::RestoreKeySet(body) => self.restore_key_set(region, at, body),
-            ControlBody::ReportDestroyed(body) => self.report_destroyed(region, at, body),
+            ControlBody::ReportDestroyed(body) => {
+                self.report_destroyed(region, &body.0.iter().map(|key_id| (*key_id, at)).collect())
+            }
         }
     }
 
@@ -205,7 +209,12 @@ impl ControlState {
         let holder = set.holders.get_mut(region).filter(|h| h.added_at == added_at).ok_or(Refusal::NoReplica)?;
         let before = std::mem::replace(&mut holder.status, HolderStatus::Ready);
         if let (HolderStatus::Creating(properties), true) = (before, self.format_level >= FormatLevel::RECOVERY) {
-            holder.kept = Some(KeptProperties { properties, enabled: true });
+            let is_stamped = self.format_level >= FormatLevel::STAMPS;
+            let stamps =
+                is_stamped.then(|| KeyStamps { base: self.beginning(key_id, region, holder), ..KeyStamps::default() });
+            // A key that returns from a backup has its own already.
+            let restored = holder.kept.take().filter(|_| is_stamped);
+            holder.kept = restored.or(Some(KeptProperties { properties, enabled: true, stamps }));
         }
         put(set)
     }

@@ -1,9 +1,9 @@
 //! Single-Region keys that were destroyed, so that a backup does not bring them back unnoticed.
 
 use super::{ControlBody, ControlState, FormatLevel, RecoveryBody};
-use crate::regional::RegionalState;
+use crate::regional::{RegionalState, Removal};
 use kms_types::{KeyId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most destroyed keys on record. The oldest are dropped first.
 pub const DESTROYED_MAX: usize = 100_000;
@@ -13,7 +13,7 @@ pub const DESTROYED_REPORT_MAX: usize = 1_000;
 /// A single-Region key that was destroyed after its waiting period.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DestroyedKey {
-    /// When its Region reported it.
+    /// The time of its tombstone, or of its report below [`FormatLevel::STAMPS`]. A later key state makes it void.
     pub at: Timestamp,
     /// The key.
     pub key_id: KeyId,
@@ -21,7 +21,8 @@ pub struct DestroyedKey {
     pub region: RegionName,
 }
 
-/// Reports single-Region keys that the proposing Region has destroyed. Needs [`super::FormatLevel::MEMBERS`].
+/// Reports single-Region keys that the proposing Region has destroyed, below [`FormatLevel::STAMPS`]. Needs
+/// [`FormatLevel::MEMBERS`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReportDestroyed(pub BTreeSet<KeyId>);
 
@@ -31,24 +32,28 @@ impl ControlState {
         self.destroyed.iter()
     }
 
-    /// Returns the keys that must not return from a backup of this time, unless an operator names them.
-    ///
-    /// A later backup has such a key if it is from an older copy, or if the key was brought back. Earlier versions do not
-    /// withdraw the destruction then, so until the upgrade is finished only the time can decide.
-    pub fn destroyed_for(&self, taken_at: Timestamp) -> impl Iterator<Item = KeyId> {
-        let is_exact = self.format_level() >= FormatLevel::COPIES;
-        self.destroyed.iter().filter(move |key| is_exact || key.at >= taken_at).map(|key| key.key_id)
+    /// Returns the keys that a Region has destroyed, each with the latest time on record.
+    #[must_use]
+    pub fn destroyed_in(&self, region: &RegionName) -> BTreeMap<KeyId, Timestamp> {
+        self.destroyed.iter().filter(|key| key.region == *region).map(|key| (key.key_id, key.at)).collect()
     }
 
-    /// Returns the commands that withdraw the destructions of keys which a restore has brought back to a Region. The
-    /// Region must have compared its store with the control log.
+    /// Returns whether this destruction is on record.
     #[must_use]
-    pub fn withdrawn_destructions(&self, region: &RegionName, regional: &RegionalState) -> Vec<ControlBody> {
-        let is_back = |key_id| regional.restoration(key_id).is_some() && regional.key(key_id).is_some();
-        let records = self.destroyed.iter().filter(|_| self.format_level() >= FormatLevel::COPIES);
-        let outdated = records.filter(|key| key.region == *region && is_back(&key.key_id));
-        let command =
-            |key: &DestroyedKey| RecoveryBody::WithdrawDestruction { key_id: key.key_id, reported_at: key.at };
-        outdated.map(command).map(ControlBody::Recovery).collect()
+    pub fn has_destruction(&self, region: &RegionName, key_id: KeyId, at: Timestamp) -> bool {
+        self.destroyed.contains(&DestroyedKey { at, key_id, region: region.clone() })
+    }
+
+    /// Returns the command that reports destroyed keys of a Region, and those keys. `None` if there is none to report, or
+    /// a member cannot read the command.
+    #[must_use]
+    pub fn report_of_destroyed(&self, regional: &RegionalState) -> Option<(ControlBody, BTreeSet<KeyId>)> {
+        let keys: BTreeSet<KeyId> = regional.unreported().take(DESTROYED_REPORT_MAX).copied().collect();
+        let timed = keys.iter().map(|key_id| Some((*key_id, regional.removal(&Removal::Key(*key_id))?.time())));
+        let body = match timed.collect::<Option<_>>().filter(|_| self.format_level() >= FormatLevel::STAMPS) {
+            Some(timed) => ControlBody::Recovery(RecoveryBody::ReportDestructions(timed)),
+            None => ControlBody::ReportDestroyed(ReportDestroyed(keys.clone())),
+        };
+        (!keys.is_empty() && self.format_level() >= body.level()).then_some((body, keys))
     }
 }

@@ -108,7 +108,7 @@ impl ControlBody {
         match self {
             Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.on_behalf_of.is_some() => FormatLevel::STAMPS,
             Self::Identity(
-                IdentityBody::Restore(IdentityChange::PutProfile(_))
+                IdentityBody::Restore(IdentityChange::PutProfile(_) | IdentityChange::PutRevision(_))
                 | IdentityBody::Edit {
                     edit: DirectoryEdit::Put(IdentityChange::PutProfile(_)) | DirectoryEdit::DeleteProfile(_),
                     ..
@@ -136,7 +136,8 @@ impl ControlBody {
             Self::CreateKeySet(CreateKeySet { initial, .. }) | Self::AddReplica(AddReplica { initial, .. }) => {
                 initial.level(FormatLevel::FIRST)
             }
-            Self::Recovery(RecoveryBody::KeepProperties { kept, .. }) => kept.properties.level(FormatLevel::RECOVERY),
+            Self::Recovery(RecoveryBody::KeepProperties { kept, .. }) => kept.level(FormatLevel::RECOVERY),
+            Self::Recovery(RecoveryBody::ReportDestructions(_)) => FormatLevel::STAMPS,
             Self::Recovery(RecoveryBody::TrustKeys { signing_public_key, .. }) if !signing_public_key.is_empty() => {
                 FormatLevel::SIGNING_KEYS
             }
@@ -163,7 +164,7 @@ impl PutResidencyRules {
 
 impl InitialProperties {
     /// Returns the level of a command with these properties. `otherwise` is its level without them.
-    const fn level(&self, otherwise: FormatLevel) -> FormatLevel {
+    pub(super) const fn level(&self, otherwise: FormatLevel) -> FormatLevel {
         if self.policy_names.0 == NameEpoch::FIRST.0 { otherwise } else { FormatLevel::IDENTITIES }
     }
 }

@@ -114,6 +114,20 @@ impl KeyHistory {
         (before != Some(&history)).then_some(history)
     }
 
+    /// Adds the versions that a backup has `named` and that have not `returned` from it, as given up.
+    pub(super) fn with_lacking(mut self, named: &KeySet, returned: &KeySet, mark: Mark) -> Self {
+        let lacking = held(named).filter(|(_, version)| returned.material(&version.material_id).is_none());
+        self.holdings.extend(lacking.map(|(region, version)| Holding {
+            region: region.clone(),
+            material_id: version.material_id,
+            from: mark,
+            installed: None,
+            ended: Some((mark, HoldingEnd::KeyGivenUp)),
+        }));
+        self.drop_oldest();
+        self
+    }
+
     /// Returns the holdings that have not ended.
     pub fn open(&self) -> impl Iterator<Item = &Holding> {
         self.holdings.iter().filter(|holding| holding.ended.is_none())

@@ -5,6 +5,7 @@
 mod managed;
 mod names;
 mod profile;
+mod revision;
 mod role;
 mod session_key;
 mod state;
@@ -15,6 +16,7 @@ pub use managed::{
 };
 pub use names::{FormerPrincipal, Meant, NameId, RENAMES_MAX};
 pub use profile::{PROFILES_PER_ACCOUNT_MAX, ProfileEntry, ProfileId};
+pub use revision::Revision;
 pub use role::{CreateRole, RoleChange, RoleEntry};
 pub use session_key::{SESSION_KEY_KEPT, SESSION_KEY_PERIOD, SessionKeyEntry};
 pub use state::IdentityState;
@@ -261,4 +263,6 @@ pub enum IdentityChange {
     PutProfile(Arc<ProfileEntry>),
     /// An instance profile was deleted.
     DeleteProfile(ProfileId),
+    /// The directory or the residency rules have changed. Needs [`FormatLevel::STAMPS`].
+    PutRevision(Revision),
 }

@@ -1,7 +1,7 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
-use super::{FileKind, Fingerprints, InitialProperties, RestoreMaterial, SealedBox};
-use crate::regional::{KeyRecord, Lifecycle};
+use super::{FileKind, Fingerprints, FormatLevel, InitialProperties, RestoreMaterial, SealedBox};
+use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -71,6 +71,8 @@ pub struct KeptProperties {
     /// Whether the key was enabled. A key that was pending deletion is restored as disabled, as after
     /// `CancelKeyDeletion`.
     pub enabled: bool,
+    /// The stamps of these properties, and the tombstones of tags and imports. `None` below [`FormatLevel::STAMPS`].
+    pub stamps: Option<KeyStamps>,
 }
 
 impl InitialProperties {
@@ -97,17 +99,50 @@ impl InitialProperties {
 impl KeptProperties {
     /// Returns the present properties of a key resource, or `None` while it is being created.
     #[must_use]
-    pub fn of(record: &KeyRecord) -> Option<Self> {
-        let properties = InitialProperties::of(record);
+    pub fn of(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<Self> {
+        let (properties, stamps) = (InitialProperties::of(record), kept_stamps(record, stamps, level));
         let enabled = record.lifecycle == Lifecycle::Enabled;
-        (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled })
+        (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled, stamps })
     }
 
     /// Compares the copy with a key resource, without copying its properties.
     #[must_use]
-    pub fn match_record(&self, record: &KeyRecord) -> bool {
-        self.properties.match_record(record) && self.enabled == (record.lifecycle == Lifecycle::Enabled)
+    pub fn match_record(&self, record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> bool {
+        self.properties.match_record(record)
+            && self.enabled == (record.lifecycle == Lifecycle::Enabled)
+            && self.stamps == kept_stamps(record, stamps, level)
     }
+
+    /// Returns a key resource with these properties, and without material.
+    pub(crate) fn applied_to(&self, record: &KeyRecord) -> KeyRecord {
+        let InitialProperties { policy, policy_names, description, tags } = self.properties.clone();
+        let lifecycle = if self.enabled { Lifecycle::Enabled } else { Lifecycle::Disabled };
+        KeyRecord {
+            policy: policy.into(),
+            policy_names,
+            description,
+            tags,
+            lifecycle,
+            materials: Vec::new(),
+            ..*record
+        }
+    }
+
+    /// Returns the level of a command with these properties. `otherwise` is its level without them.
+    pub(super) fn level(&self, otherwise: FormatLevel) -> FormatLevel {
+        if self.stamps.is_some() { FormatLevel::STAMPS } else { self.properties.level(otherwise).max(otherwise) }
+    }
+}
+
+/// Returns the stamps that the control log keeps. It has no imported material, so of an import it keeps only a tombstone.
+fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<KeyStamps> {
+    let mut kept = KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() };
+    kept.own.retain(|property, _| !matches!(property, Property::Import(id) if record.has_material(id)));
+    let deleted = record.materials.iter().filter(|it| !it.is_present() && stamps.listed > Stamp::at(record.created_at));
+    for version in deleted {
+        kept.own.entry(Property::Import(version.material_id)).or_insert(stamps.listed);
+    }
+    (level >= FormatLevel::STAMPS).then_some(kept)
 }
 
 /// Commands for recovery. All of them need [`super::FormatLevel::RECOVERY`].
@@ -131,6 +166,9 @@ pub enum RecoveryBody {
         /// The signing key that the operator has confirmed; empty if only the sealing key awaits confirmation.
         signing_public_key: Vec<u8>,
     },
+    /// Reports single-Region keys that the proposing Region has destroyed, each with the time of its tombstone. Needs
+    /// [`FormatLevel::STAMPS`].
+    ReportDestructions(BTreeMap<KeyId, Timestamp>),
     /// Removes a destruction from the record, because an operator has brought the key back to the proposing Region.
     /// Needs [`super::FormatLevel::COPIES`].
     WithdrawDestruction {

@@ -1,9 +1,10 @@
 //! Multi-Region keys and their material that return from a backup.
 
 use super::{
-    ControlState, FormatLevel, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SealedBox,
+    ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SealedBox,
     SharedChange,
 };
+use crate::regional::Stamp;
 use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::sync::Arc;
 
@@ -80,6 +81,18 @@ impl ControlState {
             history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
                 || has_returned && self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set))
         })
+    }
+
+    /// Returns the stamp with which a replica begins. Whatever a source has from before belongs to an earlier replica.
+    /// A key that has returned from a backup has no such stamp: the backups of its other Regions are still to return.
+    pub(crate) fn beginning(&self, key_id: &KeyId, region: &RegionName, holder: &Holder) -> Stamp {
+        let is_awaited = self.histories.get(key_id).is_some_and(|history| {
+            let mut ends = history.holdings.iter().filter(|it| it.region == *region).filter_map(|it| it.ended);
+            history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
+        });
+        // Earlier versions do not record that a key has returned.
+        let is_unknown = self.format_level < FormatLevel::COPIES && holder.kept.is_some();
+        if is_awaited || is_unknown { Stamp::UNKNOWN } else { Stamp::at(holder.added_at) }
     }
 
     /// Returns whether a Region's backup may have versions that a key set lacks.

@@ -1,12 +1,14 @@
 //! The command for the next step of a multi-Region key. The caller only opens and seals boxes, and asks other Regions.
 
-use super::{Step, creation, forbidden_step, forbidding, next_allowed_step, properties_to_keep};
-use crate::behind::Knowledge;
+use super::{Step, creation, forbidden_step, forbidding, next_allowed_step};
+use crate::behind::{Knowledge, later_in_log};
 use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
     RecoveryBody, RegionEntry, ReportImport,
 };
-use crate::regional::{InstallMaterial, KeyRecord, NewMaterial, RegionalBody, RegionalState};
+use crate::regional::{
+    InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Stamp,
+};
 use crate::set_aside::is_set_aside;
 use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::sync::Arc;
@@ -115,16 +117,47 @@ impl Place<'_> {
             // The removal of a tag that forbids the step must reach the control log.
             && (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))
             && let (Some(set), Some(record)) = (set, record)
-            && let Some(kept) = properties_to_keep(self.region, set, record)
+            && let Some(task) = self.exchange_properties(set, record)
         {
-            let body = RecoveryBody::KeepProperties { key_id: *key_id, added_at: record.created_at, kept };
-            return Some(Task::Propose(ControlBody::Recovery(body)));
+            return Some(task);
         }
         if let Some(rule) = rule {
             return Some(Task::Forbidden(rule.name.clone()));
         }
         let step = step?;
         Some(self.task_for(step, *key_id, set, record).unwrap_or(Task::Wait))
+    }
+
+    /// Returns the task that brings the control log's copy of the properties and the key resource to their merge. The
+    /// Region recovers the properties from that copy after losing its disk.
+    fn exchange_properties(&self, set: &KeySet, record: &KeyRecord) -> Option<Task> {
+        let is_own = |holder: &&Holder| holder.status == HolderStatus::Ready && holder.added_at == record.created_at;
+        let holder = set.holders.get(self.region).filter(is_own)?;
+        let (stamps, level) = (self.regional.stamps(record), self.control.format_level());
+        if holder.kept.as_ref().is_some_and(|kept| kept.match_record(record, &stamps, level)) {
+            return None;
+        }
+        // A proposal of a lost store may be committed after this one has started.
+        if let Some(later) = later_in_log(self.regional, record, holder) {
+            return Some(Task::Submit(later));
+        }
+        let kept = KeptProperties::of(record, &stamps, level)?;
+        let body = RecoveryBody::KeepProperties { key_id: set.key_id, added_at: record.created_at, kept };
+        Some(Task::Propose(ControlBody::Recovery(body)))
+    }
+
+    fn creation(&self, set: &KeySet, holder: &Holder, mut kept: KeptProperties) -> Task {
+        let mut listed = self.control.beginning(&set.key_id, self.region, holder);
+        if let Some(stamps) = &mut kept.stamps {
+            // A replica that has returned from a backup began before the control log added it again.
+            listed = listed.min(stamps.base);
+            // A backup that is still to return replaces the default policy, but not one that a caller has chosen.
+            let is_chosen = kept.properties.policy != (self.default_policy)(&set.account);
+            if is_chosen && stamps.base == Stamp::UNKNOWN && self.control.format_level() >= FormatLevel::STAMPS {
+                stamps.own.entry(Property::Policy).or_insert(Stamp::at(holder.added_at));
+            }
+        }
+        Task::Submit(creation(set, holder.added_at, kept, listed))
     }
 
     /// Returns `None` if the control state lacks something that the step needs.
@@ -138,7 +171,7 @@ impl Place<'_> {
         let holder = set.and_then(|set| set.holders.get(self.region));
         Some(match step {
             Step::Destroy => self.end_resource(set, record?)?,
-            Step::CreateResource => Task::Submit(creation(set?, holder?.added_at, self.properties(set?, holder?)?)),
+            Step::CreateResource => self.creation(set?, holder?, self.properties(set?, holder?)?),
             Step::Install { materials, complete } => self.install(set?, record?, materials, complete)?,
             Step::ReportReady => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
             Step::Reseal { region, materials } => {
@@ -174,7 +207,8 @@ impl Place<'_> {
         else {
             return Some(Task::SetAside(destroy));
         };
-        let RegionalBody::CreateReplica(new) = creation(set, holder.added_at, self.properties(set, holder)?) else {
+        let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, self.properties(set, holder)?)
+        else {
             return None;
         };
         Some(Task::SubmitOnceCertain(RegionalBody::RenewReplica { created_at, new }))
@@ -191,7 +225,7 @@ impl Place<'_> {
             // Earlier versions create resources during a replay. Any other difference is a caller's change.
             let may_be_outdated = self.control.format_level() < FormatLevel::COPIES;
             if may_be_outdated && holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
-                return Some(Task::Submit(creation(set, holder.added_at, kept)));
+                return Some(self.creation(set, holder, kept));
             }
             disabled = !kept.enabled;
         }
@@ -205,6 +239,10 @@ impl Place<'_> {
             HolderStatus::Creating(initial) => KeptProperties {
                 properties: initial.clone(),
                 enabled: holder.kept.as_ref().is_none_or(|kept| kept.enabled),
+                stamps: match &holder.kept {
+                    Some(kept) => kept.stamps.clone(),
+                    None => Some(KeyStamps::since(self.control.beginning(&set.key_id, self.region, holder))),
+                },
             },
             HolderStatus::Ready => self.lost_properties(set)?,
         };
@@ -216,12 +254,14 @@ impl Place<'_> {
     /// Returns the properties of a key resource that was on a lost disk: its own from the control log, otherwise those
     /// of another holder, the primary first. `None` if the control log has none yet.
     fn lost_properties(&self, set: &KeySet) -> Option<KeptProperties> {
-        let own = [self.region, &set.primary];
-        let kept = own.into_iter().chain(set.holders.keys()).find_map(|region| set.holders.get(region)?.kept.clone());
+        let kept_by = |region| set.holders.get(region)?.kept.clone();
+        let borrowed = || [&set.primary].into_iter().chain(set.holders.keys()).find_map(kept_by);
+        // Another Region's stamps say nothing about this one.
+        let kept = kept_by(self.region).or_else(|| Some(KeptProperties { stamps: None, ..borrowed()? }));
         // If no other Region holds the key, its policy is lost. The default policy keeps the key manageable.
         kept.or_else(|| {
             let properties = InitialProperties { policy: (self.default_policy)(&set.account), ..Default::default() };
-            (set.holders.len() == 1).then_some(KeptProperties { properties, enabled: true })
+            (set.holders.len() == 1).then_some(KeptProperties { properties, enabled: true, stamps: None })
         })
     }
 }

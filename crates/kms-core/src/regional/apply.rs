@@ -1,14 +1,14 @@
 //! Applies regional commands to the state.
 
 mod alias;
-mod amend;
-mod copy;
 mod deletion;
 mod grant;
+mod held;
 mod import;
 mod material;
+mod merge;
 mod renew;
-mod restore;
+mod stamps;
 
 use super::{
     CreateKey, CreateReplica, KeyRecord, LastUse, Lifecycle, LocalMaterial, RegionalApplied, RegionalBody,
@@ -25,23 +25,28 @@ type Step = Result<Vec<RegionalChange>, RegionalRefusal>;
 impl RegionalState {
     /// Applies a command. Total and deterministic. A refusal changes nothing.
     pub fn apply(&mut self, command: &RegionalCommand) -> RegionalApplied {
-        let Ok((applied, ())) = self.apply_checked(command, |_| Ok::<(), Infallible>(()));
+        let Ok((applied, ())) = self.apply_checked(command, command.at, |_| Ok::<(), Infallible>(()));
         applied
     }
 
-    /// Applies a command if `check` accepts the changed rows, and returns its result too.
+    /// Applies a command if `check` accepts the changed rows, and returns its result too. A request gets its stamp from
+    /// `now`; see [`crate::merge::stamp_time`].
     ///
     /// # Errors
     /// The error of `check`. The state is unchanged then.
     pub fn apply_checked<T, E>(
         &mut self,
         command: &RegionalCommand,
+        now: Timestamp,
         check: impl FnOnce(&[RegionalChange]) -> Result<T, E>,
     ) -> Result<(RegionalApplied, T), E> {
         let (outcome, mut changes) = match self.decide(command) {
             Ok(decided) => decided,
             Err(refusal) => (RegionalOutcome::Refused(refusal), Vec::new()),
         };
+        if outcome == RegionalOutcome::Done {
+            changes.extend(self.stamped(&command.body, &changes, now));
+        }
         changes.extend(self.ended_holds(&changes));
         let checked = check(&changes)?;
         for change in &changes {
@@ -103,13 +108,9 @@ impl RegionalState {
             RegionalBody::DestroyRecorded(key_id) => self.destroy_recorded(key_id),
             RegionalBody::HoldDates(dates) => Ok(self.hold_dates(dates)),
             RegionalBody::ResolveDates(dates, resolution) => self.resolve_dates(dates, *resolution),
-            RegionalBody::WithholdMaterial { key_id, material_id, since } => {
-                self.withhold_material(key_id, material_id, *since)
-            }
-            RegionalBody::AdoptProperties(adoption) => self.adopt_properties(adoption),
-            RegionalBody::RestoreKey(body) => self.restore_key(body),
+            RegionalBody::Merge(body) => self.merge(body),
+            RegionalBody::DropTombstones(before) => Ok(self.drop_tombstones(*before)),
             RegionalBody::AdmitMaterial => Ok(Vec::new()),
-            RegionalBody::Amend(body) => self.amend(body),
             RegionalBody::ForgetDestroyed(keys) => Ok(self.forget_destroyed(keys)),
         };
         step.map(|changes| (RegionalOutcome::Done, changes))
@@ -153,7 +154,7 @@ impl RegionalState {
         if old.is_some_and(|old| old.lifecycle != Lifecycle::Creating || old.created_at != body.created_at) {
             return Err(RegionalRefusal::KeyExists);
         }
-        Ok(vec![put(KeyRecord {
+        let record = KeyRecord {
             key_id: body.key_id,
             account: body.account,
             spec: body.spec,
@@ -173,7 +174,9 @@ impl RegionalState {
             materials: old.map(|old| old.materials.clone()).unwrap_or_default(),
             rotation: None,
             on_demand_rotations: 0,
-        })])
+        };
+        let stamps = self.put_stamps(&record, body.stamps.clone());
+        Ok([put(record)].into_iter().chain(stamps).collect())
     }
 
     fn tag(&self, key_id: &KeyId, tags: &BTreeMap<String, String>) -> Step {

@@ -1,7 +1,8 @@
 //! The commands of the regional log.
 
-use super::{Adoption, Amend, KeyDate, LastUse, NewGrant, Resolution, RestoreKey};
+use super::{KeyDate, KeyStamps, LastUse, NewGrant, Resolution};
 use crate::RotationSchedule;
+use crate::merge::Cells;
 use kms_types::{
     AccountId, AliasName, GrantId, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin,
     RotationType, Timestamp,
@@ -140,26 +141,14 @@ pub enum RegionalBody {
     },
     /// Destroys a single-Region key that the control log has on record as destroyed, in the same way.
     DestroyRecorded(KeyId),
-    /// Holds dates of a store that is a copy. Skips those that the keys no longer have.
+    /// Holds dates of a store that may lack changes. Skips those that the keys no longer have.
     HoldDates(Vec<KeyDate>),
     /// Carries out an operator's decision about held dates.
     ResolveDates(BTreeSet<KeyDate>, Resolution),
-    /// Makes imported material unusable that the Region removed after a copy of its store was made.
-    WithholdMaterial {
-        /// The multi-Region key.
-        key_id: KeyId,
-        /// The version.
-        material_id: KeyMaterialId,
-        /// When the Region reported the removal.
-        since: Timestamp,
-    },
-    /// Applies the properties that the control log has kept since a copy of the store was made.
-    AdoptProperties(Box<Adoption>),
-    /// Brings back from a backup what this Region has lost of a key, as [`crate::restore`] has planned it.
-    RestoreKey(Box<RestoreKey>),
-    /// Brings an existing key, alias or grant to its last state in the backup folder. Keeps each property that a caller
-    /// has changed since the folder was read.
-    Amend(Box<Amend>),
+    /// Merges what another source knows into the store; see [`crate::merge`].
+    Merge(Box<Merge>),
+    /// Drops tombstones from before this time, or as many of them as fit into one batch.
+    DropTombstones(Timestamp),
     /// Changes nothing. A Region submits it before it proposes new material to the control log, so that it refuses all
     /// new material under the same conditions.
     AdmitMaterial,
@@ -176,10 +165,7 @@ impl RegionalBody {
             Self::RotateMaterial(body) => vec![(body.key_id, &mut body.material)],
             Self::ImportMaterial(body) => vec![(body.key_id, &mut body.material)],
             Self::RewrapMaterial(materials) => materials.iter_mut().map(|(key_id, m)| (*key_id, m)).collect(),
-            Self::RestoreKey(body) => {
-                let key_id = body.record.key_id;
-                body.materials.iter_mut().map(|material| (key_id, material)).collect()
-            }
+            Self::Merge(body) => body.materials.iter_mut().map(|(key_id, m)| (*key_id, m)).collect(),
             Self::CreateReplica(_)
             | Self::RotateToImported { .. }
             | Self::DeleteImportedMaterial { .. }
@@ -208,13 +194,11 @@ impl RegionalBody {
             | Self::DestroyKey(_)
             | Self::DestroyReplica { .. }
             | Self::RenewReplica { .. }
-            | Self::Amend(_)
+            | Self::DropTombstones(_)
             | Self::AdmitMaterial
             | Self::DestroyRecorded(_)
             | Self::HoldDates(_)
             | Self::ResolveDates(..)
-            | Self::WithholdMaterial { .. }
-            | Self::AdoptProperties(_)
             | Self::ForgetDestroyed(_) => Vec::new(),
         }
     }
@@ -280,6 +264,35 @@ pub struct CreateReplica {
     /// Whether a key with imported material is disabled once it has that material, as it was before the Region lost its
     /// disk. Needs [`crate::control::FormatLevel::COPIES`].
     pub disabled: bool,
+    /// The stamps of these properties.
+    pub stamps: KeyStamps,
+}
+
+/// See [`RegionalBody::Merge`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Merge {
+    /// What the source knows.
+    pub cells: Cells,
+    /// Where `cells` has all grants of its key that the source has.
+    pub grants: GrantRange,
+    /// The material that the store lacks for the result.
+    pub materials: Vec<(KeyId, NewMaterial)>,
+}
+
+impl From<Cells> for RegionalBody {
+    /// Returns the merge of cells that bring no material.
+    fn from(cells: Cells) -> Self {
+        Self::Merge(Box::new(Merge { cells, ..Merge::default() }))
+    }
+}
+
+/// A range of grant IDs. A key with very many grants is merged in several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GrantRange {
+    /// The last ID before the range; `None` for the first range.
+    pub after: Option<GrantId>,
+    /// The last ID in the range; `None` for the last range.
+    pub until: Option<GrantId>,
 }
 
 /// See [`RegionalBody::InstallMaterial`].

@@ -4,7 +4,7 @@ use kms_types::{AccountId, GrantId, GrantOperation, KeyId, NameEpoch, Timestamp}
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A grant on a key of this Region.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GrantRecord {
     /// The key.
     pub key_id: KeyId,
@@ -51,7 +51,7 @@ impl GrantPrincipal {
 }
 
 /// Conditions under which a grant permits its operations, as its creator wrote them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct GrantConstraints {
     /// See [`GrantConstraints::context_equals`].
     pub encryption_context_equals: Option<BTreeMap<String, String>>,

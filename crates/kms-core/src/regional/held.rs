@@ -1,10 +1,10 @@
-//! Dates that destroy something, and changes that a copy of a store may lack.
+//! Dates that destroy something.
 //!
-//! The owner of a key may have cancelled a deletion, or imported material again, after a copy was made. The dates of a
-//! copy are therefore held: they destroy nothing until the owner or an operator decides.
+//! The owner of a key may have cancelled a deletion, or imported material again, in a change that the store lacks. So the
+//! dates of a store that may lack changes are held, and so is every date that a merge brings. A held date destroys nothing
+//! until the owner or an operator decides.
 
 use super::{KeyRecord, Lifecycle};
-use crate::control::InitialProperties;
 use kms_types::{KeyId, KeyMaterialId, KeyState, Timestamp};
 
 /// The scheduled deletion of a key, or the expiry of imported material.
@@ -25,43 +25,6 @@ pub enum Resolution {
     Apply,
     /// The deletions are cancelled, and the material no longer expires.
     Discard,
-}
-
-/// Properties of a multi-Region key that were changed after a copy of the store was made.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Adoption {
-    /// The key resource as the copy had it. A property that a request has changed since then stays.
-    pub copied: std::sync::Arc<KeyRecord>,
-    /// The later properties.
-    pub properties: InitialProperties,
-    /// Whether the key was enabled or disabled later; `None` if neither.
-    pub enabled: Option<bool>,
-}
-
-impl Adoption {
-    /// Returns the key resource with the later properties, or `None` if that changes nothing.
-    #[must_use]
-    pub fn applied_to(&self, present: &KeyRecord) -> Option<KeyRecord> {
-        let (copied, later, mut record) = (&self.copied, &self.properties, present.clone());
-        if (&record.policy, record.policy_names) == (&copied.policy, copied.policy_names) {
-            (record.policy, record.policy_names) = (later.policy.as_str().into(), later.policy_names);
-        }
-        if record.description == copied.description {
-            record.description.clone_from(&later.description);
-        }
-        if record.tags == copied.tags {
-            record.tags.clone_from(&later.tags);
-        }
-        if record.lifecycle == copied.lifecycle {
-            record.lifecycle = match (self.enabled, record.lifecycle) {
-                (_, fixed @ (Lifecycle::Creating | Lifecycle::Deleting { .. })) => fixed,
-                (Some(true), _) => Lifecycle::Enabled,
-                (Some(false), Lifecycle::Enabled) => Lifecycle::Disabled,
-                (Some(false) | None, unchanged) => unchanged,
-            };
-        }
-        (record != *present && record.created_at == copied.created_at).then_some(record)
-    }
 }
 
 impl KeyRecord {

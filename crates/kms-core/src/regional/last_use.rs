@@ -3,7 +3,7 @@
 use kms_types::{KmsOperation, Timestamp};
 
 /// The last successful use of a key in this Region.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LastUse {
     /// The operation, which is one that uses key material.
     pub operation: KmsOperation,

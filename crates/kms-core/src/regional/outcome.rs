@@ -1,6 +1,6 @@
 //! The results of a regional command.
 
-use super::{AliasRecord, GrantRecord, KeyDate, KeyRecord, LastUse, NewMaterial, Restoration};
+use super::{AliasRecord, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, NewMaterial, Removal, Stamp};
 use crate::StateFault;
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId};
 use std::sync::Arc;
@@ -116,10 +116,16 @@ pub enum RegionalChange {
     PutLastUse(KeyId, Arc<LastUse>),
     /// Deletes the last use together with its key.
     DeleteLastUse(KeyId),
-    /// Records which backups have returned to a key.
-    PutRestoration(KeyId, Restoration),
-    /// Deletes this record together with its key.
-    DeleteRestoration(KeyId),
+    /// Stores the stamps of a key resource.
+    PutStamps(KeyId, Arc<KeyStamps>),
+    /// Deletes the stamps together with their key.
+    DeleteStamps(KeyId),
+    /// Stores a tombstone.
+    PutRemoval(Removal, Stamp),
+    /// Drops a tombstone.
+    DeleteRemoval(Removal),
+    /// Gives a stamp to all that a version without stamps has written; see [`crate::unstamped`].
+    PutUnstampedUntil(Stamp),
     /// Records a destroyed single-Region key until the control log has it on record.
     PutUnreported(KeyId),
     /// Deletes this record.

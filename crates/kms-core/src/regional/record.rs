@@ -129,8 +129,8 @@ impl KeyRecord {
     }
 }
 
-/// The key state with its parameters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The key state with its parameters. A later variant gives less access, and wins a merge of equal stamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lifecycle {
     /// A replica whose material is not installed yet.
     Creating,
@@ -138,15 +138,15 @@ pub enum Lifecycle {
     Enabled,
     /// Disabled by its owner.
     Disabled,
+    /// A primary that waits until its replicas are deleted. Its waiting period has not started.
+    PendingReplicaDeletion {
+        /// The requested waiting period in days.
+        window_days: u32,
+    },
     /// The waiting period is running.
     PendingDeletion {
         /// When the key is deleted.
         deletion_date: Timestamp,
-        /// The requested waiting period in days.
-        window_days: u32,
-    },
-    /// A primary that waits until its replicas are deleted. Its waiting period has not started.
-    PendingReplicaDeletion {
         /// The requested waiting period in days.
         window_days: u32,
     },
@@ -210,7 +210,7 @@ pub struct ImportedMaterial {
 }
 
 /// An alias.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AliasRecord {
     /// Owner.
     pub account: AccountId,
@@ -220,6 +220,6 @@ pub struct AliasRecord {
     pub target: KeyId,
     /// When it was created.
     pub created_at: Timestamp,
-    /// When its target was last set.
+    /// When its target was last set. It always rises, because it is also the stamp of the alias.
     pub updated_at: Timestamp,
 }

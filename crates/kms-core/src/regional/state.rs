@@ -6,8 +6,11 @@ pub use loader::RegionalLoader;
 
 use super::deadlines::Deadlines;
 use super::grants::Grants;
-use super::{AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, LastUse, RegionalChange, Restoration};
+use super::{
+    AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, RegionalChange, Removal, Stamp,
+};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
+use std::borrow::Cow;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,11 +25,15 @@ pub struct RegionalState {
     grants: Grants,
     /// Whether a last use was loaded whose key does not exist.
     has_stray_use: bool,
-    /// Keys that have returned from a backup.
-    restorations: BTreeMap<KeyId, Restoration>,
+    /// The stamps of the keys that have a row for them.
+    stamps: BTreeMap<KeyId, Arc<KeyStamps>>,
+    /// The stamp of older keys without such a row.
+    unstamped_until: Option<Stamp>,
+    /// Tombstones.
+    removals: BTreeMap<Removal, Stamp>,
     /// Destroyed single-Region keys that the control log does not have on record yet.
     unreported: BTreeSet<KeyId>,
-    /// Dates from a copy of the store, which destroy nothing.
+    /// Dates that destroy nothing, because a change that the store lacks may have lifted them.
     held: BTreeSet<KeyDate>,
     /// Number of keys by account; derived from the keys.
     key_counts: BTreeMap<AccountId, usize>,
@@ -171,10 +178,41 @@ impl RegionalState {
         self.keys.get(key_id)?.last_use.as_deref()
     }
 
-    /// Returns which backups have returned to a key; `None` if none has.
+    /// Returns the grants on all keys.
+    pub fn grants(&self) -> impl Iterator<Item = &Arc<GrantRecord>> {
+        self.grants.iter()
+    }
+
+    /// Returns the stamps of a key resource.
     #[must_use]
-    pub fn restoration(&self, key_id: &KeyId) -> Option<&Restoration> {
-        self.restorations.get(key_id)
+    pub fn stamps(&self, record: &KeyRecord) -> Cow<'_, KeyStamps> {
+        let since = Stamp::at(record.created_at).max(self.unstamped_until.unwrap_or_default());
+        self.stamps.get(&record.key_id).map_or(Cow::Owned(KeyStamps::since(since)), |own| Cow::Borrowed(own))
+    }
+
+    /// Returns whether the stamps of a key have a row.
+    pub(super) fn has_own_stamps(&self, key_id: &KeyId) -> bool {
+        self.stamps.contains_key(key_id)
+    }
+
+    /// Returns the stamp of a tombstone.
+    #[must_use]
+    pub fn removal(&self, removal: &Removal) -> Option<Stamp> {
+        self.removals.get(removal).copied()
+    }
+
+    /// Returns all tombstones.
+    pub fn removals(&self) -> impl Iterator<Item = (&Removal, Stamp)> {
+        self.removals.iter().map(|(removal, stamp)| (removal, *stamp))
+    }
+
+    /// Returns the tombstones from before a time that may be dropped.
+    pub fn tombstones_before(&self, time: Timestamp) -> impl Iterator<Item = (&Removal, Stamp)> {
+        self.removals().filter(move |(removal, stamp)| match removal {
+            Removal::Tombstones => false,
+            Removal::Key(key_id) if self.is_unreported(key_id) => false,
+            Removal::Key(_) | Removal::Alias(..) | Removal::Grant(..) => stamp.time() < time,
+        })
     }
 
     /// Returns the destroyed single-Region keys that the control log does not have on record yet.
@@ -183,13 +221,8 @@ impl RegionalState {
     }
 
     /// Returns whether a destroyed key is not on record in the control log yet.
-    pub(super) fn is_unreported(&self, key_id: &KeyId) -> bool {
+    pub(crate) fn is_unreported(&self, key_id: &KeyId) -> bool {
         self.unreported.contains(key_id)
-    }
-
-    /// Returns the keys that have returned from a backup.
-    pub fn restored_keys(&self) -> impl ExactSizeIterator<Item = &KeyId> {
-        self.restorations.keys()
     }
 
     /// Returns every scheduled deletion and every expiry, without reading single-Region keys that have none.
@@ -308,12 +341,11 @@ impl RegionalState {
                     rows.last_use = None;
                 }
             }
-            RegionalChange::PutRestoration(key_id, restoration) => {
-                self.restorations.insert(*key_id, restoration.clone());
-            }
-            RegionalChange::DeleteRestoration(key_id) => {
-                self.restorations.remove(key_id);
-            }
+            RegionalChange::PutStamps(key_id, stamps) => drop(self.stamps.insert(*key_id, Arc::clone(stamps))),
+            RegionalChange::DeleteStamps(key_id) => drop(self.stamps.remove(key_id)),
+            RegionalChange::PutRemoval(removal, stamp) => drop(self.removals.insert(removal.clone(), *stamp)),
+            RegionalChange::DeleteRemoval(removal) => drop(self.removals.remove(removal)),
+            RegionalChange::PutUnstampedUntil(stamp) => self.unstamped_until = Some(*stamp),
             RegionalChange::PutUnreported(key_id) => {
                 self.unreported.insert(*key_id);
             }
@@ -337,11 +369,12 @@ impl RegionalState {
         let grants = self.grants.iter().map(|g| RegionalChange::PutGrant(Arc::clone(g)));
         let uses =
             self.keys.iter().filter_map(|(id, rows)| Some(RegionalChange::PutLastUse(*id, rows.last_use.clone()?)));
-        let restorations =
-            self.restorations.iter().map(|(key_id, r)| RegionalChange::PutRestoration(*key_id, r.clone()));
+        let stamps = self.stamps.iter().map(|(key_id, own)| RegionalChange::PutStamps(*key_id, Arc::clone(own)));
+        let removals = self.removals().map(|(removal, stamp)| RegionalChange::PutRemoval(removal.clone(), stamp));
+        let stamps = stamps.chain(removals).chain(self.unstamped_until.map(RegionalChange::PutUnstampedUntil));
         let unreported = self.unreported.iter().map(|key_id| RegionalChange::PutUnreported(*key_id));
         let held = self.held.iter().map(|date| RegionalChange::PutHeldDate(*date));
-        keys.chain(aliases).chain(grants).chain(uses).chain(restorations).chain(unreported).chain(held)
+        keys.chain(aliases).chain(grants).chain(uses).chain(unreported).chain(held).chain(stamps)
     }
 
     /// Checks every key, and that aliases, grants and last uses belong to keys.

@@ -1,33 +1,33 @@
 //! What a restore changes in the key set of a multi-Region key.
 
 use super::step::Draft;
-use super::{Fate, KeyReport, Obstacle, Offer, Present, Restorer, Step};
+use super::{Action, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Step};
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
     ResealMaterial, RestoreMaterial, SealedBox, Subject,
 };
 use crate::copies::{Absence, Availability, Report, availability};
-use crate::regional::{KeyRecord, Lifecycle};
+use crate::regional::{InstallMaterial, KeyRecord, KeyStamps, Lifecycle, Property, RegionalBody, Stamp};
 use kms_types::{KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Restorer {
-    /// Plans a multi-Region key. `record` is the key resource as it returns.
+    /// Plans a multi-Region key. `rows` are the key resource as it returns, and its stamps.
     pub(super) fn plan_multi_region(
         &self,
         offer: &Offer<'_>,
-        record: &KeyRecord,
+        rows: &(KeyRecord, KeyStamps),
         present: &Present<'_>,
         report: &mut KeyReport,
     ) -> Option<Step> {
-        let control = present.control;
+        let (control, record) = (present.control, &rows.0);
         let Some(saved) = offer.key.set.as_deref() else {
             // The Region had yet to destroy its resource of a key that was gone.
             report.fate = if control.key_set(&record.key_id).is_some() { Fate::Exists } else { Fate::Destroyed };
             return None;
         };
         let Some(set) = control.key_set(&record.key_id) else {
-            return self.plan_lost_set(offer, saved, record, present, report);
+            return self.plan_lost_set(offer, saved, rows, present, report);
         };
         if (set.account, set.spec, set.usage, set.origin) != (record.account, record.spec, record.usage, record.origin)
         {
@@ -37,7 +37,8 @@ impl Restorer {
         let holder = set.holders.get(&self.region);
         let existing =
             present.regional.key(&set.key_id).filter(|it| holder.is_some_and(|h| h.added_at == it.created_at));
-        let may_join = holder.is_none() && control.may_join(&set.key_id, &self.region);
+        let may_join =
+            holder.is_none() && control.may_join(&set.key_id, &self.region) && !self.is_destroyed(rows, present);
         let joins = may_join && (set.is_external() || !record.materials.is_empty());
         report.fate = match holder {
             Some(_) => Fate::Exists,
@@ -51,7 +52,7 @@ impl Restorer {
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition(saved, set, record, joins, control);
+        let addition = self.addition(saved, set, record, kept(rows, control).filter(|_| joins), control);
         report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
@@ -63,7 +64,7 @@ impl Restorer {
             let id = &version.material_id;
             version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
         });
-        let rows = (holder.is_some() || joins).then(|| self.plan_rows(offer, record, existing, present, report));
+        let merge = (holder.is_some() || joins).then(|| self.plan_rows(offer, rows, existing, present, report));
         if let Some(body) = addition {
             return self.plan_addition(body, set, record, control, report);
         }
@@ -73,6 +74,17 @@ impl Restorer {
                 (set.is_external() && offered(saved, record).any(is_only_here)).then_some(Obstacle::NotHeld);
             return None;
         };
+        self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control).or(merge.flatten())
+    }
+
+    /// Plans what a holder must do before its key resource has the `wanted` versions, and knows all others.
+    fn plan_installation(
+        &self,
+        (set, holder): (&KeySet, &Holder),
+        existing: Option<&KeyRecord>,
+        wanted: &[KeyMaterialId],
+        control: &ControlState,
+    ) -> Option<Step> {
         let unopened: Vec<_> = wanted.iter().filter(|id| holder.unopened.contains(id)).collect();
         if !unopened.is_empty() {
             return Some(Step(Draft::Reseal(ResealMaterial {
@@ -82,14 +94,20 @@ impl Restorer {
                 boxes: unopened.into_iter().map(|id| (*id, self.empty_box())).collect(),
             })));
         }
-        let is_settled = |existing: &std::sync::Arc<KeyRecord>| {
+        let is_settled = |existing: &&KeyRecord| {
             let is_known = |version: &MaterialVersion| match existing.material(&version.material_id) {
                 Some(local) => !(local.is_pending() && version.activation.is_some()),
                 None => !set.is_external() && holder.unopened.contains(&version.material_id),
             };
             wanted.is_empty() && set.materials.iter().all(is_known)
         };
-        if existing.is_some_and(is_settled) { rows.flatten() } else { Some(Step(Draft::Reconcile)) }
+        let Some(existing) = existing.filter(is_settled) else { return Some(Step(Draft::Reconcile)) };
+        // The key decrypts with the versions that have returned, and can be rotated.
+        self.is_stuck(existing, set, control).then(|| {
+            let disabled = holder.kept.as_ref().is_some_and(|kept| !kept.enabled);
+            let body = InstallMaterial { key_id: set.key_id, materials: Vec::new(), complete: true, disabled };
+            Step(Draft::Ready(Box::new(Action::Submit(RegionalBody::InstallMaterial(body)))))
+        })
     }
 
     /// Returns whether an addition has imported material that other holders lack.
@@ -137,13 +155,13 @@ impl Restorer {
         &self,
         offer: &Offer<'_>,
         saved: &KeySet,
-        record: &KeyRecord,
+        rows: &(KeyRecord, KeyStamps),
         present: &Present<'_>,
         report: &mut KeyReport,
     ) -> Option<Step> {
-        let control = present.control;
+        let (control, record) = (present.control, &rows.0);
         let is_destroyed = match control.key_end(&record.key_id) {
-            None | Some(KeyEnd::GivenUp) => false,
+            None | Some(KeyEnd::GivenUp) => self.is_destroyed(rows, present),
             Some(KeyEnd::Uncertain) => !self.terms.brought_back.contains(&record.key_id),
             Some(KeyEnd::Deleted) => true,
         };
@@ -151,7 +169,7 @@ impl Restorer {
             report.fate = Fate::Destroyed;
             return None;
         }
-        let Some(set) = self.returning_set(saved, record) else {
+        let Some(set) = kept(rows, control).and_then(|kept| self.returning_set(saved, record, kept)) else {
             report.fate = Fate::NoMaterial;
             return None;
         };
@@ -166,14 +184,18 @@ impl Restorer {
         report.lacks_material =
             saved.materials.iter().any(|it| it.activation.is_some() && !record.has_material(&it.material_id));
         // Only for the report: the rows follow once the key resource exists.
-        self.plan_rows(offer, record, None, present, report);
-        Some(Step(Draft::KeySet(Box::new(set))))
+        self.plan_rows(offer, rows, None, present, report);
+        // The history records these, so that a backup which has one of them proves that it is of this key.
+        let is_lacking = |it: &&MaterialVersion| it.activation.is_some() && set.material(&it.material_id).is_none();
+        let lacking =
+            saved.materials.iter().filter(is_lacking).filter(|_| control.format_level() >= FormatLevel::STAMPS);
+        let lacking = lacking.map(|version| self.addressed(version, saved, [&self.region])).collect();
+        Some(Step(Draft::KeySet(Box::new(set), lacking)))
     }
 
     /// Returns the key set with this Region as primary and only holder, or `None` if the backup has no material for it.
-    fn returning_set(&self, saved: &KeySet, record: &KeyRecord) -> Option<KeySet> {
+    fn returning_set(&self, saved: &KeySet, record: &KeyRecord, kept: KeptProperties) -> Option<KeySet> {
         let mut set = saved.clone();
-        let kept = KeptProperties::of(record)?;
         // The control log sets the time at which it adds the Region.
         let holder = Holder::new(Timestamp::from_millis(0), kept.properties.clone());
         set.holders = BTreeMap::from([(self.region.clone(), Holder { kept: Some(kept), ..holder })]);
@@ -194,10 +216,10 @@ impl Restorer {
         saved: &KeySet,
         set: &KeySet,
         record: &KeyRecord,
-        joins: bool,
+        joining_with: Option<KeptProperties>,
         control: &ControlState,
     ) -> Option<RestoreMaterial> {
-        let is_held = set.is_held_by(&self.region);
+        let (is_held, joins) = (set.is_held_by(&self.region), joining_with.is_some());
         let joining = || joins.then_some(&self.region);
         let is_allowed = |region: &&RegionName| forbidding(control, saved, record, region).is_none();
         let mut versions = Vec::new();
@@ -223,7 +245,7 @@ impl Restorer {
             key_id: set.key_id,
             versions,
             on_demand_rotations: saved.on_demand_rotations,
-            joins: KeptProperties::of(record).filter(|_| joins),
+            joins: joining_with,
             primary_epoch: (joins && saved.primary == self.region).then_some(saved.epoch),
             on_behalf_of: None,
         })
@@ -242,7 +264,9 @@ impl Restorer {
         let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
         let mut present = record.materials.iter().filter(|version| version.is_present());
         let has_proof = set.materials.is_empty() || present.any(|it| control.has_had(set, &it.material_id));
-        if needs_proof && !has_proof {
+        // After `recover`, the control log may lack every import that this cluster has signed in a backup.
+        let is_own_import = set.is_external() && !self.terms.new_cluster;
+        if needs_proof && !has_proof && !is_own_import {
             Some(Obstacle::OtherKey)
         } else if adds_version && !control.may_add_versions(set, &self.region) {
             Some(Obstacle::NotHeld)
@@ -270,7 +294,7 @@ impl Restorer {
     }
 
     /// Returns whether a key resource would stay in the state `Creating`, because no Region has the current material.
-    pub(super) fn is_stuck(&self, existing: &KeyRecord, set: &KeySet, control: &ControlState) -> bool {
+    fn is_stuck(&self, existing: &KeyRecord, set: &KeySet, control: &ControlState) -> bool {
         let is_lost = |current: &MaterialVersion| {
             let id = &current.material_id;
             let is_unopened = set.holders.get(&self.region).is_some_and(|holder| holder.unopened.contains(id));
@@ -311,4 +335,15 @@ fn forbidding(control: &ControlState, saved: &KeySet, record: &KeyRecord, region
 /// Returns the versions whose material the backup has.
 fn offered<'a>(saved: &'a KeySet, record: &'a KeyRecord) -> impl Iterator<Item = &'a MaterialVersion> {
     saved.materials.iter().filter(|version| record.has_material(&version.material_id))
+}
+
+/// Returns the properties with which a key resource returns. One that was being created would have become usable.
+fn kept((record, stamps): &(KeyRecord, KeyStamps), control: &ControlState) -> Option<KeptProperties> {
+    let (mut record, mut stamps) = (record.clone(), stamps.clone());
+    if record.lifecycle == Lifecycle::Creating {
+        // It has not shown whether it was about to start disabled.
+        record.lifecycle = if record.materials.is_empty() { Lifecycle::Enabled } else { Lifecycle::Disabled };
+        stamps.own.insert(Property::State, Stamp::UNKNOWN);
+    }
+    KeptProperties::of(&record, &stamps, control.format_level())
 }

@@ -1,6 +1,7 @@
 //! What a restore does with a key, for the operator.
 
-use kms_types::{AliasName, GrantId, KeyId};
+use crate::regional::{KeyRecord, RegionalChange, RegionalState};
+use kms_types::{AliasName, GrantId, KeyId, KeyState};
 
 /// Whether a key returns, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,10 +59,8 @@ pub struct KeyReport {
     pub materials: usize,
     /// Versions of imported material that return.
     pub imports: usize,
-    /// Versions of imported material that are skipped, because they have expired or were deleted after the backup.
+    /// Versions of imported material that are skipped, because they were deleted after the backup.
     pub imports_left_out: usize,
-    /// Whether the key has imported material that the newer backup shows as deleted. It stays.
-    pub keeps_deleted_import: bool,
     /// Whether the key has a version afterwards of which no Region has the material.
     pub lacks_material: bool,
     /// Whether other Regions must import a version that returns before they can use the key again.
@@ -74,10 +73,20 @@ pub struct KeyReport {
     pub grants: Vec<GrantId>,
     /// Grants that are skipped, because their grantee was deleted or is another principal of the same name now.
     pub grants_left_out: usize,
-    /// Whether the backup replaces the policy, state, tags or description, or removes or moves aliases or grants.
+    /// Whether the source has later properties than the Region, or removes or moves aliases, grants or imports.
     pub replaces: bool,
-    /// Whether the deletion of the key was scheduled. It returns disabled.
+    /// Whether the key is enabled again.
+    pub enables: bool,
+    /// Whether the key gets another policy.
+    pub has_other_policy: bool,
+    /// Aliases that are deleted or moved.
+    pub aliases_removed: usize,
+    /// Grants that are revoked.
+    pub grants_revoked: usize,
+    /// Whether the key gets a deletion date, which is held.
     pub was_pending_deletion: bool,
+    /// Whether the source is older than the Region's tombstones, so that its aliases and grants are skipped.
+    pub is_outdated: bool,
 }
 
 impl KeyReport {
@@ -89,7 +98,6 @@ impl KeyReport {
             materials: 0,
             imports: 0,
             imports_left_out: 0,
-            keeps_deleted_import: false,
             lacks_material: false,
             others_must_import: false,
             aliases: Vec::new(),
@@ -97,11 +105,52 @@ impl KeyReport {
             grants: Vec::new(),
             grants_left_out: 0,
             replaces: false,
+            enables: false,
+            has_other_policy: false,
+            aliases_removed: 0,
+            grants_revoked: 0,
             was_pending_deletion: false,
+            is_outdated: false,
         }
     }
 
-    pub(super) const fn has_changes(&self) -> bool {
-        self.materials > 0 || self.imports > 0 || self.replaces || !self.aliases.is_empty() || !self.grants.is_empty()
+    /// Adds a row that the merge changes in a store.
+    pub(super) fn add(&mut self, row: &RegionalChange, store: &RegionalState) {
+        match row {
+            RegionalChange::PutKey(new) => store.key(&new.key_id).into_iter().for_each(|old| self.add_key(old, new)),
+            RegionalChange::PutAlias(alias) => {
+                let old = store.alias(&alias.account, &alias.name).map(|old| old.target);
+                self.aliases.extend((old != Some(alias.target)).then(|| alias.name.clone()));
+                let is_moved = old.is_some_and(|old| old != alias.target);
+                self.aliases_removed = self.aliases_removed.saturating_add(is_moved.into());
+            }
+            RegionalChange::DeleteAlias(..) => self.aliases_removed = self.aliases_removed.saturating_add(1),
+            RegionalChange::PutGrant(grant) => self.grants.push(grant.grant_id),
+            RegionalChange::DeleteGrant(..) => self.grants_revoked = self.grants_revoked.saturating_add(1),
+            RegionalChange::DeleteMaterial(..) => self.replaces = true,
+            RegionalChange::PutHeldDate(date) => self.was_pending_deletion |= date.material_id.is_none(),
+            _ => {}
+        }
+        self.replaces |= self.aliases_removed > 0 || self.grants_revoked > 0;
+    }
+
+    fn add_key(&mut self, old: &KeyRecord, new: &KeyRecord) {
+        let has_other_expiry = old.materials.iter().filter(|version| version.is_present()).any(|version| {
+            new.material(&version.material_id).is_some_and(|later| later.expires_at() != version.expires_at())
+        });
+        self.has_other_policy = (&old.policy, old.policy_names) != (&new.policy, new.policy_names);
+        self.enables = new.state() == KeyState::Enabled && old.lifecycle != new.lifecycle;
+        self.replaces |= self.has_other_policy
+            || has_other_expiry
+            || (old.lifecycle, &old.description, &old.tags, old.rotation)
+                != (new.lifecycle, &new.description, &new.tags, new.rotation);
+    }
+
+    /// Gives an existing key the fate that its changes amount to.
+    pub(super) fn settle(&mut self) {
+        let adds = self.materials > 0 || self.imports > 0 || !self.aliases.is_empty() || !self.grants.is_empty();
+        if self.fate == Fate::Exists && (adds || self.replaces) {
+            self.fate = Fate::Completes;
+        }
     }
 }

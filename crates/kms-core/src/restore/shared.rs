@@ -1,16 +1,19 @@
-//! Users, roles, managed policies and residency rules that return to a new cluster. The newest backup decides, in
-//! whichever order the backups of the Regions are restored.
+//! Users, roles, managed policies and residency rules in a restore. The control log orders their states ([`Revision`]).
+//!
+//! A new cluster gets the latest state, in whichever order the backups of the Regions are restored. A cluster that has
+//! lost changes with its majority gets their withdrawals, and the report names the others.
 
 use super::Restorer;
 use crate::backup::SharedBackup;
 use crate::control::identity::{
     AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PolicyEntry, PolicyId,
-    PrincipalEntry, ProfileEntry, ProfileId, RoleEntry,
+    PrincipalChange, PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleChange, RoleEntry,
 };
 use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
-use kms_types::AccessKeyId;
+use kms_types::{AccessKeyId, Timestamp};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Something that all Regions share.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +63,8 @@ pub enum SharedFate {
     Taken,
     /// It is skipped, because it was deleted after the backup, or the backup lacks its secret.
     Skipped,
+    /// It is skipped: the lost Regions have added or changed it after the state with which the cluster was recovered.
+    Lost,
 }
 
 /// What a restore does with a shared item, and the command for it.
@@ -74,9 +79,20 @@ pub struct SharedPlan {
 }
 
 impl Restorer {
+    /// Returns whether the source's users, roles and residency rules can have anything for the cluster.
+    #[must_use]
+    pub fn needs_shared(&self, control: &ControlState) -> bool {
+        let revisions = control.identities().revision().zip(self.revision());
+        self.terms.new_cluster
+            || revisions.is_some_and(|(own, saved)| own.lacks(&saved)) && self.decides(control.identities())
+    }
+
     /// Plans one part of [`SharedBackup::stages`]. The commands must be proposed in order.
     #[must_use]
     pub fn plan_shared(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
+        if !self.needs_shared(control) {
+            return Vec::new();
+        }
         let (saved, directory) = (&part.directory, control.identities());
         let mut plans: Vec<_> = saved.former_principals().map(|former| plan_former(former, directory)).collect();
         plans.extend(saved.iam_api().and_then(|enabled| self.plan_iam_api(enabled, directory)));
@@ -92,19 +108,35 @@ impl Restorer {
         }
         plans.extend(saved.roles().map(|role| self.plan_role(role, control)));
         plans.extend(part.rules.iter().map(|rules| self.plan_rules(rules, control)));
-        plans
+        if self.terms.new_cluster { plans } else { plans.into_iter().map(|it| withdrawal(it, directory)).collect() }
+    }
+
+    /// Returns the command that must precede the shared items, if the source is ahead of a control log that has gone back.
+    #[must_use]
+    pub fn begin_shared(&self, control: &ControlState) -> Option<ControlBody> {
+        let (own, saved) = control.identities().revision().zip(self.revision())?;
+        (!self.terms.new_cluster && own.group_epoch <= saved.group_epoch && own.lacks(&saved)).then(|| own.end_epoch())
     }
 
     /// Returns the command that ends the restore of the shared items, so that no older backup changes them.
     #[must_use]
     pub fn finish_shared(&self, control: &ControlState) -> Option<ControlBody> {
-        let as_of = IdentityChange::PutRestoredAsOf(self.terms.origin.taken_at);
-        self.decides(control.identities()).then(|| restore(as_of))
+        let as_of = IdentityChange::PutRestoredAsOf(self.as_of());
+        (self.needs_shared(control) && self.decides(control.identities())).then(|| restore(as_of))
+    }
+
+    fn revision(&self) -> Option<Revision> {
+        self.terms.landmarks.as_ref()?.directory.revision()
+    }
+
+    /// Returns a time after every change in the source. Only one without a revision has no better one than its file's.
+    fn as_of(&self) -> Timestamp {
+        self.revision().map_or(self.terms.origin.taken_at, |revision| revision.at.plus(Duration::from_millis(1)))
     }
 
     /// Returns whether the backup is newer than every other from which shared items have returned.
     fn decides(&self, directory: &IdentityState) -> bool {
-        directory.restored_as_of().is_none_or(|as_of| as_of < self.terms.origin.taken_at)
+        directory.restored_as_of().is_none_or(|as_of| as_of < self.as_of())
     }
 
     /// Plans the switch of the IAM API, if the backup has it in the other position. A new cluster has it on, which would
@@ -191,12 +223,16 @@ impl Restorer {
             |key: &AccessKeyEntry, fate, body| SharedPlan { item: SharedItem::AccessKey(key.id.clone()), fate, body };
         // Deletions come first, because a user has few access keys.
         let deleted = directory.access_keys_of(&user.id);
-        let deleted =
-            deleted.filter(|key| key.created_at < self.terms.origin.taken_at && saved.access_key(&key.id).is_none());
+        let deleted = deleted.filter(|key| key.created_at < self.as_of() && saved.access_key(&key.id).is_none());
         let deleted = deleted.map(|key| {
             let body = IdentityBody::DeleteAccessKey { id: key.id.clone() };
             plan(key, SharedFate::Deleted, Some(ControlBody::Identity(body)))
         });
+        // A renamed user returns in place of the one with its former name, whose access keys have gone with it.
+        let is_renamed = user.renames() > 0 && directory.principal(&user.id).is_none();
+        let had_returned = |key: &AccessKeyEntry| {
+            !is_renamed && directory.restored_as_of().is_some_and(|as_of| key.created_at < as_of)
+        };
         let offered = saved.access_keys_of(&user.id).map(|key| match directory.access_key(&key.id) {
             Some(known) if known.user != key.user => plan(key, SharedFate::Taken, None),
             Some(known) if known.enabled == key.enabled => plan(key, SharedFate::Unchanged, None),
@@ -205,9 +241,7 @@ impl Restorer {
                 plan(key, SharedFate::Replaced, Some(ControlBody::Identity(body)))
             }
             // The older backup had it too, so it was deleted in this cluster.
-            None if key.boxes.is_empty() || directory.restored_as_of().is_some_and(|as_of| key.created_at < as_of) => {
-                plan(key, SharedFate::Skipped, None)
-            }
+            None if key.boxes.is_empty() || had_returned(key) => plan(key, SharedFate::Skipped, None),
             None => plan(key, SharedFate::Returns, Some(restore(IdentityChange::PutAccessKey(Arc::clone(key))))),
         });
         deleted.chain(offered).collect()
@@ -248,6 +282,33 @@ fn plan_former(former: &Arc<FormerPrincipal>, directory: &IdentityState) -> Shar
         }
     };
     SharedPlan { item: SharedItem::Principal(former.id.clone()), fate, body: body.map(ControlBody::Identity) }
+}
+
+/// Reduces a plan to what withdraws access. Anything else may have been changed since the recovery, so it is only named.
+fn withdrawal(plan: SharedPlan, directory: &IdentityState) -> SharedPlan {
+    use IdentityBody::{ChangePrincipal, ChangeRole, EnableAccessKey, Restore};
+    let disable = PrincipalChange::Enabled(false);
+    let body = match &plan.body {
+        _ if plan.fate == SharedFate::Deleted => return plan,
+        Some(ControlBody::Identity(
+            EnableAccessKey { enabled: false, .. } | Restore(IdentityChange::PutIamApi(false)),
+        )) => return plan,
+        Some(ControlBody::Identity(Restore(IdentityChange::PutPrincipal(user)))) if !user.enabled => {
+            let is_enabled = directory.principal(&user.id).is_some_and(|known| known.enabled);
+            is_enabled.then(|| ChangePrincipal { id: user.id.clone(), change: disable })
+        }
+        Some(ControlBody::Identity(Restore(IdentityChange::PutRole(role)))) if !role.enabled => {
+            let is_enabled = directory.role(&role.id).is_some_and(|known| known.enabled);
+            is_enabled.then(|| ChangeRole { id: role.id.clone(), change: RoleChange::Principal(disable) })
+        }
+        _ => None,
+    };
+    let fate = match plan.fate {
+        _ if body.is_some() => SharedFate::Replaced,
+        SharedFate::Returns | SharedFate::Replaced | SharedFate::Taken => SharedFate::Lost,
+        _ => SharedFate::Unchanged,
+    };
+    SharedPlan { item: plan.item, fate, body: body.map(ControlBody::Identity) }
 }
 
 const fn restore(row: IdentityChange) -> ControlBody {

@@ -3,8 +3,8 @@
 use crate::control::{
     ControlBody, KeySet, MaterialVersion, RecoveryBody, ResealMaterial, RestoreKeySet, RestoreMaterial, SealedBox,
 };
-use crate::regional::{NewMaterial, RegionalBody, RestoreKey};
-use kms_types::{KeyMaterialId, RegionName};
+use crate::regional::{Merge, NewMaterial, RegionalBody};
+use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::sync::Arc;
 
 /// The next step for a key.
@@ -14,12 +14,15 @@ pub struct Step(pub(super) Draft);
 /// A command whose boxes are still empty.
 #[derive(Clone, Debug)]
 pub(super) enum Draft {
-    KeySet(Box<KeySet>),
+    /// The key set, and the versions of it that the backup lacks.
+    KeySet(Box<KeySet>, Vec<MaterialVersion>),
     Material(Box<RestoreMaterial>),
     Reseal(ResealMaterial),
     Reconcile,
     /// The command, and the versions that it must store.
-    Rows(Box<RestoreKey>, Vec<KeyMaterialId>),
+    Rows(Box<Merge>, Vec<(KeyId, KeyMaterialId)>),
+    /// A command that needs no material.
+    Ready(Box<Action>),
 }
 
 /// What the caller does next.
@@ -38,8 +41,8 @@ impl Step {
     #[must_use]
     pub fn needs_material(&self) -> bool {
         match &self.0 {
-            Draft::KeySet(_) | Draft::Material(_) | Draft::Reseal(_) => true,
-            Draft::Reconcile => false,
+            Draft::KeySet(..) | Draft::Material(_) | Draft::Reseal(_) => true,
+            Draft::Reconcile | Draft::Ready(_) => false,
             Draft::Rows(_, materials) => !materials.is_empty(),
         }
     }
@@ -52,11 +55,12 @@ impl Step {
     pub fn action<E>(
         self,
         mut seal: impl FnMut(&KeyMaterialId, &RegionName) -> Result<SealedBox, E>,
-        wrap: impl FnMut(&KeyMaterialId) -> Result<NewMaterial, E>,
+        mut wrap: impl FnMut(&KeyMaterialId) -> Result<NewMaterial, E>,
     ) -> Result<Action, E> {
         Ok(match self.0 {
-            Draft::KeySet(mut set) => {
+            Draft::KeySet(mut set, lacking) => {
                 seal_versions(&mut set.materials, seal)?;
+                set.materials.splice(..0, lacking);
                 Action::Propose(ControlBody::RestoreKeySet(RestoreKeySet(Arc::from(set))))
             }
             Draft::Material(mut body) => {
@@ -70,9 +74,11 @@ impl Step {
                 Action::Propose(ControlBody::Recovery(RecoveryBody::ResealMaterial(body)))
             }
             Draft::Reconcile => Action::Reconcile,
+            Draft::Ready(action) => *action,
             Draft::Rows(mut body, materials) => {
-                body.materials = materials.iter().map(wrap).collect::<Result<_, _>>()?;
-                Action::Submit(RegionalBody::RestoreKey(body))
+                body.materials =
+                    materials.iter().map(|(key_id, id)| Ok((*key_id, wrap(id)?))).collect::<Result<_, _>>()?;
+                Action::Submit(RegionalBody::Merge(body))
             }
         })
     }

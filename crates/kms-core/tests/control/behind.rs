@@ -1,10 +1,12 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
 use super::*;
-use kms_core::behind::{Baseline, Property};
-use kms_core::control::{FormatLevel, OfferImportedMaterial, ReportDestroyed};
+use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::behind::Baseline;
+use kms_core::control::{FormatLevel, OfferImportedMaterial};
 use kms_core::reconcile::{Place, Task};
-use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Resolution, Restoration, RestoreKey};
+use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
+use kms_core::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
 
 /// A time after every date of these tests.
@@ -24,10 +26,15 @@ struct Site {
 type Copy = (RegionalState, ControlState);
 
 impl Site {
+    /// Returns a site whose control log keeps no stamps, and one whose log does.
+    fn at_both_levels(origin: Origin) -> [Self; 2] {
+        [FormatLevel::COPIES, FormatLevel::STAMPS].map(|level| Self::new(origin, level))
+    }
+
     /// Creates `key()` and `single()`, both with material 1.
-    fn new(origin: Origin) -> Self {
+    fn new(origin: Origin, level: FormatLevel) -> Self {
         let mut site = Self { log: Log { state: ControlState::default(), now: 0 }, state: RegionalState::default() };
-        site.log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
+        site.log.does(&a(), ControlBody::RaiseFormat(level));
         for region in [a(), b()] {
             let body =
                 RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
@@ -71,12 +78,21 @@ impl Site {
             .next_task(&key())
     }
 
+    /// Applies a command by the clock of the control log, without telling that log.
+    #[track_caller]
+    fn edit(&mut self, body: RegionalBody) {
+        self.log.now += 1;
+        assert_eq!(self.state.apply(&RegionalCommand { at: at(self.log.now), body }).outcome, RegionalOutcome::Done);
+    }
+
     fn settle(&mut self) {
-        while let Some(task) = self.task(Knowledge::Current) {
+        for round in 0.. {
+            assert!(round < 20, "the tasks do not end");
+            let Some(task) = self.task(Knowledge::Current) else { break };
             match task {
-                Task::Submit(body) | Task::SubmitOnceCertain(body) => edit(&mut self.state, body),
+                Task::Submit(body) | Task::SubmitOnceCertain(body) => self.edit(body),
                 Task::Propose(body) => drop(self.log.does(&a(), body)),
-                Task::Install(install) => edit(&mut self.state, install.command(vec![wrapped()]).unwrap()),
+                Task::Install(install) => self.edit(install.command(vec![wrapped()]).unwrap()),
                 other => unreachable!("{other:?}"),
             }
         }
@@ -85,7 +101,7 @@ impl Site {
 
     #[track_caller]
     fn does(&mut self, body: RegionalBody) {
-        edit(&mut self.state, body);
+        self.edit(body);
         self.settle();
     }
 
@@ -95,14 +111,14 @@ impl Site {
 
     /// Starts from a copy, answers requests without a majority, and then catches up.
     fn start(&mut self, (regional, control): &Copy, is_copy: bool, requests: Vec<RegionalBody>) {
-        let mut baseline = Baseline::take(&a(), regional, control, false);
-        baseline.keep(requests.iter().filter_map(Property::set_by));
+        self.log.now += 1;
+        let baseline = Baseline::take(&a(), (regional, control), at(self.log.now), false);
         self.state = regional.clone();
-        requests.into_iter().for_each(|body| edit(&mut self.state, body));
+        requests.into_iter().for_each(|body| self.edit(body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);
         assert!(matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait)));
         for body in baseline.corrections(&self.state, &self.log.state, is_copy) {
-            edit(&mut self.state, body);
+            self.edit(body);
         }
         assert_eq!(baseline.corrections(&self.state, &self.log.state, is_copy), []);
         self.settle();
@@ -132,7 +148,23 @@ impl Site {
     fn destroy_single(&mut self) {
         self.does(delete(single(), Some(50)));
         assert!(self.is_done_late(RegionalBody::DestroyKey(single())));
-        self.log.does(&a(), ControlBody::ReportDestroyed(ReportDestroyed([single()].into())));
+        let (report, keys) = self.log.state.report_of_destroyed(&self.state).unwrap();
+        self.log.does(&a(), report);
+        self.edit(RegionalBody::ForgetDestroyed(keys));
+    }
+
+    /// Takes the first step of `meridian restore --destroyed`, so that the destruction stays on record.
+    fn bring_back(&mut self, key: &KeyBackup) {
+        let stamping = if key.stamps.is_some() { Stamping::Recorded } else { Stamping::Own };
+        let terms = Terms::new(BackupOrigin { taken_at: key.record.created_at, store_since: at(0) }, stamping);
+        let (regional, control) = (&self.state, &self.log.state);
+        let restorer = Restorer::new(&a(), Terms { brought_back: [single()].into(), ..terms }, control);
+        let present = Present { regional, control, now: at(self.log.now), in_principals_file: &|_| false };
+        let plan = restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
+        let Ok(Action::Submit(body)) = plan.step.unwrap().action(|_, _| Err(()), |_| Ok(wrapped())) else {
+            unreachable!("a single-Region key")
+        };
+        self.does(body);
     }
 }
 
@@ -160,93 +192,106 @@ fn policy(text: &str) -> RegionalBody {
 
 #[test]
 fn the_deletion_dates_of_a_copy_destroy_nothing_until_owner_or_operator_decides() {
-    let mut site = Site::new(Origin::AwsKms);
-    [single(), key()].into_iter().for_each(|key_id| site.does(delete(key_id, Some(50))));
-    let (copy, both) = (site.copy(), [Due::DestroyKey(single()), Due::DeleteKeySet(key())]);
-    site.start(&copy, false, Vec::new());
-    assert_eq!(site.due(Knowledge::Current), both, "a restart changes nothing");
+    for mut site in Site::at_both_levels(Origin::AwsKms) {
+        [single(), key()].into_iter().for_each(|key_id| site.does(delete(key_id, Some(50))));
+        let (copy, both) = (site.copy(), [Due::DestroyKey(single()), Due::DeleteKeySet(key())]);
+        site.start(&copy, false, Vec::new());
+        assert_eq!(site.due(Knowledge::Current), both, "a restart changes nothing");
 
-    site.start(&copy, true, Vec::new());
-    site.start(&site.copy(), false, Vec::new());
-    assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingDeletion; 2]));
-    assert!(
-        !site.is_done_late(RegionalBody::DestroyKey(single()))
-            && !site.is_done_late(RegionalBody::BeginDeletion(key()))
-    );
-    assert!(site.is_done_late(RegionalBody::CancelDeletion(single())));
-    site.does(delete(single(), Some(50)));
-    assert_eq!(site.due(Knowledge::Current), both[..1], "the owner has decided again");
-    site.resolve(Resolution::Apply);
-    assert_eq!(site.due(Knowledge::Current), both);
+        site.start(&copy, true, Vec::new());
+        site.start(&site.copy(), false, Vec::new());
+        assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingDeletion; 2]));
+        assert!(
+            !site.is_done_late(RegionalBody::DestroyKey(single()))
+                && !site.is_done_late(RegionalBody::BeginDeletion(key()))
+        );
+        assert!(site.is_done_late(RegionalBody::CancelDeletion(single())));
+        site.does(delete(single(), Some(50)));
+        assert_eq!(site.due(Knowledge::Current), both[..1], "the owner has decided again");
+        site.resolve(Resolution::Apply);
+        assert_eq!(site.due(Knowledge::Current), both);
 
-    site.start(&copy, true, Vec::new());
-    site.resolve(Resolution::Discard);
-    assert_eq!(site.states(), [KeyState::Disabled; 2]);
+        site.start(&copy, true, Vec::new());
+        site.resolve(Resolution::Discard);
+        assert_eq!(site.states(), [KeyState::Disabled; 2]);
+    }
 }
 
 #[test]
 fn a_primary_in_a_copy_starts_no_waiting_period_when_its_replicas_are_gone() {
-    let mut site = Site::new(Origin::AwsKms);
-    site.log.replicate();
-    site.does(delete(key(), None));
+    for mut site in Site::at_both_levels(Origin::AwsKms) {
+        site.log.replicate();
+        site.does(delete(key(), None));
+        let copy = site.copy();
+        // Cancelled without a majority.
+        site.edit(RegionalBody::CancelDeletion(key()));
+        site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
+        site.start(&copy, true, Vec::new());
+        assert_eq!(site.record(key()).state(), KeyState::PendingReplicaDeletion);
+        site.resolve(Resolution::Apply);
+        assert_eq!(site.record(key()).state(), KeyState::PendingDeletion);
+    }
+}
+
+#[test]
+fn a_copy_takes_a_cancellation_from_a_control_log_with_stamps() {
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    site.does(delete(key(), Some(50)));
     let copy = site.copy();
     site.does(RegionalBody::CancelDeletion(key()));
-    site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
-    site.start(&copy, true, Vec::new());
-    assert_eq!(site.record(key()).state(), KeyState::PendingReplicaDeletion);
-    site.resolve(Resolution::Apply);
-    assert_eq!(site.record(key()).state(), KeyState::PendingDeletion);
+    site.start(&copy, false, Vec::new());
+    assert_eq!((site.record(key()).state(), site.state.held_dates(None).count()), (KeyState::Disabled, 0));
 }
 
 #[test]
 fn material_that_has_expired_by_the_date_of_a_copy_is_kept_but_unusable() {
-    let mut site = Site::new(Origin::External);
-    [single(), key()].into_iter().for_each(|key_id| site.does(import(key_id, Some(50))));
-    site.start(&site.copy(), true, Vec::new());
-    assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingImport; 2]));
-    assert!(!site.is_done_late(RegionalBody::ExpireMaterial { key_id: single(), material_id: material(1) }));
-    site.does(import(single(), Some(60)));
-    assert_eq!(site.due(Knowledge::Current), [Due::ExpireMaterial { key_id: single(), material_id: material(1) }]);
-    site.resolve(Resolution::Discard);
-    assert_eq!(site.states(), [KeyState::PendingImport, KeyState::Enabled]);
+    for mut site in Site::at_both_levels(Origin::External) {
+        [single(), key()].into_iter().for_each(|key_id| site.does(import(key_id, Some(50))));
+        site.start(&site.copy(), true, Vec::new());
+        assert_eq!((site.due(Knowledge::Current), site.states()), (Vec::new(), [KeyState::PendingImport; 2]));
+        assert!(!site.is_done_late(RegionalBody::ExpireMaterial { key_id: single(), material_id: material(1) }));
+        site.does(import(single(), Some(60)));
+        assert_eq!(site.due(Knowledge::Current), [Due::ExpireMaterial { key_id: single(), material_id: material(1) }]);
+        site.resolve(Resolution::Discard);
+        assert_eq!(site.states(), [KeyState::PendingImport, KeyState::Enabled]);
+    }
 }
 
 #[test]
-fn a_copy_withholds_imported_material_that_was_deleted_since() {
-    let mut site = Site::new(Origin::External);
-    let copy = site.copy();
-    site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
-    site.start(&copy, true, Vec::new());
-    assert_eq!(site.record(key()).state_at(LATE), KeyState::PendingImport);
-    assert!(site.record(key()).has_material(&material(1)) && site.due(Knowledge::Current).is_empty());
+fn a_copy_deletes_imported_material_that_a_caller_has_deleted_since() {
+    for mut site in Site::at_both_levels(Origin::External) {
+        let copy = site.copy();
+        site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
+        site.start(&copy, true, Vec::new());
+        assert_eq!(site.record(key()).state_at(LATE), KeyState::PendingImport);
+        assert!(!site.record(key()).has_material(&material(1)));
+    }
 }
 
 #[test]
 fn a_copy_drops_destroyed_keys_but_none_that_an_operator_has_brought_back() {
-    let mut site = Site::new(Origin::AwsKms);
-    let (copy, record) = (site.copy(), site.record(single()).clone());
-    site.destroy_single();
-    site.log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
-    site.start(&copy, false, Vec::new());
-    assert_eq!(site.state.key_count(), 0, "the record is evidence enough");
+    for mut site in Site::at_both_levels(Origin::AwsKms) {
+        let (copy, backup) = (site.copy(), KeyBackup::all(&site.state, &site.log.state));
+        site.destroy_single();
+        site.log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
+        site.start(&copy, false, Vec::new());
+        assert_eq!(site.state.key_count(), 0, "the record is evidence enough");
 
-    let restoration = Some(Restoration { complete: true, backups: Vec::new() });
-    let body = RestoreKey { materials: vec![wrapped()], restoration, ..RestoreKey::unchanged(None, None, &record) };
-    site.does(RegionalBody::RestoreKey(Box::new(body)));
-    let brought_back = site.copy();
-    site.start(&brought_back, true, Vec::new());
-    assert_eq!(site.state.key_count(), 1);
-    site.destroy_single();
-    site.start(&brought_back, true, Vec::new());
-    assert_eq!(site.state.key_count(), 0);
+        site.bring_back(backup.iter().find(|key| key.record.key_id == single()).unwrap());
+        let brought_back = site.copy();
+        site.start(&brought_back, true, Vec::new());
+        assert_eq!(site.state.key_count(), 1);
+        site.destroy_single();
+        site.start(&brought_back, true, Vec::new());
+        assert_eq!(site.state.key_count(), 0);
+    }
 }
 
 #[test]
 fn a_copy_takes_later_properties_from_the_control_log_and_keeps_its_own_later_ones() {
-    for origin in [Origin::AwsKms, Origin::External] {
-        let mut site = Site::new(origin);
+    for mut site in [Origin::AwsKms, Origin::External].into_iter().flat_map(Site::at_both_levels) {
         // Changed without a majority.
-        edit(&mut site.state, policy("unkept"));
+        site.edit(policy("unkept"));
         let copy = site.copy();
         site.start(&copy, true, Vec::new());
         assert_eq!(&*site.record(key()).policy, "unkept");
@@ -265,29 +310,51 @@ fn a_copy_takes_later_properties_from_the_control_log_and_keeps_its_own_later_on
 
 #[test]
 fn a_caller_who_sets_what_a_copy_has_already_is_not_overruled_by_the_control_log() {
-    let mut site = Site::new(Origin::AwsKms);
-    let withdrawal = vec![policy("strict"), RegionalBody::DisableKey(key())];
-    withdrawal.iter().for_each(|body| site.does(body.clone()));
-    let copy = site.copy();
-    site.does(policy("open"));
-    site.does(RegionalBody::EnableKey(key()));
-    site.start(&copy, true, withdrawal);
-    assert_eq!((&*site.record(key()).policy, site.record(key()).state()), ("strict", KeyState::Disabled));
+    for mut site in Site::at_both_levels(Origin::AwsKms) {
+        let withdrawal = vec![policy("strict"), RegionalBody::DisableKey(key())];
+        withdrawal.iter().for_each(|body| site.does(body.clone()));
+        let copy = site.copy();
+        site.does(policy("open"));
+        site.does(RegionalBody::EnableKey(key()));
+        site.start(&copy, true, withdrawal);
+        assert_eq!((&*site.record(key()).policy, site.record(key()).state()), ("strict", KeyState::Disabled));
+    }
 }
 
 #[test]
 fn a_key_has_its_last_policy_and_state_after_any_number_of_lost_disks() {
-    for origin in [Origin::AwsKms, Origin::External] {
-        let mut site = Site::new(origin);
+    for mut site in [Origin::AwsKms, Origin::External].into_iter().flat_map(Site::at_both_levels) {
         site.does(policy("strict"));
         site.does(RegionalBody::DisableKey(key()));
         for _loss in 0..3 {
             site.start(&Copy::default(), true, Vec::new());
         }
-        if origin == Origin::External {
+        if site.record(key()).origin == Origin::External {
             assert_eq!(site.record(key()).state(), KeyState::PendingImport);
             site.does(import(key(), None));
         }
         assert_eq!((&*site.record(key()).policy, site.record(key()).state()), ("strict", KeyState::Disabled));
     }
+}
+
+#[test]
+fn a_lost_disk_does_not_count_as_a_deletion_of_imported_material() {
+    let mut site = Site::new(Origin::External, FormatLevel::STAMPS);
+    let (copy, import) = (site.copy(), Property::Import(material(1)));
+    let is_deleted = |site: &Site| {
+        let kept = site.log.state.key_set(&key()).unwrap().holders[&a()].kept.clone().unwrap();
+        kept.stamps.unwrap().own.contains_key(&import)
+    };
+    for _loss in 0..2 {
+        site.start(&Copy::default(), true, Vec::new());
+        assert_eq!((site.record(key()).state(), is_deleted(&site)), (KeyState::PendingImport, false));
+    }
+    site.start(&copy, true, Vec::new());
+    assert_eq!(site.record(key()).state(), KeyState::Enabled);
+
+    site.start(&Copy::default(), true, Vec::new());
+    site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
+    assert!(is_deleted(&site), "a caller's request counts although the store lacks the material");
+    site.start(&copy, true, Vec::new());
+    assert!(!site.record(key()).has_material(&material(1)));
 }

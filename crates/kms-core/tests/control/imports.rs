@@ -296,6 +296,7 @@ fn resource_of(created_at: Timestamp) -> RegionalBody {
         policy_names: Default::default(),
         tags: BTreeMap::new(),
         disabled: false,
+        stamps: KeyStamps::since(Stamp::at(created_at)),
     }))
 }
 

@@ -8,8 +8,7 @@ use kms_core::control::identity::{
     PolicyVersion, PrincipalChange, PrincipalEntry, ProfileEntry,
 };
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, JOURNAL_MAX, Refusal};
-use kms_core::regional::RegionalState;
-use kms_core::restore::{Restorer, SharedFate, SharedItem, Terms};
+use kms_core::restore::{Restorer, SharedFate, SharedItem, Stamping, Terms};
 use kms_types::{AccessKeyId, IamPath, NameEpoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -76,9 +75,8 @@ impl Log {
 
     /// Restores the shared items of another cluster's backup. Returns their fates, and whether the log accepted each.
     fn restore(&mut self, backup: &SharedBackup, taken_at: u64) -> Vec<(SharedItem, SharedFate, bool)> {
-        let terms = Terms::new(BackupOrigin { taken_at: at(taken_at), store_since: at(0) }, None);
-        let restorer =
-            Restorer::new(&a(), Terms { new_cluster: true, ..terms }, &RegionalState::default(), &self.state);
+        let terms = Terms::new(BackupOrigin { taken_at: at(taken_at), store_since: at(0) }, Stamping::Missed);
+        let restorer = Restorer::new(&a(), Terms { new_cluster: true, ..terms }, &self.state);
         let mut fates = Vec::new();
         for part in backup.stages().into_iter().flatten() {
             for plan in restorer.plan_shared(&part, &self.state) {

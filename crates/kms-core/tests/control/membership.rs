@@ -222,14 +222,26 @@ fn destroyed_single_region_keys_are_on_record() {
     log.refuses(&b(), ControlBody::ReportDestroyed(ReportDestroyed(BTreeSet::from([key()]))), Refusal::Malformed);
 
     let (reported_at, later) = (recorded[0].at, recorded[0].at.plus(std::time::Duration::from_secs(1)));
-    assert_eq!(log.state.destroyed_for(later).count(), 0, "an earlier version may have brought the key back");
+    assert_eq!(log.state.destroyed_in(&a()), BTreeMap::new());
     log.does(&a(), ControlBody::RaiseFormat(FormatLevel::COPIES));
     let withdrawal = |reported_at| ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
     log.does(&a(), withdrawal(reported_at));
     log.does(&b(), withdrawal(later));
-    assert_eq!(log.state.destroyed_for(later).collect::<Vec<_>>(), [key_id]);
+    assert_eq!(log.state.destroyed_in(&b()), BTreeMap::from([(key_id, reported_at)]));
     log.does(&b(), withdrawal(reported_at));
     assert_eq!(log.state.destroyed_keys().len(), 0);
+}
+
+#[test]
+fn a_destruction_is_on_record_with_the_time_of_its_tombstone() {
+    let (mut log, key_id) = (log(), KeyId::single_region([7; 16]));
+    let report = |key_id, at| ControlBody::Recovery(RecoveryBody::ReportDestructions([(key_id, super::at(at))].into()));
+    assert_eq!(report(key_id, 3).level(), FormatLevel::STAMPS);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
+    log.does(&b(), report(key_id, 3));
+    log.does(&b(), report(key_id, 2));
+    assert_eq!(log.state.destroyed_in(&b()), BTreeMap::from([(key_id, super::at(3))]));
+    log.refuses(&b(), report(key(), 3), Refusal::Malformed);
 }
 
 /// Returns a log in which the only Region of the key was given up, and the key set with which it can return to `b()`.

@@ -126,8 +126,11 @@ fn with_late_tag(level: FormatLevel) -> Log {
     log.does(&a(), ControlBody::RaiseFormat(level));
     let tag = ("data".to_owned(), "home".to_owned());
     log.does(&a(), put(0, vec![ResidencyRule { tag: Some(tag.clone()), ..rule(&[a()]) }], &[]));
-    let kept =
-        KeptProperties { properties: InitialProperties { tags: [tag].into(), ..Default::default() }, enabled: true };
+    let kept = KeptProperties {
+        properties: InitialProperties { tags: [tag].into(), ..Default::default() },
+        enabled: true,
+        stamps: None,
+    };
     let added_at = log.added_at(&a());
     log.does(&a(), ControlBody::Recovery(RecoveryBody::KeepProperties { key_id: key(), added_at, kept }));
     log

@@ -1,342 +1,432 @@
-//! The generations of a backup folder, and the amendments that bring a store to their sum.
+//! The generations of a backup folder, with stamps and without, and the restore of their merge.
 
-use super::imports;
-use super::restored::grant;
-use super::{Region, account, alias, at, create, create_alias, delete_at, key, material, multi, rotate, update_alias};
-use kms_core::backup::KeyBackup;
-use kms_core::backup_folder::{Fold, keys_without_backup, missing_in, state_after_restore};
-use kms_core::control::{ControlState, InitialProperties};
-use kms_core::regional::{
-    Adoption, Amend, Amendment, ImportedMaterial, InstallMaterial, KeyRecord, Lifecycle, RegionalBody, RegionalChange,
-    RegionalState, RowChange,
+use super::restored::{Backup, LEVELS, grant, restore_with, rows};
+use super::{
+    Region, account, alias, at, create, create_alias, create_replica, delete_at, imports, install, key, material,
+    multi, policy, rotate, tag, update_alias,
 };
-use kms_types::{DayLength, ImportType, KeyId, KeyState, NameEpoch, RotationType};
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
+use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::backup_folder::keys_without_backup;
+use kms_core::control::{ControlState, FormatLevel, KeptProperties};
+use kms_core::merge::Cells;
+use kms_core::regional::{
+    CreateReplica, ExpectMaterial, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState,
+};
+use kms_core::restore::{Consent, FolderMerge, KeyReport, Replay, Stamping, Terms};
+use kms_core::unstamped::Generation;
+use kms_types::{ImportType, KeyState, Origin, RotationType};
 
 /// A Region whose changes go into a folder.
 struct Recorded {
     region: Region,
-    fold: Fold,
+    folder: Folder,
 }
 
-impl Recorded {
-    fn new(region: Region) -> Self {
-        let mut fold = Fold::default();
-        fold.full(region.state.clone());
-        Self { region, fold }
-    }
+struct Folder {
+    /// The files that are complete.
+    merge: FolderMerge,
+    open: Open,
+}
 
-    #[track_caller]
-    fn does(&mut self, body: RegionalBody) {
-        let is_correction = body.is_correction();
-        let (outcome, changes) = self.region.apply(body);
-        assert_eq!(outcome, Ok(()));
-        for change in &changes {
-            match change {
-                RegionalChange::PutKey(record) if is_correction => self.fold.absorb_correction(record),
-                _ => self.fold.absorb(change),
+/// The files that the Region still writes to.
+enum Open {
+    Stamped(Replay),
+    Unstamped(Generation),
+}
+
+impl Folder {
+    fn write(&mut self, region: &Region, changes: &[RegionalChange], is_correction: bool) {
+        let has_no_stamp = |row: &&RegionalChange| {
+            !matches!(
+                row,
+                RegionalChange::PutStamps(..) | RegionalChange::DeleteStamps(_) | RegionalChange::PutRemoval(..)
+            )
+        };
+        match &mut self.open {
+            Open::Stamped(replay) => changes.iter().for_each(|row| replay.absorb(row)),
+            Open::Unstamped(generation) => {
+                changes
+                    .iter()
+                    .filter(has_no_stamp)
+                    .for_each(|row| generation.change(at(region.now), row, is_correction));
             }
         }
     }
 
+    fn full(&mut self, region: &Region) {
+        match &mut self.open {
+            Open::Stamped(replay) => {
+                self.merge.add(std::mem::take(replay).cells(true));
+                region.state.rows().for_each(|row| replay.absorb(&row));
+            }
+            Open::Unstamped(generation) => {
+                let (keys, mut full) =
+                    (KeyBackup::all(&region.state, &ControlState::default()), RegionalState::default());
+                keys.iter().flat_map(KeyBackup::rows).for_each(|row| full.absorb(&row));
+                generation.full(at(region.now), &full);
+            }
+        }
+    }
+}
+
+impl Recorded {
+    fn new(region: Region, level: FormatLevel) -> Self {
+        let open = match level {
+            FormatLevel::STAMPS => Open::Stamped(Replay::default()),
+            _ => Open::Unstamped(Generation::new(at(0), true)),
+        };
+        let mut folder = Folder { merge: FolderMerge::default(), open };
+        folder.full(&region);
+        Self { region, folder }
+    }
+
+    fn in_both_formats(region: &Region) -> [Self; 2] {
+        LEVELS.map(|level| Self::new(region.clone(), level))
+    }
+
+    #[track_caller]
+    fn does(&mut self, body: RegionalBody) {
+        let is_correction = matches!(body, RegionalBody::Merge(_));
+        let (outcome, changes) = self.region.apply(body);
+        assert_eq!(outcome, Ok(()));
+        self.folder.write(&self.region, &changes, is_correction);
+    }
+
+    /// Starts the Region from an older copy, or with an empty disk.
     fn continue_on(&mut self, store: RegionalState) {
-        self.fold.next_generation();
-        self.fold.full(store.clone());
+        self.region.now += 1;
+        if let Open::Unstamped(generation) = &mut self.folder.open {
+            let since = if store.key_count() == 0 { self.region.now } else { 0 };
+            self.folder.merge.add(std::mem::replace(generation, Generation::new(at(since), false)).cells());
+        }
         self.region.state = store;
+        self.folder.full(&self.region);
     }
 
-    fn amend(&mut self) {
-        self.fold.amendments().into_iter().for_each(|amendment| self.does(amend(amendment)));
+    fn read(&self) -> Backup {
+        let (cells, level, stamping) = match &self.folder.open {
+            Open::Stamped(replay) => (replay.cells(true), FormatLevel::STAMPS, Stamping::Recorded),
+            Open::Unstamped(generation) => (generation.cells(), FormatLevel::COPIES, Stamping::Folder),
+        };
+        let mut merge = self.folder.merge.clone();
+        merge.add(cells);
+        let terms = Terms::new(BackupOrigin { taken_at: at(self.region.now), store_since: at(0) }, stamping);
+        Backup { level, terms: Terms { is_certain: false, ..terms }, source: merge.finish() }
     }
-}
 
-fn amend(amendment: Amendment) -> RegionalBody {
-    RegionalBody::Amend(Box::new(Amend {
-        amendment,
-        now: at(1_000),
-        day_length: DayLength::new(Duration::from_secs(1)),
-    }))
-}
+    fn restore_from(&mut self, backup: &Backup) -> Vec<KeyReport> {
+        restore_with(Consent::Given, &mut self.region, backup, |region, rows| self.folder.write(region, rows, true))
+    }
 
-fn policy(key_id: KeyId, text: &str) -> RegionalBody {
-    RegionalBody::PutKeyPolicy(key_id, text.to_owned(), NameEpoch::FIRST)
-}
+    fn restore(&mut self) -> Vec<KeyReport> {
+        self.restore_from(&self.read())
+    }
 
-fn tag(key_id: KeyId, name: &str) -> RegionalBody {
-    RegionalBody::Tag(key_id, BTreeMap::from([(name.to_owned(), String::new())]))
+    #[track_caller]
+    fn assert_restore_changes_nothing(&mut self) {
+        let before = rows(&self.region);
+        self.restore();
+        assert_eq!(rows(&self.region), before);
+    }
+
+    fn recover_replica(&mut self) {
+        self.does(create_replica(multi()));
+        self.does(install());
+    }
+
+    fn replica(&self) -> &KeyRecord {
+        self.region.state.key(&multi()).unwrap()
+    }
+
+    fn is_held(&self, record: &KeyRecord) -> bool {
+        record.deletion().is_some_and(|date| self.region.state.is_held(&date))
+    }
 }
 
 #[test]
 fn an_older_copy_gets_the_lost_changes_and_keeps_its_own() {
-    let mut region = Region::with_keys(3);
-    region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));
-    region.does(create_alias(alias("moved"), key(1)));
-    region.does(create_alias(alias("deleted"), key(1)));
-    let copy = region.state.clone();
-    let mut site = Recorded::new(region);
-    site.does(policy(key(1), "strict"));
-    site.does(tag(key(1), "lost"));
-    site.does(RegionalBody::DisableKey(key(1)));
-    site.does(RegionalBody::DeleteGrant { key_id: key(1), grant_id: grant(key(1), 1).grant_id });
-    site.does(update_alias(alias("moved"), key(2)));
-    site.does(RegionalBody::DeleteAlias(account(), alias("deleted")));
-    site.does(policy(key(2), "lost"));
-    site.does(delete_at(key(3), Some(5_000)));
+    let mut copy = Region::with_keys(3);
+    copy.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));
+    copy.does(create_alias(alias("moved"), key(1)));
+    copy.does(create_alias(alias("deleted"), key(1)));
+    for mut site in Recorded::in_both_formats(&copy) {
+        site.does(policy(key(1), "strict"));
+        site.does(tag(key(1), "lost"));
+        site.does(RegionalBody::DisableKey(key(1)));
+        site.does(RegionalBody::DeleteGrant { key_id: key(1), grant_id: grant(key(1), 1).grant_id });
+        site.does(update_alias(alias("moved"), key(2)));
+        site.does(RegionalBody::DeleteAlias(account(), alias("deleted")));
+        site.does(policy(key(2), "lost"));
+        site.does(delete_at(key(3), Some(5_000)));
 
-    site.continue_on(copy);
-    site.does(tag(key(1), "later"));
-    site.does(policy(key(2), "later"));
-    site.amend();
+        site.continue_on(copy.state.clone());
+        site.does(tag(key(1), "later"));
+        site.does(policy(key(2), "later"));
+        site.restore();
 
-    let region = &site.region;
-    assert_eq!((&*region.key(1).policy, region.key(1).lifecycle), ("strict", Lifecycle::Disabled));
-    assert_eq!(region.key(1).tags.keys().collect::<Vec<_>>(), ["later", "lost"]);
-    assert_eq!(&*region.key(2).policy, "later");
-    assert_eq!(region.key(3).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(5_000), window_days: 7 });
-    assert_eq!(region.state.grant_count_of(&key(1)), 0);
-    assert_eq!(region.state.aliases().map(|it| it.target).collect::<Vec<_>>(), [key(2)]);
+        let region = &site.region;
+        assert_eq!((&*region.key(1).policy, region.key(1).lifecycle), ("strict", Lifecycle::Disabled));
+        assert_eq!(region.key(1).tags.keys().collect::<Vec<_>>(), ["later", "lost"]);
+        assert_eq!(&*region.key(2).policy, "later");
+        assert_eq!(region.key(3).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(5_000), window_days: 7 });
+        assert!(site.is_held(region.key(3)));
+        assert_eq!(region.state.grant_count_of(&key(1)), 0);
+        assert_eq!(region.state.aliases().map(|it| it.target).collect::<Vec<_>>(), [key(2)]);
 
-    // A repeated restore undoes nothing, also when a property has its outdated value again.
-    site.does(RegionalBody::EnableKey(key(1)));
-    assert_eq!(site.fold.amendments(), []);
-}
-
-#[test]
-fn a_change_between_the_reading_of_the_folder_and_the_amendment_is_kept() {
-    let mut site = Recorded::new(Region::with_keys(1));
-    let copy = site.region.state.clone();
-    site.does(policy(key(1), "lost"));
-    site.does(RegionalBody::DisableKey(key(1)));
-    site.continue_on(copy);
-    let [amendment] = site.fold.amendments().try_into().unwrap();
-    site.does(policy(key(1), "later"));
-    site.does(amend(amendment));
-    assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("later", Lifecycle::Disabled));
-}
-
-#[test]
-fn the_sum_has_the_keys_and_material_of_every_generation() {
-    let mut site = Recorded::new(Region::with_keys(1));
-    let copy = site.region.state.clone();
-    site.does(rotate(key(1), 7, RotationType::OnDemand, None));
-    site.does(create(2));
-    site.continue_on(copy);
-    site.does(rotate(key(1), 8, RotationType::OnDemand, None));
-    site.continue_on(RegionalState::default());
-    site.does(create(3));
-    let last = site.fold.last();
-    assert_eq!(last.keys_after(None).map(|it| it.key_id).collect::<Vec<_>>(), [key(1), key(2), key(3)]);
-    let versions: Vec<_> = last.key(&key(1)).unwrap().materials.iter().map(|it| it.material_id).collect();
-    assert_eq!(versions, [1, 7, 8].map(|n| material(n).material_id));
-}
-
-#[test]
-fn a_destroyed_key_of_an_older_copy_is_disabled_and_returns_only_by_name() {
-    let mut site = Recorded::new(Region::with_keys(1));
-    let copy = site.region.state.clone();
-    site.does(delete_at(key(1), Some(1)));
-    site.does(RegionalBody::DestroyKey(key(1)));
-    site.continue_on(copy);
-    site.does(tag(key(1), "later"));
-    site.amend();
-    assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
-    site.continue_on(RegionalState::default());
-    assert!(site.fold.is_disputed(&key(1)));
-}
-
-#[test]
-fn changes_during_an_outage_of_the_folder_count_with_the_next_full_backup() {
-    let mut site = Recorded::new(Region::with_keys(1));
-    let copy = site.region.state.clone();
-    site.does(policy(key(1), "lost"));
-    site.continue_on(copy);
-    site.region.does(RegionalBody::DisableKey(key(1)));
-    site.fold.full(site.region.state.clone());
-    site.amend();
-    assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("lost", Lifecycle::Disabled));
-}
-
-#[test]
-fn a_recovered_replica_gets_the_properties_that_the_control_log_lacked() {
-    let recover = |site: &mut Recorded| {
-        site.does(super::create_replica(multi()));
-        let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
-        site.does(RegionalBody::InstallMaterial(body));
-    };
-    let mut site = Recorded::new(Region::with_keys(0));
-    recover(&mut site);
-    site.does(policy(multi(), "strict"));
-    site.does(RegionalBody::DisableKey(multi()));
-    site.continue_on(RegionalState::default());
-    recover(&mut site);
-    site.amend();
-    let replica = site.region.state.key(&multi()).unwrap();
-    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Disabled));
-    assert_eq!(site.fold.amendments(), []);
-
-    // The same for an older copy, which adopts the properties in the control log.
-    let (copy, copied) = (site.region.state.clone(), Arc::clone(replica));
-    site.does(policy(multi(), "kept"));
-    site.does(policy(multi(), "last"));
-    site.continue_on(copy);
-    let properties = InitialProperties { policy: "kept".to_owned(), ..InitialProperties::default() };
-    site.does(RegionalBody::AdoptProperties(Box::new(Adoption { copied, properties, enabled: None })));
-    site.amend();
-    assert_eq!(&*site.region.state.key(&multi()).unwrap().policy, "last");
-}
-
-#[test]
-fn a_waiting_period_that_has_ended_starts_again() {
-    let mut lost = Region::with_keys(1);
-    lost.does(delete_at(key(1), Some(999)));
-    let mut region = Region::with_keys(1);
-    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap(), false).unwrap()));
-    assert_eq!(region.key(1).lifecycle, Lifecycle::PendingDeletion { deletion_date: at(8_000), window_days: 7 });
-}
-
-#[test]
-fn a_key_that_a_restore_only_completes_is_disabled_and_not_deleted_again() {
-    let mut lost = Region::with_keys(1);
-    lost.does(delete_at(key(1), Some(5_000)));
-    let mut region = Region::with_keys(1);
-    region.does(amend(state_after_restore(lost.state.key(&key(1)).unwrap(), true).unwrap()));
-    assert_eq!(region.key(1).lifecycle, Lifecycle::Disabled);
-}
-
-#[test]
-fn an_older_copy_does_not_return_a_key_that_was_destroyed_while_the_folder_was_away() {
-    let mut site = Recorded::new(Region::with_keys(1));
-    let copy = site.region.state.clone();
-    site.fold.full(RegionalState::default());
-    site.continue_on(copy);
-    site.continue_on(RegionalState::default());
-    assert!(site.fold.is_disputed(&key(1)));
-}
-
-#[test]
-fn a_destruction_on_record_removes_a_key_that_only_an_older_copy_has_brought_into_the_folder() {
-    for keys_before in [0, 1] {
-        let mut site = Recorded::new(Region::with_keys(keys_before));
-        site.continue_on(Region::with_keys(1).state);
-        site.does(RegionalBody::DestroyRecorded(key(1)));
-        // An earlier generation has the key only if an operator has brought it back.
-        assert_eq!(site.fold.last().key_count(), usize::from(keys_before));
+        // A repeated restore undoes nothing, also when a property has its outdated value again.
+        site.does(RegionalBody::EnableKey(key(1)));
+        site.assert_restore_changes_nothing();
     }
 }
 
 #[test]
-fn a_key_that_an_older_copy_has_destroyed_is_disputed_in_every_later_generation() {
-    let mut site = Recorded::new(Region::with_keys(2));
-    site.does(delete_at(key(1), Some(100)));
-    let copy = site.region.state.clone();
-    site.does(RegionalBody::CancelDeletion(key(1)));
-    site.continue_on(copy);
-    assert!(!site.fold.is_disputed(&key(1)));
-    site.region.now = 100;
-    site.does(RegionalBody::DestroyKey(key(1)));
-    site.continue_on(RegionalState::default());
-    assert_eq!([1, 2].map(|n| site.fold.is_disputed(&key(n))), [true, false]);
+fn a_change_between_the_reading_of_the_folder_and_its_restore_is_kept() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(1)) {
+        let copy = site.region.state.clone();
+        site.does(policy(key(1), "lost"));
+        site.does(RegionalBody::DisableKey(key(1)));
+        site.continue_on(copy);
+        let read = site.read();
+        site.does(policy(key(1), "later"));
+        site.restore_from(&read);
+        assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("later", Lifecycle::Disabled));
+    }
 }
 
 #[test]
-fn a_destroyed_replica_that_the_control_log_creates_again_is_disabled_with_its_last_policy() {
-    let recover = |site: &mut Recorded| {
-        site.does(super::create_replica(multi()));
-        let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: true, disabled: false };
-        site.does(RegionalBody::InstallMaterial(body));
-    };
-    let mut site = Recorded::new(Region::with_keys(0));
-    recover(&mut site);
-    site.does(policy(multi(), "strict"));
-    site.does(delete_at(multi(), Some(1)));
-    let created_at = site.region.state.key(&multi()).unwrap().created_at;
-    site.does(RegionalBody::DestroyReplica { key_id: multi(), created_at });
+fn the_merge_has_the_keys_and_material_of_every_generation() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(1)) {
+        let copy = site.region.state.clone();
+        site.does(rotate(key(1), 7, RotationType::OnDemand, None));
+        site.does(create(2));
+        site.continue_on(copy);
+        site.does(rotate(key(1), 8, RotationType::OnDemand, None));
+        site.continue_on(RegionalState::default());
+        site.does(create(3));
+        let keys = site.read().source.keys;
+        assert_eq!(keys.iter().map(|it| it.record.key_id).collect::<Vec<_>>(), [key(1), key(2), key(3)]);
+        let versions: Vec<_> = keys[0].record.materials.iter().map(|it| it.material_id).collect();
+        assert_eq!(versions, [1, 7, 8].map(|n| material(n).material_id));
+    }
+}
+
+#[test]
+fn a_destroyed_key_of_an_older_copy_gets_a_held_date_and_returns_only_by_name() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(1)) {
+        let copy = site.region.state.clone();
+        site.does(delete_at(key(1), Some(1)));
+        site.does(RegionalBody::DestroyKey(key(1)));
+        site.continue_on(copy);
+        site.does(tag(key(1), "later"));
+        site.restore();
+        assert_eq!(site.region.key(1).state(), KeyState::PendingDeletion);
+        assert!(site.is_held(site.region.key(1)));
+
+        site.continue_on(RegionalState::default());
+        site.restore();
+        assert_eq!(site.region.state.key_count(), 0);
+        let mut named = site.read();
+        named.terms.brought_back.insert(key(1));
+        site.restore_from(&named);
+        assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
+        site.assert_restore_changes_nothing();
+    }
+}
+
+#[test]
+fn a_key_that_an_operator_has_brought_back_returns_after_a_lost_disk() {
+    // Without stamps, the files of a later store do not show that a key was destroyed before it returned.
+    for (level, is_later_store) in
+        [(FormatLevel::COPIES, false), (FormatLevel::STAMPS, false), (FormatLevel::STAMPS, true)]
+    {
+        let mut site = Recorded::new(Region::with_keys(1), level);
+        site.does(delete_at(key(1), Some(1)));
+        site.does(RegionalBody::DestroyKey(key(1)));
+        if is_later_store {
+            site.continue_on(RegionalState::default());
+        }
+        let mut named = site.read();
+        named.terms.brought_back.insert(key(1));
+        site.restore_from(&named);
+        site.continue_on(RegionalState::default());
+        site.restore();
+        assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
+    }
+}
+
+#[test]
+fn changes_during_an_outage_of_the_folder_count_with_the_next_full_backup() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(1)) {
+        let copy = site.region.state.clone();
+        site.does(policy(key(1), "lost"));
+        site.continue_on(copy);
+        site.region.does(RegionalBody::DisableKey(key(1)));
+        site.folder.full(&site.region);
+        site.continue_on(RegionalState::default());
+        site.restore();
+        assert_eq!((&*site.region.key(1).policy, site.region.key(1).lifecycle), ("lost", Lifecycle::Disabled));
+    }
+}
+
+#[test]
+fn a_recovered_replica_gets_the_properties_that_the_control_log_lacked() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(0)) {
+        site.recover_replica();
+        site.does(policy(multi(), "strict"));
+        site.does(RegionalBody::DisableKey(multi()));
+        site.continue_on(RegionalState::default());
+        site.recover_replica();
+        site.restore();
+        assert_eq!((&*site.replica().policy, site.replica().lifecycle), ("strict", Lifecycle::Disabled));
+        site.assert_restore_changes_nothing();
+
+        // The same for an older copy, which takes the properties in the control log.
+        let copy = site.region.state.clone();
+        site.does(policy(multi(), "kept"));
+        let stamps = site.region.state.stamps(site.replica()).into_owned();
+        let kept = KeptProperties::of(site.replica(), &stamps, FormatLevel::STAMPS).unwrap();
+        site.does(policy(multi(), "last"));
+        site.continue_on(copy);
+        site.does(Cells::of_kept(site.replica(), &kept, &stamps).into());
+        assert_eq!(&*site.replica().policy, "kept");
+        site.restore();
+        assert_eq!(&*site.replica().policy, "last");
+    }
+}
+
+#[test]
+fn an_older_copy_does_not_return_a_key_that_was_destroyed_while_the_folder_was_away() {
+    let mut site = Recorded::new(Region::with_keys(1), FormatLevel::STAMPS);
+    let copy = site.region.state.clone();
+    site.region.does(delete_at(key(1), Some(1)));
+    site.region.does(RegionalBody::DestroyKey(key(1)));
+    site.folder.full(&site.region);
+    site.continue_on(copy);
     site.continue_on(RegionalState::default());
-    recover(&mut site);
-    site.amend();
-    let replica = site.region.state.key(&multi()).unwrap();
-    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Disabled));
+    site.restore();
+    assert_eq!(site.region.state.key_count(), 0);
+}
+
+#[test]
+fn a_destruction_on_record_removes_a_key_unless_the_folder_has_a_later_key_state() {
+    for was_brought_back in [false, true] {
+        let mut site = Recorded::new(Region::with_keys(1), FormatLevel::STAMPS);
+        let copy = site.region.state.clone();
+        if was_brought_back {
+            site.does(RegionalBody::DisableKey(key(1)));
+        }
+        site.continue_on(copy);
+        site.does(RegionalBody::DestroyRecorded(key(1)));
+        site.restore();
+        assert_eq!(site.region.state.key_count(), usize::from(was_brought_back));
+    }
+}
+
+#[test]
+fn a_cancellation_outweighs_the_destruction_by_an_older_copy_that_has_missed_it() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(1)) {
+        site.does(delete_at(key(1), Some(100)));
+        let copy = site.region.state.clone();
+        site.does(RegionalBody::CancelDeletion(key(1)));
+        site.continue_on(copy);
+        site.region.now = 100;
+        site.does(RegionalBody::DestroyKey(key(1)));
+        site.restore();
+        assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
+        site.continue_on(RegionalState::default());
+        site.restore();
+        assert_eq!(site.region.key(1).lifecycle, Lifecycle::Disabled);
+    }
+}
+
+#[test]
+fn a_destroyed_replica_that_the_control_log_creates_again_is_unusable() {
+    for mut site in Recorded::in_both_formats(&Region::with_keys(0)) {
+        site.recover_replica();
+        site.does(delete_at(multi(), Some(1)));
+        site.does(RegionalBody::BeginDeletion(multi()));
+        site.does(RegionalBody::DestroyReplica { key_id: multi(), created_at: site.replica().created_at });
+        site.continue_on(RegionalState::default());
+        site.recover_replica();
+        site.restore();
+        assert_eq!(site.replica().state(), KeyState::PendingDeletion);
+        assert!(site.is_held(site.replica()));
+    }
 }
 
 #[test]
 fn a_replica_that_waits_for_its_material_gets_its_last_policy() {
-    let mut site = Recorded::new(Region::with_keys(0));
-    site.does(super::create_replica(multi()));
-    site.does(policy(multi(), "strict"));
-    site.continue_on(RegionalState::default());
-    site.does(super::create_replica(multi()));
-    site.amend();
-    let replica = site.region.state.key(&multi()).unwrap();
-    assert_eq!((&*replica.policy, replica.lifecycle), ("strict", Lifecycle::Creating));
-}
-
-#[test]
-fn a_replica_that_was_still_being_created_returns_disabled() {
-    let mut lost = Region::with_keys(0);
-    lost.does(super::create_replica(multi()));
-    let body = InstallMaterial { key_id: multi(), materials: vec![material(1)], complete: false, disabled: false };
-    lost.does(RegionalBody::InstallMaterial(body));
-    let key = KeyBackup::all(&lost.state, &ControlState::default()).remove(0);
-    assert_eq!(missing_in(&RegionalState::default(), key).unwrap().record.lifecycle, Lifecycle::Disabled);
+    for mut site in Recorded::in_both_formats(&Region::with_keys(0)) {
+        site.does(create_replica(multi()));
+        site.does(policy(multi(), "strict"));
+        site.continue_on(RegionalState::default());
+        site.does(create_replica(multi()));
+        site.restore();
+        assert_eq!((&*site.replica().policy, site.replica().lifecycle), ("strict", Lifecycle::Creating));
+    }
 }
 
 #[test]
 fn a_rotation_in_an_older_copy_does_not_delete_material_that_was_imported_since() {
-    let record = |present, pending| {
-        let mut record = Region::with_keys(1).key(1).clone();
-        record.key_id = multi();
-        record.materials[0].import =
-            Some(Box::new(ImportedMaterial { present, pending, expires_at: None, description: String::new() }));
-        record
-    };
-    assert_eq!(record(true, true).merged(&record(false, true), &record(false, false)), record(true, false));
-    assert_eq!(record(true, false).merged(&record(true, true), &record(false, false)), record(false, false));
-    let base = KeyRecord { materials: Vec::new(), ..record(false, false) };
-    assert_eq!(record(false, false).merged(&base, &record(true, false)), record(true, false), "imported meanwhile");
-}
-
-#[test]
-fn an_amendment_neither_removes_nor_invents_generated_material() {
-    let mut region = Region::with_keys(1);
-    let one_version = Arc::new(region.key(1).clone());
-    region.does(rotate(key(1), 7, RotationType::OnDemand, None));
-    let two_versions = Arc::new(region.key(1).clone());
-    let change = |from: &Arc<_>, to: &Arc<_>| {
-        amend(Amendment::Key(RowChange { from: Some(Arc::clone(from)), to: Some(Arc::clone(to)) }))
-    };
-    region.does(change(&two_versions, &one_version));
-    assert_eq!(region.key(1).materials, two_versions.materials);
-    let mut region = Region::with_keys(1);
-    region.does(change(&one_version, &two_versions));
-    assert_eq!(region.key(1).materials, one_version.materials);
+    let RegionalBody::CreateReplica(body) = create_replica(multi()) else { unreachable!() };
+    let id = |n| material(n).material_id;
+    let import = |n| imports::import_of(multi(), n, ImportType::ExistingKeyMaterial, None);
+    let mut copy = Region::with_keys(0);
+    copy.does(RegionalBody::CreateReplica(Box::new(CreateReplica { origin: Origin::External, ..*body })));
+    for (n, pending) in [(1, false), (2, true)] {
+        let (material_id, description) = (id(n), String::new());
+        let body = ExpectMaterial { key_id: multi(), material_id, created_at: at(n.into()), description, pending };
+        copy.does(RegionalBody::ExpectMaterial(Box::new(body)));
+    }
+    copy.does(import(1));
+    for mut site in Recorded::in_both_formats(&copy) {
+        site.does(import(2));
+        site.continue_on(copy.state.clone());
+        site.does(RegionalBody::SettleMaterial { key_id: multi(), material_id: id(2) });
+        site.restore();
+        let current = site.replica().current_material().unwrap();
+        assert_eq!((site.replica().state(), current.material_id), (KeyState::Enabled, id(2)));
+    }
 }
 
 #[test]
 fn imported_material_that_was_deleted_is_deleted_from_an_older_copy_too() {
-    let mut site = Recorded::new(imports::symmetric());
-    site.does(imports::import(1, ImportType::NewKeyMaterial));
-    site.does(imports::import(2, ImportType::NewKeyMaterial));
-    let copy = site.region.state.clone();
-    site.does(imports::delete(Some(2)));
-    site.does(imports::delete(Some(1)));
-    site.continue_on(copy);
-    let [amendment] = site.fold.amendments().try_into().unwrap();
-    let (_, changes) = site.region.apply(amend(amendment));
-    assert_eq!(changes[..2], [1, 2].map(|n| RegionalChange::DeleteMaterial(key(1), material(n).material_id)));
-    assert_eq!((site.region.key(1).state(), site.region.key(1).materials.len()), (KeyState::PendingImport, 1));
+    for mut site in Recorded::in_both_formats(&imports::symmetric()) {
+        site.does(imports::import(1, ImportType::NewKeyMaterial));
+        site.does(imports::import(2, ImportType::NewKeyMaterial));
+        let copy = site.region.state.clone();
+        site.does(imports::delete(Some(2)));
+        site.does(imports::delete(Some(1)));
+        site.continue_on(copy);
+        let (read, mut rows) = (site.read(), Vec::new());
+        restore_with(Consent::Given, &mut site.region, &read, |_, changes| rows.extend_from_slice(changes));
+        assert_eq!(rows[..2], [1, 2].map(|n| RegionalChange::DeleteMaterial(key(1), material(n).material_id)));
+        assert_eq!((site.region.key(1).state(), site.region.key(1).materials.len()), (KeyState::PendingImport, 1));
+    }
 }
 
 #[test]
 fn a_restore_gets_only_what_the_store_lacks() {
     let mut region = Region::with_keys(2);
     region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 1)));
-    let store = region.state.clone();
-    region.state.absorb(&RegionalChange::PutGrant(grant(key(1), 2)));
-    let all = KeyBackup::all(&region.state, &ControlState::default());
-    let missing: Vec<_> = all.into_iter().filter_map(|key| missing_in(&store, key)).map(|key| key.grants).collect();
-    assert_eq!(missing, [[grant(key(1), 2)]]);
+    for mut site in Recorded::in_both_formats(&region) {
+        let body = super::grants::new_grant(2);
+        site.does(super::grants::grant(body.clone()));
+        site.continue_on(region.state.clone());
+        let returning: Vec<_> = site.restore().into_iter().flat_map(|report| report.grants).collect();
+        assert_eq!(returning, [body.grant_id]);
+    }
+}
+
+#[test]
+fn changes_without_their_full_backup_remove_no_alias_that_they_do_not_list() {
+    let mut region = Region::with_keys(1);
+    region.does(create_alias(alias("kept"), key(1)));
+    let (mut copy, mut replay) = (region.clone(), Replay::default());
+    region.state.absorb(&RegionalChange::PutUnstampedUntil(kms_core::regional::Stamp::at(at(5))));
+    region.apply(policy(key(1), "strict")).1.iter().for_each(|row| replay.absorb(row));
+    copy.does(replay.cells(false).into());
+    assert_eq!((&*copy.key(1).policy, copy.state.aliases().count()), ("strict", 1));
 }
 
 #[test]

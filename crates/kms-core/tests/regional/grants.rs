@@ -4,7 +4,7 @@ use super::*;
 use kms_core::regional::{GrantConstraints, GrantPrincipal, GrantRecord, NewGrant};
 use kms_types::{GrantId, GrantOperation};
 
-fn grant_id(n: u16) -> GrantId {
+pub(super) fn grant_id(n: u16) -> GrantId {
     let mut bytes = [0; 32];
     bytes[..2].copy_from_slice(&n.to_be_bytes());
     GrantId::from_bytes(bytes)
@@ -14,7 +14,7 @@ fn arn(name: &str) -> GrantPrincipal {
     GrantPrincipal::Arn(format!("arn:aws:iam::111122223333:role/{name}"))
 }
 
-fn new_grant(n: u16) -> NewGrant {
+pub(super) fn new_grant(n: u16) -> NewGrant {
     NewGrant {
         key_id: key(1),
         grant_id: grant_id(n),
@@ -33,7 +33,7 @@ fn named(n: u16) -> NewGrant {
     NewGrant { name: Some("again".to_owned()), ..new_grant(n) }
 }
 
-fn grant(body: NewGrant) -> RegionalBody {
+pub(super) fn grant(body: NewGrant) -> RegionalBody {
     RegionalBody::CreateGrant(Box::new(body))
 }
 
@@ -218,5 +218,8 @@ fn indexes_are_rebuilt_from_rows_and_emptied_with_the_last_grant() {
     assert_eq!(restored, region.state);
     region.does(revoke(1));
     region.does(revoke(2));
+    for n in [1, 2] {
+        region.state.absorb(&RegionalChange::DeleteRemoval(Removal::Grant(key(1), grant_id(n))));
+    }
     assert_eq!(region.state, empty);
 }

@@ -18,12 +18,12 @@ pub(super) fn symmetric() -> Region {
     waiting(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt)
 }
 
-fn external(spec: KeySpec, usage: KeyUsage) -> RegionalBody {
+pub(super) fn external(spec: KeySpec, usage: KeyUsage) -> RegionalBody {
     let RegionalBody::CreateKey(body) = create_of(1, spec, usage) else { unreachable!() };
     RegionalBody::CreateKey(Box::new(CreateKey { origin: Origin::External, material: None, ..*body }))
 }
 
-fn import_of(key_id: KeyId, n: u8, import_type: ImportType, expires: Option<u64>) -> RegionalBody {
+pub(super) fn import_of(key_id: KeyId, n: u8, import_type: ImportType, expires: Option<u64>) -> RegionalBody {
     RegionalBody::ImportMaterial(Box::new(ImportMaterial {
         key_id,
         material: material(n),
@@ -155,15 +155,17 @@ fn a_key_is_enabled_only_while_all_its_material_is_there() {
 }
 
 #[test]
-fn deleted_material_leaves_the_store_and_deleting_it_again_does_nothing() {
+fn deleted_material_leaves_the_store_and_deleting_it_again_only_stamps() {
     let mut region = symmetric();
     assert_eq!(region.apply(delete(None)), (Ok(()), vec![]), "nothing was ever imported");
     region.does(import(1, NEW));
     let (_, changes) = region.apply(delete(None));
     assert!(changes.contains(&RegionalChange::DeleteMaterial(key(1), material(1).material_id)));
     assert!(!region.key(1).has_material(&material(1).material_id));
-    assert_eq!(region.apply(delete(None)), (Ok(()), vec![]));
-    assert_eq!(region.apply(delete(Some(1))), (Ok(()), vec![]));
+    for named in [None, Some(1)] {
+        let (outcome, changes) = region.apply(delete(named));
+        assert!(outcome.is_ok() && matches!(changes[..], [RegionalChange::PutStamps(..)]), "{changes:?}");
+    }
     region.refuses(delete(Some(9)), Refusal::MaterialNotFound);
 }
 

@@ -2,7 +2,9 @@
 
 use crate::fixture::{Dry, Stream, Vectors, frozen_material, specs};
 use hex::encode;
-use kms_crypto::{BackupIdentity, BackupOpener, BackupRecipient, BackupRecord, BackupSealer, CryptoError, KeyMaterial};
+use kms_crypto::{
+    BackupIdentity, BackupOpener, BackupRecipient, BackupRecord, BackupSealer, CryptoError, KeyMaterial, SealingKey,
+};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -40,6 +42,24 @@ fn read(identity: &BackupIdentity, file: &[u8]) -> Result<(Vec<u8>, Vec<BackupRe
         rest = after;
     }
     if rest.is_empty() { Ok((header, records)) } else { Err(CUT) }
+}
+
+#[test]
+fn a_file_of_the_folder_opens_with_the_regions_key_or_the_recipients_and_no_other() {
+    let (identity, entropy) = (identity("recipient"), Stream::new("second seal"));
+    let [region, other] = ["region", "other"].map(|label| SealingKey::generate(&Stream::new(label)).unwrap());
+    let begin =
+        || BackupSealer::begin_for_region(&identity.recipient(), &region.public(), |key| key, &entropy).unwrap();
+    let ((sealer, start), (_, other_start)) = (begin(), begin());
+    let (sealed, end) = (BackupOpener::header(&start).unwrap(), sealer.finish(b"end", &entropy).unwrap());
+    let open = |key, sealed, start| Ok(BackupOpener::begin_as_region(key, sealed, start)?.open(&end)?.message);
+    assert_eq!(open(&region, sealed, &start), Ok(b"end".to_vec()));
+    assert_eq!(read(&identity, &[start.as_slice(), &end].concat()).unwrap().1[0].message, b"end");
+
+    assert_eq!(open(&other, sealed, &start), Err(CryptoError::Refused));
+    assert_eq!(open(&region, sealed, &other_start), Err(CryptoError::Refused), "the header is authenticated");
+    assert_eq!(open(&region, BackupOpener::header(&other_start).unwrap(), &start), Err(CryptoError::Refused));
+    open(&region, &[], &start).unwrap_err();
 }
 
 #[test]

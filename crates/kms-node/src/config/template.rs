@@ -140,6 +140,7 @@ impl NodeTemplate<'_> {
             line("\n[backup]\nrecipients", format!("[{}]", quote(allowed)));
             line("directory", quote(directory));
             line("recipient", quote(recipient));
+            line("self_restore", "true".to_owned());
         }
         if let Some(endpoint) = self.otlp_endpoint {
             line("\n[telemetry]\notlp_endpoint", quote(endpoint));

@@ -5,7 +5,7 @@ use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::regional::Amendment;
+use kms_core::unstamped::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_folder_server::BackupFolder;
@@ -13,42 +13,47 @@ use kms_proto::folder_codec::decode_amendment;
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tonic::{Request, Response, Status};
 
-/// Most amendments or signatures in one call.
+/// Most amendments, signatures or files in one call.
 const ITEMS_MAX: usize = 1_000;
-/// Longest wait for the folder's volume.
-const CONFIRM_DEADLINE: Duration = Duration::from_secs(10);
+/// Longest name of a file on common file systems.
+const NAME_BYTES_MAX: usize = 255;
 
 #[derive(Debug)]
 pub(crate) struct BackupFolderService {
     handles: Arc<Handles>,
-    /// Held until the volume responds, so that repeated calls block one thread only.
-    confirming: Arc<Semaphore>,
 }
 
 impl BackupFolderService {
     /// Serves the folder of a node.
     pub(crate) fn new(handles: Arc<Handles>) -> Self {
-        Self { handles, confirming: Arc::new(Semaphore::new(1)) }
+        Self { handles }
     }
 
-    async fn confirm(&self, generations: Vec<String>) -> Result<pb::ConfirmRestoreResponse, Status> {
+    async fn confirm(&self, request: pb::ConfirmRestoreRequest) -> Result<pb::ConfirmRestoreResponse, Status> {
+        check_count("files", request.files.len(), ITEMS_MAX)?;
         let folder = self.handles.backup_folder.clone();
         let folder = folder.ok_or_else(|| Status::failed_precondition("this Region has no backup folder"))?;
-        let silent = || Status::unavailable("the backup folder does not respond");
-        let place = Arc::clone(&self.confirming).try_acquire_owned().map_err(|_taken| silent())?;
-        let handles = Arc::clone(&self.handles);
-        let confirming = spawn_blocking(move || (folder.confirm_restore(&handles, &generations), drop(place)));
-        match tokio::time::timeout(CONFIRM_DEADLINE, confirming).await {
-            Ok(Ok((Ok(()), ()))) => Ok(pb::ConfirmRestoreResponse {}),
-            Ok(Ok((Err(error), ()))) => Err(Status::failed_precondition(format!("{error:#}"))),
-            Ok(Err(error)) => Err(Status::internal(error.to_string())),
-            Err(_elapsed) => Err(silent()),
+        let files: Vec<_> = request.files.into_iter().map(|file| (file.name, file.bytes)).collect();
+        if files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
+            return Err(Status::invalid_argument("files: not the name of a file"));
         }
+        let (at_ms, recorded) = (self.handles.clock.now().millis(), Arc::clone(&folder));
+        let recording = spawn_blocking(move || {
+            if !files.is_empty() {
+                let summary = "an operator has run `meridian restore`".to_owned();
+                recorded.record_merge(&files, pb::FolderMerge { at_ms, summary, problems: Vec::new() })?;
+            }
+            if request.ends_wait { recorded.end_wait() } else { Ok(()) }
+        });
+        let internal = |error: &dyn std::error::Error| Status::internal(error.to_string());
+        recording.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
+        if !request.ends_wait {
+            folder.surveyed().await;
+        }
+        Ok(pb::ConfirmRestoreResponse {})
     }
 }
 
@@ -79,7 +84,8 @@ impl BackupFolder for BackupFolderService {
         let keys: BTreeSet<KeyId> = amendments.iter().flatten().flat_map(Amendment::keys).collect();
         let shown = Elements::new().texts(Member::KEY_IDS, keys.iter().map(ToString::to_string).collect::<Vec<_>>());
         let amend = async |_request| {
-            let amending = amendments?.into_iter().map(|amendment| self.handles.service.amend(amendment));
+            let amendments = amendments?;
+            let amending = amendments.iter().map(|amendment| self.handles.service.amend(amendment));
             let amended = futures::future::join_all(amending).await.into_iter().collect::<Result<(), _>>();
             amended.map(|()| pb::AmendKeysResponse {}).map_err(|error| super::status::from_kms(&error))
         };
@@ -90,8 +96,8 @@ impl BackupFolder for BackupFolderService {
         &self,
         request: Request<pb::ConfirmRestoreRequest>,
     ) -> Result<Response<pb::ConfirmRestoreResponse>, Status> {
-        let confirm = |request: pb::ConfirmRestoreRequest| self.confirm(request.generations);
-        Call::change("ConfirmRestore", Elements::new()).make(&self.handles, request, confirm).await
+        let name = if request.get_ref().ends_wait { "StopWaiting" } else { "ConfirmRestore" };
+        Call::change(name, Elements::new()).make(&self.handles, request, |request| self.confirm(request)).await
     }
 }
 

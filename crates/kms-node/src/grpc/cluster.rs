@@ -229,7 +229,12 @@ impl Cluster for ClusterService {
     ) -> Result<Response<pb::AcceptRestoredResponse>, Status> {
         let control = &self.handles.control;
         let accept = async |_| match control.accept_store().await {
-            Ok(accepted) => Ok(pb::AcceptRestoredResponse { accepted, applied_index: control.status().applied }),
+            Ok(accepted) => {
+                if accepted {
+                    self.handles.review.went_back_to(control.state().identities().revision());
+                }
+                Ok(pb::AcceptRestoredResponse { accepted, applied_index: control.status().applied })
+            }
             Err(error @ ControlError::NothingToAccept) => Err(Status::failed_precondition(error.to_string())),
             Err(error) => Err(Status::internal(error.to_string())),
         };

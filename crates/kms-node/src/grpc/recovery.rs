@@ -83,7 +83,15 @@ impl Recovery for RecoveryService {
             .number(Member::EPOCH, asked.expected_epoch)
             .texts(Member::WITHOUT_REGIONS, asked.node_ids.iter().map(name));
         let give_up = async |request: pb::GiveUpRequest, _| {
+            // Before the call, because a change of the directory that waits for a leader may be committed first.
+            let revision = control.state().identities().revision();
             let given_up = control.give_up(request.node_ids.into_iter().collect(), request.expected_epoch).await;
+            if matches!(given_up, Ok(_) | Err(GiveUpError::NotFormedYet)) {
+                self.handles.review.went_back_to(revision);
+            }
+            if given_up.is_ok() {
+                self.handles.review.record_going_back(&self.handles).await;
+            }
             given_up.map(|group_epoch| pb::GiveUpResponse { group_epoch }).map_err(|error| refusal(&error))
         };
         let answered = |answer: &pb::GiveUpResponse| Elements::new().number(Member::EPOCH, answer.group_epoch);

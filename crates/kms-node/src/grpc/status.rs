@@ -47,9 +47,11 @@ pub(super) fn from_kms(error: &KmsError) -> Status {
         KmsError::AlreadyExists(_) => Code::AlreadyExists,
         KmsError::LimitExceeded(_) | KmsError::Throttled => Code::ResourceExhausted,
         KmsError::Conflict(_) => Code::Aborted,
-        KmsError::DependencyTimeout | KmsError::OutcomeUnknown | KmsError::NoBackup | KmsError::KeyUnavailable => {
-            Code::Unavailable
-        }
+        KmsError::DependencyTimeout
+        | KmsError::OutcomeUnknown
+        | KmsError::NoBackup
+        | KmsError::Restoring
+        | KmsError::KeyUnavailable => Code::Unavailable,
         KmsError::Internal => Code::Internal,
     };
     with_code(code, error.to_string(), row.code)

@@ -4,11 +4,18 @@ use super::handles::Handles;
 use super::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
+use kms_core::control::FormatLevel;
+use kms_core::regional::{Removal, Stamp};
+use kms_core::set_aside::{Boxes, is_set_aside, key_set_of};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
 use kms_proto::backup_codec::{
-    BackupEnd, BackupHeader, encode_end, encode_header, encode_key, encode_shared, signed_bytes,
+    BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item, encode_key, encode_shared,
+    signed_bytes,
 };
 use kms_service::KmsError;
+
+/// Most tombstones, or names of files, in one record.
+const ITEMS_PER_RECORD: usize = 1_000;
 
 /// Why a backup could not be written.
 #[derive(Debug, thiserror::Error)]
@@ -29,14 +36,36 @@ pub(crate) struct Snapshot {
     pub(crate) header: BackupHeader,
     pub(crate) shared: SharedBackup,
     pub(crate) keys: Vec<KeyBackup>,
+    removals: Vec<(Removal, Stamp)>,
+    /// The other files of a folder whose contents this state has.
+    covered: Vec<(String, u64)>,
+    is_for_region: bool,
 }
 
 impl Snapshot {
     /// Reads the published state.
     pub(crate) fn take(handles: &Handles, recipient: &BackupRecipient) -> Self {
         // The time is read before the rows, so that a key that is destroyed meanwhile counts as destroyed afterwards.
-        let header = header(handles, recipient);
-        Self { header, shared: handles.service.shared_for_backup(), keys: handles.service.keys_for_backup() }
+        let mut header = header(handles, recipient);
+        handles.service.published().read(|regional, control| {
+            let is_stamped = control.format_level() >= FormatLevel::STAMPS;
+            header.signing_key_id = is_stamped.then(|| handles.signer.public().id());
+            let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
+            let (shared, mut keys) = (SharedBackup::of(control), KeyBackup::all(regional, control));
+            // A restore needs the key set, which the control state lacks if the key was given up.
+            let is_given_up =
+                |key: &&mut KeyBackup| key.set.is_none() && is_set_aside(&header.region, control, &key.record);
+            for key in keys.iter_mut().filter(is_given_up) {
+                key.set = Some(key_set_of(&header.region, &key.record, &Boxes::new()).into());
+            }
+            Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), is_for_region: false }
+        })
+    }
+
+    /// Makes this a full backup in the folder. It covers these files, and the Region can open it if it restores itself.
+    pub(super) fn in_folder(self, mut covered: Vec<(String, u64)>, self_restore: bool) -> Self {
+        covered.retain(|_| self.header.signing_key_id.is_some());
+        Self { covered, is_for_region: self_restore, ..self }
     }
 
     /// Passes the bytes of the file to `sink` in order, each time with the number of keys so far. Returns the digest
@@ -51,10 +80,15 @@ impl Snapshot {
         mut sink: impl AsyncFnMut(&[u8], u64) -> Result<(), E>,
     ) -> Result<[u8; 32], E> {
         let entropy = &SystemEntropy;
-        let begun = BackupSealer::begin(recipient, &encode_header(&self.header), entropy);
+        let begun = begin(handles, self.header.clone(), recipient, self.is_for_region);
         let (mut sealer, start) = begun.map_err(BackupError::from)?;
         let mut keys = 0_u64;
         sink(&start, keys).await?;
+        let covered = self.covered.chunks(ITEMS_PER_RECORD).map(|files| BackupItem::Coverage(files.to_vec()));
+        let removals = self.removals.chunks(ITEMS_PER_RECORD).map(|some| BackupItem::Removals(some.to_vec()));
+        for item in covered.chain(removals) {
+            sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+        }
         for row in self.shared.rows() {
             let row = handles.service.shared_row_for_backup(row, recipient).map_err(BackupError::from)?;
             let record = sealer.seal(&encode_shared(&SharedBackup::from_iter([row])), [], entropy);
@@ -79,9 +113,29 @@ impl Snapshot {
     }
 }
 
+/// Begins a file. With `is_for_region`, the Region's sealing key opens it too, once the format level allows that.
+pub(super) fn begin(
+    handles: &Handles,
+    header: BackupHeader,
+    recipient: &BackupRecipient,
+    is_for_region: bool,
+) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
+    if !is_for_region || header.signing_key_id.is_none() {
+        return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
+    }
+    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, ..header });
+    BackupSealer::begin_for_region(
+        recipient,
+        &handles.registration.keyring.sealing_public_key(),
+        with_key,
+        &SystemEntropy,
+    )
+}
+
 /// Returns the header of a backup that is made now.
 pub(super) fn header(handles: &Handles, recipient: &BackupRecipient) -> BackupHeader {
     let head = handles.audit.status().head;
+    let level = handles.service.published().read(|_, control| control.format_level());
     BackupHeader {
         cluster_id: handles.cluster_id.clone(),
         region: handles.service.region().clone(),
@@ -93,5 +147,7 @@ pub(super) fn header(handles: &Handles, recipient: &BackupRecipient) -> BackupHe
         audit_sequence: head.sequence,
         audit_hash: head.hash.to_string(),
         recipient: recipient.fingerprint(),
+        signing_key_id: (level >= FormatLevel::STAMPS).then(|| handles.signer.public().id()),
+        region_data_key: Vec::new(),
     }
 }

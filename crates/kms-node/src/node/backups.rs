@@ -5,8 +5,8 @@
 //! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
 
 use crate::error::NodeError;
-use kms_core::backup::StoreHistory;
 use kms_core::backup_folder::keys_without_backup;
+use kms_core::unstamped::StoreHistory;
 use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;
@@ -124,6 +124,11 @@ impl Backups {
         *counted = Some((keys, began + began.elapsed() * COUNT_REUSE));
         keys
     }
+}
+
+/// Returns when the last backup was made from a store, or when that store was created.
+pub(super) fn last_made(store: &dyn Store) -> anyhow::Result<Option<Timestamp>> {
+    Ok(store.get(Keyspace::Node, HISTORY_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last))
 }
 
 fn save(store: &dyn Store, history: &StoreHistory) -> Result<(), StoreError> {

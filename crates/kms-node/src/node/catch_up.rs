@@ -5,35 +5,43 @@
 //! and without a majority there is nothing to catch up with.
 
 use super::handles::Handles;
-use kms_control::ControlNode;
 use kms_core::control::AuditHead;
 use kms_service::ControlLogError;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 /// Whether catching up is over.
 #[derive(Debug, Default)]
-pub(crate) struct CaughtUp(watch::Sender<bool>);
+pub(crate) struct CaughtUp {
+    is_reviewed: AtomicBool,
+    is_done: watch::Sender<bool>,
+}
 
 impl CaughtUp {
     pub(crate) fn is_done(&self) -> bool {
-        *self.0.borrow()
+        *self.is_done.borrow()
+    }
+
+    /// Returns whether the Region has compared its store with the control log, or has found no majority for that.
+    pub(crate) fn is_reviewed(&self) -> bool {
+        self.is_reviewed.load(Ordering::Acquire)
     }
 
     /// Waits until it is over.
     pub(crate) async fn done(&self) {
         // Fails only when the sender is dropped, and it is borrowed.
-        let mut done = self.0.subscribe();
+        let mut done = self.is_done.subscribe();
         let _over = done.wait_for(|done| *done).await;
     }
 
     /// Waits until everything that was committed when the node started is applied here. Gives up when no majority
     /// answers within `patience`, or when the leader stops sending what is missing. Otherwise `review` runs before the
-    /// API opens.
-    async fn run(&self, control: &ControlNode, patience: Duration, review: impl Future<Output = ()>) {
-        match control.catch_up(patience).await {
+    /// API opens. A Region that restores itself then merges its backup folder.
+    async fn run(&self, handles: &Handles, patience: Duration, review: impl Future<Output = ()>) {
+        match handles.control.catch_up(patience).await {
             Ok(index) => {
                 tracing::info!(index, "caught up with the control log");
                 review.await;
@@ -43,7 +51,11 @@ impl CaughtUp {
                 tracing::warn!("no majority of Regions within reach: shared properties may be out of date");
             }
         }
-        self.0.send_replace(true);
+        self.is_reviewed.store(true, Ordering::Release);
+        if let Some(folder) = &handles.backup_folder {
+            folder.merged().await;
+        }
+        self.is_done.send_replace(true);
     }
 }
 
@@ -58,7 +70,7 @@ pub(super) async fn run(
     // A control state that has gone back has earlier checkpoints than the store remembers. They prove no copy.
     let signed = || signed.as_deref().filter(|_| !handles.control.was_rewound());
     let work = async {
-        handles.caught_up.run(&handles.control, patience, async { review.attempt(&handles, signed()).await }).await;
+        handles.caught_up.run(&handles, patience, async { review.attempt(&handles, signed()).await }).await;
         tokio::join!(
             handles.missing.await_first_try(&handles.pending, &stop),
             review.run(&handles, signed(), patience)

@@ -118,7 +118,7 @@ impl ClosableLog {
 
 impl RegionalLog for ClosableLog {
     fn submit(&self, body: RegionalBody) -> PortFuture<'_, Result<RegionalOutcome, RegionalLogError>> {
-        let is_new = body.adds_material() || matches!(body, RegionalBody::RestoreKey(_));
+        let is_new = body.adds_material() || matches!(&body, RegionalBody::Merge(merge) if !merge.materials.is_empty());
         if is_new { Box::pin(self.submit_new_material(body)) } else { self.log.submit(body) }
     }
 

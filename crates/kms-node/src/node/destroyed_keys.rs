@@ -1,23 +1,27 @@
 //! Keeps the control log's record of destroyed single-Region keys up to date. Destructions wait in the store until a
-//! majority can be reached.
+//! majority can be reached. Also drops old tombstones.
 
 use super::beat;
-use kms_service::{ComparedDestructions, Progress, Service};
+use kms_service::{Progress, Service};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 /// Time between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
+/// Time between two searches for old tombstones, which read all of them.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(super) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
-    let mut compared = ComparedDestructions::default();
+    let mut searched = Instant::now();
     loop {
         let reporting = async {
-            service.report_destroyed().await?;
-            service.withdraw_destructions(&mut compared).await
+            if searched.elapsed() >= SEARCH_INTERVAL && service.drop_old_tombstones().await? == Progress::Quiet {
+                searched = Instant::now();
+            }
+            service.report_destroyed().await
         };
         let reported = tokio::select! {
             () = shutdown.cancelled() => return,

@@ -8,10 +8,8 @@ use crate::config::{NodeConfig, read_recipient};
 use crate::error::NodeError;
 use anyhow::Context as _;
 use kms_audit::{EventSource, Operation, Outcome, Priority};
-use kms_core::set_aside;
 use kms_crypto::BackupRecipient;
 use kms_service::RequestId;
-use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -65,12 +63,7 @@ async fn write(handles: &Handles, recipient: &BackupRecipient, file: File) -> an
     let request_id = RequestId::from_random(*uuid::Uuid::new_v4().as_bytes());
     let failure = Outcome::Failure { code: "Failed", message: "The backup was not written." };
     let mut record = handles.call_log.begin(Priority::Operator, request_id, operation, failure);
-    let mut snapshot = Snapshot::take(handles, recipient);
-    // A restore needs the key set, which the control state lacks if the key was given up.
-    for key in snapshot.keys.iter_mut().filter(|key| handles.service.set_aside(&key.record.key_id).is_some()) {
-        let implied = || Arc::new(set_aside::key_set_of(handles.service.region(), &key.record, &BTreeMap::new()));
-        key.set = key.set.take().or_else(|| Some(implied()));
-    }
+    let snapshot = Snapshot::take(handles, recipient);
     let (mut file, mut count) = (BufWriter::new(file), 0);
     let sink = async |bytes: &[u8], keys| {
         count = keys;

@@ -164,6 +164,10 @@ impl Handles {
             let reason = "this Region has new keys that no operator has confirmed: see `meridian region trust --help`";
             return Some(reason.into());
         }
+        let merges = self.backup_folder.as_ref().is_some_and(|folder| folder.delays_start());
+        if merges && self.caught_up.is_reviewed() && self.registration.can_sign(&self.control) {
+            return Some("this Region merges its backup folder".into());
+        }
         if !self.caught_up.is_done() {
             let reason = "this Region catches up with the control log";
             return Some(match status.receiving {

@@ -145,6 +145,10 @@ impl RegionLine {
             return Ok(Duration::ZERO);
         }
         if let Some(line) = line {
+            let is_lost = line.sealing_public_key != self.handles.registration.sealing_public_key();
+            if let Some(folder) = self.handles.backup_folder.clone().filter(|_| is_lost) {
+                spawn_blocking(move || folder.note_lack()).await??;
+            }
             if self.recover(&line).await? {
                 return Ok(Duration::ZERO);
             }

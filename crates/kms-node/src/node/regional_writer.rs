@@ -12,6 +12,7 @@ use super::backup_folder::recorder::Batch;
 use super::reconciler::PendingKeys;
 use super::regional_rows;
 use crate::error::NodeError;
+use kms_core::merge::stamp_time;
 use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
 use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
@@ -30,7 +31,9 @@ const BATCH_MAX: usize = 256;
 /// A batch with this many bytes accepts no further command. Well below what the store may have unsynced.
 const BATCH_BYTES_MAX: usize = 256 * 1024;
 /// Row of the last applied sequence number. Below every row kind of the regional codec, as are those of deleted keys.
-const SEQUENCE_KEY: &[u8] = &[0x01];
+pub(super) const SEQUENCE_KEY: &[u8] = &[0x01];
+/// Row of the last sequence number that a version with stamps has written.
+pub(super) const STAMPED_SEQUENCE_KEY: &[u8] = &[0x43];
 
 /// The handle on the writer thread.
 #[derive(Debug)]
@@ -211,7 +214,7 @@ impl Writer {
                 return Ok(());
             }
         }
-        if !changes.is_empty()
+        if !rows.is_empty()
             && let Err(error) = self.persist(rows)
         {
             for (submission, _) in commands {
@@ -248,8 +251,9 @@ impl Writer {
             }
             let at = if body.needs_passed_date() { self.clock.earliest() } else { self.clock.now() };
             let command = RegionalCommand { at, body };
+            let now = self.published.read(|_, control| stamp_time(self.clock.now(), self.published.region(), control));
             let deleted = self.key_to_delete(&command);
-            let (applied, changed_rows) = match self.state.apply_checked(&command, regional_codec::readable_rows) {
+            let (applied, changed_rows) = match self.state.apply_checked(&command, now, regional_codec::readable_rows) {
                 Ok(applied) => applied,
                 Err(error) => {
                     tracing::error!(%error, "a change is refused, because this Region could not load it again");
@@ -257,14 +261,13 @@ impl Writer {
                     continue;
                 }
             };
-            rows.extend(super::review::changed::row(&self.published, &command.body, &applied.outcome));
             let deleted = deleted.filter(|it| applied.changes.contains(&RegionalChange::DeleteKey(it.key_id)));
             let deleted = deleted.map(|it| it.row()).map(|(key, value)| Row { key, value: Some(value) });
             for row in changed_rows.into_iter().chain(deleted) {
                 bytes += row.key.len() + row.value.as_ref().map_or(0, Vec::len);
                 rows.push(row);
             }
-            if command.body.is_correction() {
+            if matches!(command.body, RegionalBody::Merge(_)) {
                 corrections.extend(changes.len()..changes.len() + applied.changes.len());
             }
             changes.extend(applied.changes);
@@ -286,6 +289,7 @@ impl Writer {
         // A changed key may have a step to take, such as the start of its waiting period.
         self.pending.add(changes.iter().filter_map(|change| match change {
             RegionalChange::PutKey(record) if record.is_multi_region() => Some(record.key_id),
+            RegionalChange::PutStamps(key_id, _) if key_id.is_multi_region() => Some(*key_id),
             RegionalChange::DeleteHeldDate(date) if date.key_id.is_multi_region() => Some(date.key_id),
             _ => None,
         }));
@@ -314,6 +318,7 @@ impl Writer {
         }
         self.sequence = self.sequence.saturating_add(1);
         batch.put(SEQUENCE_KEY, self.sequence.to_be_bytes());
+        batch.put(STAMPED_SEQUENCE_KEY, self.sequence.to_be_bytes());
         self.store.write_durably(Keyspace::Regional, batch)
     }
 }

@@ -12,7 +12,7 @@ use crate::format::{Format, VERSION, pairs, texts};
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::identity::{
     AccessKeyEntry, CreatePrincipal, IdentityBody, IdentityChange, PrincipalChange, PrincipalEntry, RecipientBox,
-    RecipientBoxes,
+    RecipientBoxes, Revision,
 };
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, Timestamp};
 use pb::control_command::Body;
@@ -26,6 +26,8 @@ const USER: &[u8] = b"u";
 const ACCESS_KEY_PREFIX: u8 = 0x21;
 const RESTORED_PREFIX: u8 = 0x25;
 const IAM_API_PREFIX: u8 = 0x27;
+/// No command carries this row.
+pub(super) const REVISION_PREFIX: u8 = 0x40;
 
 /// Returns whether rows with this first byte belong to the directory.
 pub(super) const fn has_prefix(prefix: u8) -> bool {
@@ -35,6 +37,7 @@ pub(super) const fn has_prefix(prefix: u8) -> bool {
 const PRINCIPAL: Format = Format("principal");
 const ACCESS_KEY: Format = Format("access key");
 const RESTORED: Format = Format("time of a restored directory");
+const REVISION: Format = Format("revision of the directory");
 const IAM_API: Format = Format("switch of the IAM API");
 
 pub(super) fn body(body: &IdentityBody) -> Body {
@@ -79,6 +82,15 @@ pub(super) fn body(body: &IdentityBody) -> Body {
     }
 }
 
+pub(super) fn decode_revision(value: &[u8]) -> Result<IdentityChange, FormatError> {
+    let m: pb::DirectoryRevision = REVISION.message(value)?;
+    REVISION.version(m.format)?;
+    // Without its time, the row of the group's epoch would pass for a revision.
+    let at = Timestamp::from_millis(REVISION.required(Some(m.at_ms).filter(|at| *at > 0), "time")?);
+    let inherited = Timestamp::from_millis(m.inherited_ms);
+    Ok(IdentityChange::PutRevision(Revision { group_epoch: m.group_epoch, at, inherited }))
+}
+
 /// Encodes a row that a command carries.
 fn carried_row(change: &IdentityChange) -> pb::RestoreDirectoryRow {
     let Row { key, value } = to_row(change);
@@ -86,6 +98,9 @@ fn carried_row(change: &IdentityChange) -> pb::RestoreDirectoryRow {
 }
 
 fn parse_carried_row(f: Format, row: &pb::RestoreDirectoryRow) -> Result<IdentityChange, FormatError> {
+    if row.key == [REVISION_PREFIX] {
+        return decode_revision(&row.value);
+    }
     let prefix = row.key.first().filter(|prefix| has_prefix(**prefix));
     decode(*f.required(prefix, "kind of row")?, &row.value)
 }
@@ -154,6 +169,11 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             Row { key: session_key::row_key(entry.epoch), value: Some(session_key::encode(entry)) }
         }
         IdentityChange::DeleteSessionKey(epoch) => Row { key: session_key::row_key(*epoch), value: None },
+        IdentityChange::PutRevision(Revision { group_epoch, at, inherited }) => {
+            let (at_ms, inherited_ms) = (at.millis(), inherited.millis());
+            let message = pb::DirectoryRevision { format: VERSION, group_epoch: *group_epoch, at_ms, inherited_ms };
+            Row { key: vec![REVISION_PREFIX], value: Some(message.encode_to_vec()) }
+        }
         IdentityChange::PutRestoredAsOf(at) => {
             let message = pb::DirectoryRestored { format: VERSION, as_of_ms: at.millis() };
             Row { key: vec![RESTORED_PREFIX], value: Some(message.encode_to_vec()) }

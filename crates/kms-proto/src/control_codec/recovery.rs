@@ -2,6 +2,7 @@
 
 use super::{key_set, parts};
 use crate::format::Format;
+use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
     FileKind, Fingerprints, KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, RestoreMaterial,
@@ -26,6 +27,11 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
                 sealing_public_key: sealing_public_key.clone(),
                 signing_public_key: signing_public_key.clone(),
             })
+        }
+        RecoveryBody::ReportDestructions(keys) => {
+            let keys =
+                keys.iter().map(|(id, at)| pb::report_destructions::Key { key_id: id.to_string(), at_ms: at.millis() });
+            Body::ReportDestructions(pb::ReportDestructions { keys: keys.collect() })
         }
         RecoveryBody::WithdrawDestruction { key_id, reported_at } => {
             Body::WithdrawDestruction(pb::WithdrawDestruction {
@@ -79,6 +85,10 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             sealing_public_key: m.sealing_public_key,
             signing_public_key: m.signing_public_key,
         },
+        Body::ReportDestructions(m) => {
+            let keys = m.keys.iter().map(|key| Ok((format.key_id(&key.key_id)?, Timestamp::from_millis(key.at_ms))));
+            RecoveryBody::ReportDestructions(keys.collect::<Result<_, FormatError>>()?)
+        }
         Body::WithdrawDestruction(m) => RecoveryBody::WithdrawDestruction {
             key_id: format.key_id(&m.key_id)?,
             reported_at: Timestamp::from_millis(m.reported_at_ms),
@@ -163,12 +173,16 @@ fn parse_fingerprints(format: Format, all: Vec<pb::Fingerprints>) -> Result<Fing
 }
 
 pub(super) fn kept(value: &KeptProperties) -> pb::KeptProperties {
-    pb::KeptProperties { properties: Some(parts::initial(&value.properties)), enabled: value.enabled }
+    pb::KeptProperties {
+        properties: Some(parts::initial(&value.properties)),
+        enabled: value.enabled,
+        stamps: value.stamps.as_ref().map(stamps::message),
+    }
 }
 
 pub(super) fn parse_kept(format: Format, value: pb::KeptProperties) -> Result<KeptProperties, FormatError> {
     let properties = parts::parse_initial(format.required(value.properties, "kept properties")?);
-    Ok(KeptProperties { properties, enabled: value.enabled })
+    Ok(KeptProperties { properties, enabled: value.enabled, stamps: value.stamps.map(stamps::parse).transpose()? })
 }
 
 pub(super) fn material_ids(ids: &BTreeSet<KeyMaterialId>) -> Vec<Vec<u8>> {

@@ -2,8 +2,16 @@
 //! of hex digits each. Files are only added: a changed file would mean that existing stores no longer open.
 
 use crate::samples;
+use kms_proto::regional_codec::{STATE_PREFIXES, restoration_key};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+
+/// Rows that 0.1 and 0.2 have written for a restored key. Later versions only look up whether a key has one.
+const RESTORATIONS: [&str; 3] = ["begun", "complete", "of-backups"];
+
+fn restoration_files() -> [String; 3] {
+    RESTORATIONS.map(|name| format!("regional-row-restoration-{name}.hex"))
+}
 
 fn folder() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/state")
@@ -29,7 +37,18 @@ fn stored_samples_decode_and_encode_to_the_same_bytes() {
 
 #[test]
 fn every_stored_file_has_a_sample() {
-    let names: BTreeSet<_> = samples::all().into_iter().map(|(name, _)| format!("{name}.hex")).collect();
+    let names: BTreeSet<_> =
+        samples::all().into_iter().map(|(name, _)| format!("{name}.hex")).chain(restoration_files()).collect();
     let files = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(files.collect::<BTreeSet<_>>(), names);
+}
+
+#[test]
+fn the_row_of_a_key_that_an_earlier_version_has_restored_is_found_and_not_loaded() {
+    for file in restoration_files() {
+        let text = std::fs::read_to_string(folder().join(&file)).unwrap();
+        let key = hex::decode(text.lines().next().unwrap()).unwrap();
+        assert_eq!(key, restoration_key(&samples::single()), "{file}");
+        assert!(!STATE_PREFIXES.contains(&key[0]));
+    }
 }

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
     let (key_id, added_at) = (multi(), at(2));
     let boxes = BTreeMap::from([(material(1), sealed(1)), (material(2), sealed(2))]);
-    let kept = KeptProperties { properties: initial(), enabled: true };
+    let kept = KeptProperties { properties: initial(), enabled: true, stamps: None };
     let bodies = vec![
         ("keep-sealing-key", keep(false)),
         ("keep-keys-after-loss", keep(true)),
@@ -72,7 +72,7 @@ fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChang
 
 pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let mut set = crate::samples::key_set();
-    let kept = Some(KeptProperties { properties: initial(), enabled: false });
+    let kept = Some(KeptProperties { properties: initial(), enabled: false, stamps: None });
     let unopened = BTreeSet::from([material(1), material(2)]);
     set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
     vec![
@@ -108,7 +108,9 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
     let properties = (strategies::key(), strategies::time(), kept())
         .prop_map(|(key_id, added_at, kept)| RecoveryBody::KeepProperties { key_id, added_at, kept });
     let files = btree_map(file_kind(), "[a-f0-9]{0,8}", 0..3).prop_map(RecoveryBody::ReportFingerprints);
-    prop_oneof![keep, trust, report, reseal, properties, files].prop_map(ControlBody::Recovery)
+    let destructions =
+        btree_map(strategies::key(), strategies::time(), 0..4).prop_map(RecoveryBody::ReportDestructions);
+    prop_oneof![keep, trust, report, reseal, properties, files, destructions].prop_map(ControlBody::Recovery)
 }
 
 pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
@@ -140,5 +142,6 @@ fn file_kind() -> impl Strategy<Value = FileKind> {
 }
 
 pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {
-    (strategies::initial(), any::<bool>()).prop_map(|(properties, enabled)| KeptProperties { properties, enabled })
+    (strategies::initial(), any::<bool>(), option::of(crate::stamps::of_key()))
+        .prop_map(|(properties, enabled, stamps)| KeptProperties { properties, enabled, stamps })
 }

@@ -15,7 +15,7 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         key_id: multi(),
         versions: key_set().materials,
         on_demand_rotations: 2,
-        joins: Some(KeptProperties { properties: initial(), enabled: true }),
+        joins: Some(KeptProperties { properties: initial(), enabled: true, stamps: None }),
         primary_epoch: Some(3),
         on_behalf_of: None,
     };

@@ -12,7 +12,7 @@ use kms_core::control::{
 };
 use kms_core::regional::{
     AliasRecord, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse, Lifecycle,
-    LocalMaterial, NewMaterial, RegionalChange, Restoration,
+    LocalMaterial, NewMaterial, RegionalChange,
 };
 use kms_proto::control_codec::ResidencyStatement;
 use kms_proto::{FormatError, control_codec, regional_codec};
@@ -62,14 +62,15 @@ impl Sample {
 pub(crate) fn all() -> Vec<(String, Sample)> {
     let bodies = bodies().into_iter().chain(signed_bodies()).chain(residency_bodies()).chain(identity::bodies());
     let bodies = bodies.chain(recovery::bodies()).chain(membership::bodies()).chain(crate::restore::bodies());
-    let bodies = bodies.chain(crate::operations::bodies());
+    let bodies = bodies.chain(crate::operations::bodies()).chain(crate::stamps::bodies());
     let commands = bodies.map(|(name, body)| (format!("command-{name}"), Sample::Command(command(body))));
     let outcomes = outcomes().into_iter().map(|(name, o)| (format!("outcome-{name}"), Sample::Outcome(o)));
     let control = control_rows().into_iter().chain(identity::rows()).chain(recovery::rows()).chain(membership::rows());
-    let control = control.chain(crate::operations::rows());
+    let control = control.chain(crate::operations::rows()).chain(crate::stamps::control_rows());
     let control =
         control.chain(crate::restore::rows()).map(|(name, c)| (format!("control-row-{name}"), Sample::Control(c)));
-    let regional = regional_rows().into_iter().map(|(name, c)| (format!("regional-row-{name}"), Sample::Regional(c)));
+    let regional = regional_rows().into_iter().chain(crate::stamps::regional_rows());
+    let regional = regional.map(|(name, c)| (format!("regional-row-{name}"), Sample::Regional(c)));
     let statement = [("residency-statement".to_owned(), Sample::Statement(statement()))];
     commands.chain(outcomes).chain(control).chain(regional).chain(statement).collect()
 }
@@ -462,24 +463,6 @@ fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
         ("grant-plain", RegionalChange::PutGrant(Arc::new(plain_grant()))),
         ("grant-with-names", RegionalChange::PutGrant(Arc::new(GrantRecord { names: NameEpoch(41), ..plain_grant() }))),
         ("last-use", last_use_row()),
-        (
-            "restoration-begun",
-            RegionalChange::PutRestoration(single(), Restoration { complete: false, backups: Vec::new() }),
-        ),
-        (
-            "restoration-complete",
-            RegionalChange::PutRestoration(single(), Restoration { complete: true, backups: Vec::new() }),
-        ),
-        (
-            "restoration-of-backups",
-            RegionalChange::PutRestoration(
-                single(),
-                Restoration {
-                    complete: true,
-                    backups: vec![kms_core::backup::BackupOrigin { taken_at: at(2), store_since: at(1) }],
-                },
-            ),
-        ),
         ("unreported-key", RegionalChange::PutUnreported(single())),
     ];
     keys.chain(others).collect()

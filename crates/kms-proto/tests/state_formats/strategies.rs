@@ -2,7 +2,6 @@
 
 use crate::{identity, membership, recovery};
 use kms_core::RotationSchedule;
-use kms_core::backup::BackupOrigin;
 use kms_core::control::{
     ActivateMaterial, Activation, AddReplica, ControlBody, ControlChange, ControlCommand, ControlOutcome, CreateKeySet,
     Holder, HolderStatus, Holding, HoldingEnd, InitialProperties, JournalEntry, KeyHistory, KeySet, Mark,
@@ -12,7 +11,7 @@ use kms_core::control::{
 };
 use kms_core::regional::{
     AliasRecord, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse, Lifecycle,
-    LocalMaterial, NewMaterial, RegionalChange, Restoration,
+    LocalMaterial, NewMaterial, RegionalChange,
 };
 use kms_types::{
     AccountId, AliasName, GrantId, GrantOperation, KeyId, KeyMaterialId, KeySpec, KeyUsage, KmsOperation, NameEpoch,
@@ -207,6 +206,7 @@ pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {
         journal,
         membership::row(),
         identity::row(),
+        crate::stamps::control_row(),
         key_set().prop_map(|set| ControlChange::PutKeySet(Arc::new(set))),
         residency_rules().prop_map(|rules| ControlChange::PutResidencyRules(Arc::new(rules))),
         history().prop_map(|history| ControlChange::PutKeyHistory(Arc::new(history))),
@@ -306,16 +306,12 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
         (key(), select(uses()), time(), any::<[u8; 16]>()).prop_map(|(key_id, operation, at, request_id)| {
             RegionalChange::PutLastUse(key_id, LastUse { operation, at, request_id }.into())
         });
-    let origin = (time(), time()).prop_map(|(taken_at, store_since)| BackupOrigin { taken_at, store_since });
-    let restoration = (key(), any::<bool>(), vec(origin, 0..3)).prop_map(|(key_id, complete, backups)| {
-        RegionalChange::PutRestoration(key_id, Restoration { complete, backups })
-    });
     let unreported = key().prop_map(RegionalChange::PutUnreported);
     let held = (key(), proptest::option::of((time(), proptest::option::of(material())))).prop_map(|(key_id, date)| {
         let (at, material_id) = date.unzip();
         RegionalChange::PutHeldDate(kms_core::regional::KeyDate { key_id, material_id: material_id.flatten(), at })
     });
-    prop_oneof![record(), alias, wrapped, grant(), last_use, restoration, unreported, held]
+    prop_oneof![record(), alias, wrapped, grant(), last_use, crate::stamps::regional_row(), unreported, held]
 }
 
 /// The operations that count as uses of a key.
@@ -439,11 +435,11 @@ pub(crate) fn key() -> impl Strategy<Value = KeyId> {
         .prop_map(|(random, multi)| if multi { KeyId::multi_region(random) } else { KeyId::single_region(random) })
 }
 
-fn account() -> impl Strategy<Value = AccountId> {
+pub(crate) fn account() -> impl Strategy<Value = AccountId> {
     "[0-9]{12}".prop_map(|digits| AccountId::parse(&digits).unwrap())
 }
 
-fn alias() -> impl Strategy<Value = AliasName> {
+pub(crate) fn alias() -> impl Strategy<Value = AliasName> {
     "alias/[a-zA-Z0-9/_-]{1,20}".prop_map(|name| AliasName::parse(&name).unwrap())
 }
 

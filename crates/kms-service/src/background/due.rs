@@ -5,6 +5,7 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
+use kms_core::behind::Knowledge;
 use kms_core::control::{ControlBody, Refusal};
 use kms_core::regional::{RegionalBody, RegionalRefusal};
 use kms_core::schedule::{self, Due};
@@ -21,7 +22,7 @@ impl Service {
     pub async fn do_what_is_due(&self) -> Result<usize, KmsError> {
         let (now, published) = (self.clock().earliest(), self.published());
         published.withhold_expired(now);
-        let knowledge = published.knowledge();
+        let knowledge = if published.is_folder_unread() { Knowledge::MayBeBehind } else { published.knowledge() };
         let items = published
             .read(|regional, control| schedule::due(self.region(), regional, control, knowledge, now, DUE_MAX));
         // Concurrently, so that work within this Region does not wait for work with other Regions.

@@ -1,7 +1,7 @@
 //! Corrects this Region's store after a start, and resolves the dates that a copy has left; see `kms_core::behind`.
 
 use crate::{KmsError, Service};
-use kms_core::behind::Baseline;
+use kms_core::behind::{self, Baseline};
 use kms_core::regional::{KeyDate, RegionalBody, Resolution};
 use std::collections::BTreeSet;
 
@@ -30,6 +30,17 @@ impl Service {
             }
         }
         Err(KmsError::Throttled)
+    }
+
+    /// Holds every date, because the backup folder has changes that this store lacks.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] when the regional log fails or is busy. Call again then.
+    pub async fn hold_all_dates(&self) -> Result<(), KmsError> {
+        for body in self.published().read(|regional, _| behind::hold(regional, regional.dates())) {
+            self.local(body).await?;
+        }
+        Ok(())
     }
 
     /// Carries out an operator's decision about held dates. Skips dates that are not held.

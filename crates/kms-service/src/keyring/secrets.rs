@@ -19,7 +19,7 @@ pub enum SecretName {
 impl fmt::Display for SecretName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AccessKey(id) => write!(f, "access-key/{id}"),
+            Self::AccessKey(id) => f.write_str(&SecretInfo::name_of_access_key(id)),
             Self::SessionKey(epoch) => write!(f, "session-key/{epoch}"),
         }
     }

@@ -26,6 +26,8 @@ impl Service {
         Self::authorise_on_alias(&access, &alias)?;
         let entry = self.alias_target(&access, &request.target_key_id).await?;
         entry.check_state(KmsOperation::CreateAlias)?;
+        // The name may be in use in a change that has not returned yet.
+        self.published().check_complete()?;
         let body = RegionalBody::CreateAlias(SetAlias {
             account: caller.account(),
             name: alias.name.clone(),

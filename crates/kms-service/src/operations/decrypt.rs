@@ -197,7 +197,7 @@ impl Service {
     /// Region that cannot reach a majority returns an error that the caller can retry.
     async fn learn_material(&self, entry: &KeyEntry, material_id: &KeyMaterialId) -> Result<(), KmsError> {
         if !entry.record.is_multi_region() {
-            return Err(KmsError::InvalidCiphertext);
+            return Err(self.missing(KmsError::InvalidCiphertext));
         }
         let key_id = &entry.record.key_id;
         let deadline = self.config().catch_up_deadline;

@@ -25,7 +25,7 @@ impl Service {
         let target = self
             .published()
             .alias_target(caller.account(), alias.name.clone())
-            .ok_or_else(|| KmsError::AliasNotFound(alias.clone()))?;
+            .ok_or_else(|| self.missing(KmsError::AliasNotFound(alias.clone())))?;
         let entry = self.authorised_key(&access, caller.account(), target).await?;
         let body = RegionalBody::DeleteAlias(caller.account(), alias.name.clone());
         self.change_alias(&alias, &entry.arn(), body).await

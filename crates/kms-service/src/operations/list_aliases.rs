@@ -51,6 +51,8 @@ impl Service {
         let access = self.access(&caller, Action::ListAliases);
         access.authorise(Resource::Account)?;
         let size = Limits::ALIASES.size(request.limit)?;
+        // Terraform reads an alias by searching this list.
+        self.published().check_complete()?;
         let of_key = match &request.key_id {
             Some(key_id) => Some(self.own_key(&access, key_id).await?),
             None => None,

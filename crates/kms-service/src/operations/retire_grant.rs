@@ -37,7 +37,7 @@ impl Service {
             // Only a caller that may retire every grant on the key learns that this one does not exist.
             (_, _) => {
                 let entry = self.authorised_key(&access, account, key_id).await?;
-                Err(KmsError::GrantNotFound { key: entry.arn(), grant_id })
+                Err(self.missing(KmsError::GrantNotFound { key: entry.arn(), grant_id }))
             }
         }
     }
@@ -52,7 +52,7 @@ impl Service {
         match (&request.grant_token, &request.key_id, &request.grant_id) {
             (Some(token), None, None) => {
                 let (key_id, grant_id) = self.grant_of_token(token)?;
-                let entry = self.published().key(&key_id).ok_or(KmsError::InvalidGrantToken)?;
+                let entry = self.published().key(&key_id).ok_or_else(|| self.missing(KmsError::InvalidGrantToken))?;
                 Ok((entry.record.account, key_id, grant_id))
             }
             (None, Some(key_id), Some(grant_id)) => {

@@ -30,7 +30,7 @@ impl Service {
 
     /// Deletes a grant for an authorised caller.
     pub(crate) async fn end_grant(&self, entry: &KeyEntry, grant_id: &GrantId, dry_run: bool) -> Result<(), KmsError> {
-        let not_found = || KmsError::GrantNotFound { key: entry.arn(), grant_id: *grant_id };
+        let not_found = || self.missing(KmsError::GrantNotFound { key: entry.arn(), grant_id: *grant_id });
         if !entry.live.grants.has(grant_id) {
             return Err(not_found());
         }

@@ -27,7 +27,7 @@ impl Service {
         let current = self
             .published()
             .alias_target(caller.account(), alias.name.clone())
-            .ok_or_else(|| KmsError::AliasNotFound(alias.clone()))?;
+            .ok_or_else(|| self.missing(KmsError::AliasNotFound(alias.clone())))?;
         self.authorised_key(&access, caller.account(), current).await?;
         let entry = self.alias_target(&access, &request.target_key_id).await?;
         // Only the new key's state matters: an alias can be moved away from a key that is pending deletion.

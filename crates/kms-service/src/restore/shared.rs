@@ -1,4 +1,4 @@
-//! Brings users, roles and residency rules back to a new cluster.
+//! Brings users, roles and residency rules back to a cluster that has lost them.
 
 use super::Restore;
 use crate::identity_admin::serving;
@@ -23,6 +23,12 @@ pub struct RestoredItem {
 }
 
 impl Restore<'_> {
+    /// Returns whether the source's users, roles and residency rules can have anything for the cluster.
+    #[must_use]
+    pub fn needs_shared(&self) -> bool {
+        self.service.published().read(|_, control| self.restorer.needs_shared(control))
+    }
+
     /// Returns what a restore would do with one part of [`SharedBackup::stages`].
     #[must_use]
     pub fn plan_shared(&self, part: &SharedBackup) -> Vec<RestoredItem> {
@@ -38,6 +44,10 @@ impl Restore<'_> {
         part: &SharedBackup,
         agreed: &BTreeSet<String>,
     ) -> Result<Vec<RestoredItem>, KmsError> {
+        if let Some(body) = self.service.published().read(|_, control| self.restorer.begin_shared(control)) {
+            let outcome = self.service.propose(&AuditDetails::default(), body).await?;
+            outcome.map_err(|refusal| KmsError::service(format!("The restore could not begin: {refusal}.")))?;
+        }
         let mut items = Vec::new();
         for (mut restored, body) in self.shared_plans(part) {
             let needs_consent = matches!(restored.fate, SharedFate::Replaced | SharedFate::Deleted);

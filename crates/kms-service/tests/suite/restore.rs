@@ -4,19 +4,25 @@ use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, SharedBackup};
 use kms_core::control::identity::PrincipalChange;
 use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
-use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Terms};
+use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_grant::CreateGrantRequest;
+use kms_service::operations::delete_alias::DeleteAliasRequest;
 use kms_service::operations::disable_key::DisableKeyRequest;
+use kms_service::operations::list_aliases::ListAliasesRequest;
+use kms_service::operations::revoke_grant::RevokeGrantRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::operations::update_key_description::UpdateKeyDescriptionRequest;
-use kms_service::{AuditDetails, KmsError, NewPrincipal, Progress, SealedKey};
+use kms_service::{AuditDetails, KmsError, Materials, NewPrincipal, OfferedKey, Progress};
 use kms_types::{
     AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId, Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// A key with its material, as the operator's command sends it.
+type SealedKey = OfferedKey<'static>;
 
 const HERE: &str = "us-east-1";
 const THERE: &str = "eu-west-1";
@@ -36,7 +42,9 @@ fn two_regions(days: u64) -> Cluster {
 
 /// Returns the terms for a backup that is made now, and whose store is lost afterwards.
 fn terms(cluster: &Cluster) -> Terms {
-    Terms::new(BackupOrigin { taken_at: cluster.now(), store_since: Timestamp::from_millis(1) }, Some(cluster.now()))
+    let is_stamped = cluster.at(HERE).published().read(|_, control| control.format_level() >= FormatLevel::STAMPS);
+    let origin = BackupOrigin { taken_at: cluster.now(), store_since: Timestamp::from_millis(1) };
+    Terms::new(origin, if is_stamped { Stamping::Recorded } else { Stamping::Missed })
 }
 
 fn in_new_cluster(cluster: &Cluster) -> Terms {
@@ -67,9 +75,9 @@ async fn back_up_at(cluster: &Cluster, at: &str) -> Vec<SealedKey> {
             let public = cluster.keyring(at).sealing_public_key();
             (material_id, seal(&public, &info, material, cluster.entropy()).unwrap())
         };
-        let boxes = materials.iter().map(seal_one).collect();
+        let materials = Materials::Sealed(materials.iter().map(seal_one).collect());
         let [key] = key.into_parts().try_into().unwrap();
-        sealed.push(SealedKey { key, boxes, grants_after: None, consent: Consent::Given });
+        sealed.push(OfferedKey { key, materials, grants_after: None, consent: Consent::Given });
     }
     sealed
 }
@@ -136,7 +144,7 @@ async fn a_key_that_was_destroyed_after_the_backup_returns_only_if_an_operator_s
     let cluster = cluster();
     let key_id = cluster.key(HERE).await;
     let blob = cluster.encrypt(HERE, &key_id, "text").await.unwrap();
-    let (backup, mut terms) = (back_up(&cluster).await, Terms { missed_until: None, ..terms(&cluster) });
+    let (backup, mut terms) = (back_up(&cluster).await, Terms { stamping: Stamping::Own, ..terms(&cluster) });
     assert_eq!(restore(&cluster, &terms, &backup[0]).await.unwrap().fate, Fate::Exists);
     delete(&cluster, &key_id).await;
     assert_eq!(restore(&cluster, &terms, &backup[0]).await.unwrap().fate, Fate::Destroyed);
@@ -286,6 +294,85 @@ async fn a_key_that_was_being_created_is_skipped() {
 }
 
 #[tokio::test]
+async fn a_replica_that_had_its_material_and_was_still_being_created_returns_disabled() {
+    for [before, after] in [[cluster(), cluster()], [two_regions(0), two_regions(1)]] {
+        let key_id = before.multi_region_key(HERE).await;
+        let mut key = back_up(&before).await.remove(0);
+        Arc::make_mut(&mut key.key.record).lifecycle = kms_core::regional::Lifecycle::Creating;
+        restore(&after, &in_new_cluster(&before), &key).await.unwrap();
+        assert_eq!(after.describe(HERE, &key_id).await.unwrap().key_state, KeyState::Disabled);
+    }
+}
+
+#[tokio::test]
+async fn a_region_that_awaits_changes_from_its_folder_does_not_say_that_anything_is_missing() {
+    let (before, after) = (cluster(), cluster());
+    let known = before.key(HERE).await;
+    restore(&after, &terms(&before), &back_up(&before).await[0]).await.unwrap();
+    let old = before.encrypt(HERE, &known, "old").await.unwrap();
+    before.rotate(HERE, &known).await.unwrap();
+    let new = before.encrypt(HERE, &known, "new").await.unwrap();
+    let (lost, lost_set) = (before.key(HERE).await, before.multi_region_key(HERE).await);
+    let (service, alias_name) = (after.at(HERE), "alias/a".to_owned());
+    let errors = async || {
+        let revocation = RevokeGrantRequest { key_id: known.clone(), grant_id: "ab".repeat(32), dry_run: false };
+        [
+            after.describe(HERE, &lost).await.unwrap_err(),
+            after.describe(HERE, &lost_set).await.unwrap_err(),
+            after.describe(HERE, &alias_name).await.unwrap_err(),
+            after.decrypt(HERE, &new).await.unwrap_err(),
+            service.delete_alias(admin(DeleteAliasRequest { alias_name: alias_name.clone() })).await.unwrap_err(),
+            service.revoke_grant(admin(revocation)).await.unwrap_err(),
+        ]
+    };
+
+    service.published().set_folder(true, true);
+    let creation = CreateAliasRequest { alias_name: alias_name.clone(), target_key_id: known.clone() };
+    let of_aliases = [
+        service.create_alias(admin(creation)).await.unwrap_err(),
+        service.list_aliases(admin(ListAliasesRequest::default())).await.unwrap_err(),
+    ];
+    for error in errors().await.into_iter().chain(of_aliases) {
+        assert!(matches!(error, KmsError::Restoring), "{error}");
+    }
+    assert_eq!(after.decrypt(HERE, &old).await.unwrap(), "old", "it serves what it has");
+
+    service.published().set_folder(true, false);
+    for error in errors().await {
+        assert!(!matches!(error, KmsError::Restoring), "{error}");
+    }
+    give_alias(&after, &known).await;
+}
+
+#[tokio::test]
+async fn time_destroys_nothing_while_the_folder_is_unread() {
+    let cluster = cluster();
+    let key_id = cluster.key(HERE).await;
+    let request = ScheduleKeyDeletionRequest { key_id: key_id.clone(), pending_window_in_days: Some(7) };
+    cluster.at(HERE).schedule_key_deletion(admin(request)).await.unwrap();
+    cluster.advance_days(8);
+    for is_unread in [true, false] {
+        cluster.at(HERE).published().set_folder(is_unread, false);
+        cluster.settle().await;
+        assert_eq!(cluster.describe(HERE, &key_id).await.is_ok(), is_unread);
+    }
+}
+
+#[tokio::test]
+async fn a_tombstone_is_dropped_after_400_days() {
+    let cluster = cluster();
+    let service = cluster.at(HERE);
+    give_alias(&cluster, &cluster.key(HERE).await).await;
+    service.delete_alias(admin(DeleteAliasRequest { alias_name: "alias/a".to_owned() })).await.unwrap();
+    for (days, progress) in [(399, Progress::Quiet), (2, Progress::Waiting), (0, Progress::Quiet)] {
+        cluster.advance_days(days);
+        assert_eq!(service.drop_old_tombstones().await.unwrap(), progress);
+    }
+    let left: Vec<_> = service.published().read(|regional, _| regional.removals().map(|(it, _)| it.clone()).collect());
+    assert_eq!(left, [kms_core::regional::Removal::Tombstones]);
+}
+
+#[tokio::test]
 async fn a_backup_without_material_of_a_key_cannot_obtain_it() {
     let before = two_regions(0);
     let key_id = before.key_in(&[HERE, THERE]).await;
@@ -296,7 +383,8 @@ async fn a_backup_without_material_of_a_key_cannot_obtain_it() {
     let after = two_regions(1);
     restore(&after, &in_new_cluster(&before), &first[0]).await.unwrap();
     let known = other.key.record.materials[0].material_id;
-    other.boxes.remove(&known);
+    let Materials::Sealed(boxes) = &mut other.materials else { unreachable!() };
+    boxes.remove(&known);
     restore_at(&after, THERE, &in_new_cluster(&before), &other).await.unwrap_err();
     Arc::make_mut(&mut other.key.record).materials.remove(0);
     let refused = restore_at(&after, THERE, &in_new_cluster(&before), &other).await.unwrap();

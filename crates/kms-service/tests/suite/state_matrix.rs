@@ -162,6 +162,7 @@ impl Cell {
             policy_names: Default::default(),
             tags: Default::default(),
             disabled: false,
+            stamps: Default::default(),
         };
         cluster.regional(HERE).submit(RegionalBody::CreateReplica(Box::new(body))).await.unwrap();
         self.give_alias(&cluster, &key_id).await;

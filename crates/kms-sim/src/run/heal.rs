@@ -1,7 +1,7 @@
 //! The end of a run, and the fourth invariant: once the faults end, the documented commands lead to a working cluster.
 
 use super::{Next, Run};
-use crate::world::{DECIDED_AFTER, Request, Restoring, Sent, World};
+use crate::world::{DECIDED_AFTER, Request, Sent, World};
 use kms_core::control::MemberStanding;
 use kms_core::copies::Departure;
 
@@ -50,41 +50,30 @@ impl Run {
         Ok(())
     }
 
-    /// Adds the Regions that have left, and restores every file and folder in any order. Only a restore that has failed
-    /// is repeated.
+    /// Adds the Regions that have left, and restores every source in any order. Only a restore that has failed is
+    /// repeated. Afterwards every source binds its Region, even one that the Region has refused.
     fn restore_everything(&mut self) -> Result<(), String> {
         let sites = 0..self.world.sites.len();
         for at in sites.clone() {
             self.world.request(at, Request::Join, None);
             self.world.settle()?;
         }
-        let mut files = self.world.backups.clone();
+        // No operator is needed for these.
+        for own in sites.clone().filter_map(|at| self.world.read_own_files(at)).collect::<Vec<_>>() {
+            self.world.tell_of_backup(&own);
+        }
+        self.world.check_changes()?;
+        let mut sources = self.world.backups.clone();
+        sources.extend(sites.filter_map(|at| self.world.read_folder(at).filter(|_| self.world.needs_restore(at))));
         for _ in 0..ATTEMPTS {
-            files.sort_by_cached_key(|_| self.random.number());
-            for backup in std::mem::take(&mut files) {
-                let mut command = self.world.restoring(backup.clone());
-                command.is_thorough = true;
-                let is_complete = self.restore(command)?;
-                files.extend((!is_complete).then_some(backup));
-            }
-            for at in sites.clone() {
-                if let Some(command) = self.world.restoring_folder(at) {
-                    self.restore(command)?;
-                }
+            sources.sort_by_cached_key(|_| self.random.number());
+            for backup in std::mem::take(&mut sources) {
+                let is_complete = self.world.restore_to_end(backup.clone())?;
+                sources.extend((!is_complete).then_some(backup));
             }
         }
+        sources.iter().for_each(|backup| self.world.tell_of_backup(backup));
         Ok(())
-    }
-
-    /// Runs a restore to its end. Returns whether it ends with 0.
-    fn restore(&mut self, mut command: Restoring) -> Result<bool, String> {
-        while self.world.restore_next(&mut command) {
-            if self.world.has_news() {
-                self.world.settle()?;
-            }
-        }
-        self.world.settle()?;
-        Ok(command.is_complete)
     }
 
     /// Follows the runbooks until the cluster has a majority and no lost member.

@@ -53,15 +53,23 @@ impl Run {
         let own: Vec<_> = self.world.backups.iter().filter(|backup| backup.at == at).collect();
         if let Some(backup) = self.random.pick(&own).filter(|_| self.random.percent(30)) {
             let command = self.world.restoring(backup.clone());
-            self.note(at, "restore of a file");
+            self.note(at, "restore of a kept source");
             self.start(Command::Restore(command));
-        } else if let Some(command) = self.world.restoring_folder(at) {
+        } else if (self.world.lacks_files(at) || self.random.percent(10))
+            && self.random.percent(70)
+            && let Some(folder) = self.world.read_folder(at)
+        {
             // A later inspection repeats it until it has ended with 0.
             self.note(at, "restore of a folder");
-            self.operate(Command::Restore(command));
+            self.operate(Command::Restore(self.world.restoring(folder)));
         } else if self.has_files && self.random.percent(40) {
-            self.world.back_up(at);
-            self.note(at, "backup made");
+            if let Some(copy) = self.random.percent(50).then(|| self.world.read_folder(at)).flatten() {
+                self.world.backups.push(copy);
+                self.note(at, "folder copied");
+            } else {
+                self.world.back_up(at);
+                self.note(at, "backup made");
+            }
         }
     }
 

@@ -136,7 +136,10 @@ impl World {
                         }
                         // The other withdrawals end with the resource, also in the backup folder.
                         self.allow(at, key_id, |_| true);
-                        self.withdraw(at, key_id, Withdrawal::Destroyed);
+                        if !self.ledger.outdated.contains(&(at, key_id, holder.added_at)) {
+                            let number = self.withdraw(at, key_id, Withdrawal::Destroyed);
+                            self.tell(at, key_id, (!self.is_orphan(sent)).then_some(number).as_slice());
+                        }
                         for version in old.iter().flat_map(|set| &set.materials) {
                             self.note_destroyed(at, (key_id, version.material_id));
                         }
@@ -145,8 +148,9 @@ impl World {
                         if matches!(body, ControlBody::CreateKeySet(_) | ControlBody::AddReplica(_)) =>
                     {
                         self.allow(at, key_id, |_| true);
-                        self.withdraw(at, key_id, Withdrawal::Policy(vec![initial.policy.clone()]));
-                        self.ledger().uncreated.insert((at, key_id));
+                        self.forget_additions(at, key_id);
+                        let number = self.withdraw(at, key_id, Withdrawal::Policy(vec![initial.policy.clone()]));
+                        self.ledger().first_policies.insert((at, key_id, is.unwrap().added_at), number);
                     }
                     _ => {}
                 }

@@ -1,7 +1,7 @@
 //! The end of all faults: the Regions work until nothing is left to do, and then agree.
 
 use super::{Excuse, World};
-use kms_core::control::{ControlOutcome, HolderStatus, KeySet, MaterialVersion};
+use kms_core::control::{ControlOutcome, FormatLevel, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, RegionName};
 
@@ -16,6 +16,7 @@ impl World {
     pub fn converge(&mut self) -> Result<(), String> {
         self.connect_all();
         self.settle()?;
+        self.living_members().into_iter().for_each(|at| self.tell_of_log(at));
         self.check()?;
         (0..self.sites.len()).try_for_each(|at| self.check_rows(at))?;
         self.check_snapshot()?;
@@ -151,7 +152,8 @@ impl World {
         } else if set.staged().is_some() {
             return Err("a rotation is unfinished");
         }
-        if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record)) {
+        let stamps = self.sites[self.site(region).unwrap()].disk.regional.stamps(record);
+        if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record, &stamps, FormatLevel::LATEST)) {
             return Err("the control log has other properties");
         }
         match record.lifecycle {

@@ -42,22 +42,16 @@ excuses! {
     ActivatedWithout,
     /// An older copy serves its keys as they were until it has compared them with the control log.
     NotReviewed,
-    /// Only a lost disk and the backup folder had this withdrawal, and the folder has not been restored yet.
+    /// The store that had this withdrawal is gone, and the present one has merged no source that has it.
     WithdrawalOnLostDisk,
     /// A Region serves a replica until it learns that the replica was deleted.
     FormerReplica,
     /// An older copy has acknowledged a withdrawal for a deleted replica, which does not bind a later replica.
     AcknowledgedForFormerReplica,
-    /// The whole control log was lost before the Region created this replica, so no backup has its policy.
-    UncreatedReplica,
-    /// The plan of a restore has warned that it undoes this withdrawal.
-    PlanWarned,
-    /// A restore has refused a backup as one of another key.
-    OtherKey,
-    /// The backup folder has missed a change of this key.
-    FolderMissedChange,
-    /// A client has disabled a key after the restore had read the folder.
-    DisabledDuringRestore,
+    /// A client has enabled the key after the deletion that a store carries out, so a later source may return it.
+    EnabledSinceDeletion,
+    /// Two stores have each imported a version that waits for its rotation, and the merge keeps the later one.
+    SecondPendingImport,
 }
 
 /// How often each excuse has applied.

@@ -1,7 +1,6 @@
 //! Crashes, and disks that are lost or replaced by an older copy.
 
 use super::{Disk, World};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// What a Region loses together with its disk.
@@ -21,8 +20,8 @@ impl World {
         let node_id = self.sites[at].node_id;
         self.in_flight.iter_mut().filter(|sent| sent.node_id == node_id).for_each(|sent| sent.forgotten = true);
         self.sites[at].view = self.sites[at].disk.view.clone();
-        self.sites[at].disk.history.started(self.now);
-        self.sites[at].restores += 1;
+        self.sites[at].starts += 1;
+        self.sites[at].folder.iter_mut().for_each(|folder| folder.restart());
         if let Err(why) = self.check_rows(at) {
             self.fail(why);
         }
@@ -44,11 +43,10 @@ impl World {
         });
     }
 
-    /// Copies a disk. The node finds out that it starts from the copy, as it does with a copied directory. It then forgets
-    /// what callers had set before.
+    /// Copies a disk. The node finds out that it starts from the copy, as it does with a copied directory.
     pub(crate) fn copy_disk(&mut self, at: usize) {
         let site = &mut self.sites[at];
-        site.copy = Some(Arc::new(Disk { is_copy: true, set_by_callers: BTreeSet::new(), ..site.disk.clone() }));
+        site.copy = Some(Arc::new(Disk { is_copy: true, ..site.disk.clone() }));
     }
 
     /// Replaces a disk by its older copy. Returns `false` if there is none.
@@ -59,9 +57,6 @@ impl World {
     }
 
     pub(super) fn replace_disk(&mut self, at: usize, disk: Disk) {
-        self.suspend_unknown_withdrawals(at, Some(&disk));
-        self.lose_unwritten_changes(at);
-        self.ledger().stored.retain(|(site, ..)| *site != at);
         let last = self.last_proposal();
         let site = &mut self.sites[at];
         (site.disk, site.disk_replaced, site.hurt, site.votes) = (disk, last, true, false);

@@ -4,7 +4,7 @@
 use super::World;
 use super::access::{Withdrawal, Withdrawn};
 use super::stored::Addition;
-use kms_core::control::ProposalId;
+use kms_core::control::{KeptProperties, ProposalId};
 use kms_core::copies::Loss;
 use kms_core::regional::RegionalBody;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
@@ -15,6 +15,9 @@ use std::sync::Arc;
 pub(crate) type Version = (KeyId, KeyMaterialId);
 /// A key at one site, with its time of creation there.
 pub(super) type Resource = (usize, KeyId, Timestamp);
+
+/// Properties that a site has proposed to the control log, with the numbers of their changes.
+type Proposed = (KeptProperties, Vec<u64>);
 
 /// What an operator has agreed to lose in one run of `region remove` or `region replace`.
 #[derive(Clone, Debug)]
@@ -29,8 +32,14 @@ pub(super) struct Consent {
 pub(crate) struct Ledger {
     /// The versions with which acknowledged ciphertexts were encrypted.
     pub(super) ciphertexts: BTreeSet<Version>,
+    /// The versions that some store has had beyond their wait for a rotation.
+    pub(super) settled: BTreeSet<Version>,
     /// Deletions that were requested and not cancelled, by site and key, with the start of their waiting periods.
     pub(super) deletions: BTreeMap<(usize, KeyId), Timestamp>,
+    /// When a client has last enabled a key.
+    pub(super) enabled: BTreeMap<(usize, KeyId), Timestamp>,
+    /// Resources whose store has carried out a deletion from before that time, because it lacked the later requests.
+    pub(super) outdated: BTreeSet<Resource>,
     /// Resources that may be destroyed: their waiting period is over, or their Region was removed.
     pub(super) released: BTreeSet<Resource>,
     /// When imported material was deleted at a site, or expires there.
@@ -39,26 +48,24 @@ pub(crate) struct Ledger {
     pub(super) destroyed: BTreeSet<(usize, Version)>,
     /// Multi-Region keys that were deleted on request.
     pub(super) deleted: BTreeSet<KeyId>,
-    /// Keys that share no material with a backup since a restore, so that this backup is refused as one of another key.
-    pub(super) diverged: BTreeSet<KeyId>,
     /// When a copy of a version last vanished, by a fault or on request.
     pub(super) harmed: BTreeMap<Version, Timestamp>,
     /// Versions whose last copy in the cluster has vanished for a valid reason. A backup may have returned them since.
     pub(super) lost: BTreeSet<Version>,
     /// When the command of a restore last brought a version back into the cluster.
     pub(super) returned: BTreeMap<Version, Timestamp>,
-    /// Replicas that were added to a site, and that it has not created yet.
-    pub(super) uncreated: BTreeSet<(usize, KeyId)>,
+    /// The number of the policy with which each replica was added.
+    pub(super) first_policies: BTreeMap<Resource, u64>,
+    /// The properties that each site has proposed for each key.
+    pub(super) kept: BTreeMap<(usize, KeyId), Vec<Proposed>>,
     /// The consent with which an operator's command has sent each of its proposals.
     pub(super) consents: BTreeMap<ProposalId, Consent>,
     /// The consent of the last committed step of each node's departure. The leader completes a removal under it.
     pub(super) decided: BTreeMap<u64, Consent>,
-    /// Keys that such a consent names.
-    pub(super) given_up: BTreeSet<KeyId>,
     /// Everything that clients have ever added to a key at a site.
     pub(super) added: BTreeSet<(usize, KeyId, Addition)>,
-    /// The part of it that the site's present store has acknowledged, and that no client has removed.
-    pub(super) stored: BTreeSet<(usize, KeyId, Addition)>,
+    /// The part of it that no client has removed, each with its key and its number.
+    pub(super) additions: BTreeMap<(usize, Addition), (KeyId, u64)>,
     /// The access that clients have withdrawn, by site and key.
     pub(super) withdrawals: BTreeMap<(usize, KeyId), Vec<Withdrawn>>,
 }
@@ -104,6 +111,7 @@ impl World {
                 self.withdraw_from_resource(at, key_id, Withdrawal::Grant(grant_id))
             }
             RegionalBody::EnableKey(_) => {
+                self.ledger().enabled.insert((at, key_id), now);
                 self.allow(at, key_id, |it| matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed));
             }
             RegionalBody::ScheduleDeletion(_) => {
@@ -124,11 +132,10 @@ impl World {
                     None => ends.remove(&(at, (key_id, material_id))),
                 };
                 self.ledger().destroyed.extend(body.expires_at.map(|_| (at, (key_id, material_id))));
-                if before.as_ref() == self.sites[at].disk.regional.key(&key_id) {
-                    self.note_invisible_change(at, key_id);
-                }
+                self.ledger().enabled.extend(was_waiting.then_some(((at, key_id), now)));
                 // As in AWS, the import that a key waits for enables it.
-                let is_lifted = |it: &Withdrawal| was_waiting && *it == Withdrawal::Disabled;
+                let is_lifted =
+                    |it: &Withdrawal| was_waiting && matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed);
                 self.allow(at, key_id, |it| *it == Withdrawal::Import(material_id) || is_lifted(it));
             }
             _ => {}

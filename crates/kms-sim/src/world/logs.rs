@@ -1,16 +1,17 @@
 //! The two logs. Every command passes the real codecs on its way, and the ledger checks its effect.
 
+use super::backup::settled;
 use super::losses::is_restore;
 use super::{Sent, World};
 use crate::rows;
 use kms_core::LogPosition;
-use kms_core::behind::Property;
 use kms_core::control::{
     ControlBody, ControlCommand, ControlEffect, ControlOutcome, MemberStanding, MembershipBody, ProposalId,
     RecoveryBody,
 };
-use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome};
+use kms_core::regional::{Lifecycle, RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome};
 use kms_proto::{control_codec, regional_codec};
+use kms_types::Timestamp;
 use std::sync::Arc;
 
 impl World {
@@ -22,6 +23,9 @@ impl World {
         let same = |sent: &Sent| !sent.forgotten && sent.node_id == node_id && sent.command.body == body;
         if self.in_flight.iter().any(same) || body.adds_material() && !self.admits(at, &RegionalBody::AdmitMaterial) {
             return false;
+        }
+        if let ControlBody::Recovery(RecoveryBody::KeepProperties { key_id, kept, .. }) = &body {
+            self.note_kept(at, *key_id, kept);
         }
         let proposal_id = ProposalId(u128::from(self.draw()).to_be_bytes());
         let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
@@ -41,50 +45,63 @@ impl World {
         }
         let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
         let command = RegionalCommand { at: time, body };
-        let site = &mut self.sites[at];
+        let (now, site) = (self.stamp_time(at), &mut self.sites[at]);
         let before = Arc::clone(&site.disk.regional);
-        let applied = Arc::make_mut(&mut site.disk.regional).apply(&command);
+        let checked =
+            Arc::make_mut(&mut site.disk.regional).apply_checked(&command, now, regional_codec::readable_rows);
         site.disk.view = site.view.clone();
-        if site.baseline.is_some() && applied.outcome == RegionalOutcome::Done {
-            site.disk.set_by_callers.extend(Property::set_by(&command.body));
-        }
-        match regional_codec::readable_rows(&applied.changes) {
-            Ok(written) => written.into_iter().for_each(|row| rows::write(Arc::make_mut(&mut site.disk.rows), row)),
-            Err(error) => self.fail(format!("codec: the rows of {:?} cannot be read: {error}", command.body)),
-        }
-        if !applied.changes.is_empty() {
-            self.trace(|world| format!("{} applies {:?}", world.sites[at].region, command.body));
-            self.note_waiting_for_import(at, &command.body);
-            if let RegionalBody::CreateReplica(body) | RegionalBody::RenewReplica { new: body, .. } = &command.body {
-                self.ledger().uncreated.remove(&(at, body.key_id));
+        let (applied, written) = match checked {
+            Ok(checked) => checked,
+            Err(error) => {
+                self.fail(format!("codec: the rows of {:?} cannot be read: {error}", command.body));
+                return false;
             }
-            self.record(at, &command.body, &applied.changes);
+        };
+        written.into_iter().for_each(|row| rows::write(Arc::make_mut(&mut site.disk.rows), row));
+        if !applied.changes.is_empty() {
+            self.trace(|world| match &command.body {
+                RegionalBody::Merge(_) => format!("{} merges {:?}", world.sites[at].region, applied.changes),
+                body => format!("{} applies {body:?}", world.sites[at].region),
+            });
+            self.record(at, &applied.changes);
+            let is_new = |key_id| before.key(key_id).is_none_or(|record| record.lifecycle == Lifecycle::Creating);
+            match &command.body {
+                RegionalBody::CreateReplica(body) | RegionalBody::RenewReplica { new: body, .. } => {
+                    self.tell_of_kept(at, body.key_id);
+                }
+                RegionalBody::InstallMaterial(body) if is_new(&body.key_id) => self.tell_of_kept(at, body.key_id),
+                _ => {}
+            }
             if let Err(why) = self.check_destruction(at, &command.body, &before, &applied.changes) {
                 self.fail(format!("loss: {}: {why}", self.sites[at].region));
             }
         }
         for change in &applied.changes {
             match change {
-                RegionalChange::PutKey(record) => self.touched.extend([record.key_id]),
+                RegionalChange::PutKey(record) => {
+                    self.touched.insert(record.key_id);
+                    self.ledger().settled.extend(settled(record));
+                }
                 RegionalChange::PutGrant(grant) => self.touched.extend([grant.key_id]),
                 RegionalChange::DeleteGrant(key_id, _) => self.touched.extend([*key_id]),
                 // The alias may have left any key.
                 RegionalChange::PutAlias(_) | RegionalChange::DeleteAlias(..) => self.touched.extend(&self.keys),
-                RegionalChange::DeleteKey(key_id) => self.ledger().stored.retain(|it| (it.0, it.1) != (at, *key_id)),
+                RegionalChange::DeleteKey(key_id) => self.forget_resource(at, *key_id),
                 _ => {}
             }
         }
         !matches!(applied.outcome, RegionalOutcome::Refused(_))
     }
 
-    /// Returns whether a Region accepts a command. It accepts no new material while its backup folder is away, or
-    /// while its store is about to be given up.
+    /// Returns the time for the stamps of a request.
+    pub(super) fn stamp_time(&self, at: usize) -> Timestamp {
+        kms_core::merge::stamp_time(self.wall(at), &self.sites[at].region, &self.sites[at].view.state)
+    }
+
+    /// Returns whether a Region accepts a command. It accepts no new material while it cannot write its backup folder,
+    /// or while its store is about to be given up.
     fn admits(&self, at: usize, body: &RegionalBody) -> bool {
-        let (site, is_closed) = (&self.sites[at], self.is_closed(at));
-        match body {
-            RegionalBody::RestoreKey(_) => !is_closed,
-            _ => !(body.adds_material() && (is_closed || site.folder.as_ref().is_some_and(|it| it.is_away))),
-        }
+        !(body.adds_material() && (self.is_closed(at) || self.sites[at].folder.as_ref().is_some_and(|it| !it.is_open)))
     }
 
     /// Returns whether a Region's store is about to be given up.
@@ -149,9 +166,6 @@ impl World {
         }
         if let Some(material) = material {
             self.check_consent(&material, &before, &sent.command)?;
-        }
-        if let Some(at) = self.site(&sent.command.region).filter(|_| self.is_orphan(sent)) {
-            self.suspend_unknown_withdrawals(at, None);
         }
         Ok(Some(applied.outcome))
     }

@@ -4,11 +4,12 @@
 use super::access::Withdrawal;
 use super::ledger::{Consent, Version};
 use super::requests::WINDOW_DAYS;
+use super::stored::Addition;
 use super::{Excuse, SealingKey, World};
 use kms_core::control::{
     ControlBody, ControlCommand, ControlState, KeySet, MemberStanding, MembershipBody, RecoveryBody,
 };
-use kms_core::regional::{KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState};
+use kms_core::regional::{KeyRecord, Lifecycle, Property, RegionalBody, RegionalChange, RegionalState};
 use kms_core::steady_clock::STEP;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::BTreeSet;
@@ -113,7 +114,6 @@ impl World {
         };
         let ledger = self.ledger();
         if let Some(consent) = ledger.consents.remove(&command.proposal_id) {
-            ledger.given_up.extend(consent.loss.multi_region.keys().chain(&consent.loss.single_region));
             ledger.decided.insert(*node_id, consent);
         }
         let consent = self.ledger.decided.get(node_id);
@@ -149,6 +149,13 @@ impl World {
         self.ledger.import_ends.get(&(at, version)).is_some_and(|end| self.has_passed(*end))
     }
 
+    /// Returns whether imported material was deleted at a site, and its store does not know of a later import.
+    fn was_deleted_for(&self, at: usize, version: Version) -> bool {
+        let import = self.ledger.additions.get(&(at, Addition::Import(version.1)));
+        self.ledger.destroyed.contains(&(at, version))
+            && import.is_none_or(|(_, number)| !self.sites[at].disk.told.contains(number))
+    }
+
     /// The clocks of two machines count as equal up to one step.
     fn has_passed(&self, time: Timestamp) -> bool {
         time <= self.now.plus(STEP * 2)
@@ -170,8 +177,12 @@ impl World {
                     return Err(format!("the deletion of {key_id} was not requested, was cancelled, or is not due"));
                 }
                 self.ledger().released.insert(resource(key_id));
-                if !key_id.is_multi_region() {
-                    self.withdraw(at, *key_id, Withdrawal::Destroyed);
+                let scheduled = before.stamps(before.key(key_id).unwrap()).of(&Property::State).time();
+                if self.excuse(Excuse::EnabledSinceDeletion, self.ledger.enabled.get(&(at, *key_id)) > Some(&scheduled))
+                {
+                    self.ledger().outdated.insert(resource(key_id));
+                } else if !key_id.is_multi_region() {
+                    self.withdraw_here(at, *key_id, Withdrawal::Destroyed);
                 }
             }
             RegionalBody::StartDeletionClock { key_id, .. } => {
@@ -187,6 +198,7 @@ impl World {
             } else {
                 matches!(body, RegionalBody::DeleteImportedMaterial { .. })
                     || self.has_ended(at, version)
+                    || matches!(body, RegionalBody::Merge(_)) && self.was_deleted_for(at, version)
                     || self.excuse(Excuse::UnusedMaterial, !self.ledger.ciphertexts.contains(&version))
             };
             if !is_allowed {

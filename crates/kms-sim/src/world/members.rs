@@ -2,11 +2,10 @@
 //! state, as its documentation describes.
 
 use super::{Disk, Offsets, SealingKey, Site, View, World};
-use kms_core::backup::StoreHistory;
 use kms_core::control::{ControlBody, ControlState, MemberStanding, MembershipBody, NewMember, ProposalId};
 use kms_core::orders::{self, Asked, Order};
 use kms_types::{KeyId, RegionName};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl World {
@@ -28,7 +27,7 @@ impl World {
             is_dead: false,
             side: None,
             copy: None,
-            restores: 0,
+            starts: 0,
             folder: None,
             clock: Offsets::default(),
         });
@@ -76,18 +75,17 @@ impl World {
 
     pub(super) fn empty_disk(&mut self) -> Disk {
         let (view, sealing) = (View { index: 0, state: Arc::default() }, SealingKey(self.draw()));
-        let (regional, history) = (Arc::default(), StoreHistory::new(self.now));
         Disk {
             view,
-            regional,
+            regional: Arc::default(),
             rows: Arc::default(),
             sealing,
             unreviewed: None,
             is_copy: false,
             closed: None,
-            set_by_callers: BTreeSet::new(),
-            history,
-            last_write: 0,
+            since: self.now,
+            files: BTreeMap::new(),
+            told: BTreeSet::new(),
         }
     }
 

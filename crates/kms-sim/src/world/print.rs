@@ -311,7 +311,9 @@ impl<'a> Print<'a> {
                 self.flag(body.joins.is_some());
                 body.versions.iter().for_each(|version| self.material(version.material_id));
             }
-            RecoveryBody::WithdrawDestruction { .. } => unreachable!("an exploration has no single-Region keys"),
+            RecoveryBody::ReportDestructions(_) | RecoveryBody::WithdrawDestruction { .. } => {
+                unreachable!("an exploration has no single-Region keys")
+            }
             RecoveryBody::ReportFingerprints(_) => unreachable!("an exploration has no files"),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.put(25);

@@ -76,8 +76,6 @@ impl World {
                 }
                 // A copy may have entries that the new group lacks.
                 world.sites[at].copy = None;
-                world.suspend_unknown_withdrawals(at, None);
-                world.suspend_unknown_removals(at);
             }
         });
         // The leader fills the others before it serves.
@@ -104,7 +102,6 @@ impl World {
     fn found_again(&mut self) {
         let all: Vec<usize> = (0..self.sites.len()).collect();
         self.in_flight.clear();
-        self.forget_uncreated_replicas();
         self.damage(&all, |world| {
             for at in all.iter().copied() {
                 world.sites[at].root = world.draw();

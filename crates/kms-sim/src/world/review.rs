@@ -14,9 +14,10 @@ pub(crate) const DECIDED_AFTER: Duration = Duration::from_secs(20);
 
 impl World {
     pub(super) fn begin_review(&mut self, at: usize) {
-        let site = &mut self.sites[at];
-        let interrupted = *site.disk.unreviewed.get_or_insert(site.view.index) != site.view.index;
-        let baseline = Baseline::take(&site.region, &site.disk.regional, &site.view.state, interrupted);
+        let (now, site) = (self.wall(at), &mut self.sites[at]);
+        let (index, since) = *site.disk.unreviewed.get_or_insert((site.view.index, now));
+        let states = (&*site.disk.regional, &*site.view.state);
+        let baseline = Baseline::take(&site.region, states, since, index != site.view.index);
         site.baseline = Some(Arc::new(baseline));
     }
 
@@ -35,13 +36,12 @@ impl World {
         let site = &mut self.sites[at];
         (site.votes, site.has_voted) = (true, true);
         site.disk.closed.take_if(|_| opens);
-        let Some(baseline) = &mut site.baseline else { return true };
-        Arc::make_mut(baseline).keep(site.disk.set_by_callers.iter().copied());
+        let Some(baseline) = &site.baseline else { return true };
         let corrections = baseline.corrections(&site.disk.regional, &site.view.state, site.disk.is_copy);
         if corrections.is_empty() {
             (site.baseline, site.disk.unreviewed, site.disk.is_copy) = (None, None, false);
-            site.disk.set_by_callers.clear();
             site.disk.view = site.view.clone();
+            self.tell_of_log(at);
             self.touched.extend(self.keys.iter().copied());
         }
         for body in corrections {

@@ -54,6 +54,7 @@ impl World {
             new_root_keys: BTreeSet::new(),
             cluster: 0,
             backups: Vec::new(),
+            self_restores: 0,
             ledger: Arc::default(),
             excused: Default::default(),
             touched: BTreeSet::new(),
@@ -134,7 +135,7 @@ impl World {
         world
     }
 
-    fn ask(&mut self, at: usize, request: Request, key: usize) {
+    pub(super) fn ask(&mut self, at: usize, request: Request, key: usize) {
         let key_id = self.keys.get(key).copied();
         assert!(self.request(at, request, key_id.as_ref()), "{request:?} is refused");
         self.settle().unwrap();

@@ -1,7 +1,7 @@
-//! What a store has: everything that it has acknowledged, nothing that no client has sent, and the same after a restart.
+//! What a store has: everything that it has acknowledged or merged, nothing that no client has sent, and the same after a restart.
 
-use super::World;
 use super::losses::versions;
+use super::{Excuse, World};
 use crate::rows;
 use kms_core::regional::{KeyRecord, RegionalBody};
 use kms_proto::regional_codec::{MATERIAL_PREFIX, material_key};
@@ -29,15 +29,24 @@ impl World {
             RegionalBody::DeleteImportedMaterial { material_id: Some(id), .. } => (Addition::Import(*id), false),
             _ => return,
         };
-        let ledger = self.ledger();
-        ledger.stored.retain(|(site, _, known)| (*site, known) != (at, &addition));
-        if is_added {
-            ledger.stored.insert((at, key_id, addition.clone()));
-            ledger.added.insert((at, key_id, addition));
+        self.ledger().additions.remove(&(at, addition.clone()));
+        if !is_added {
+            return;
+        }
+        self.ledger().added.insert((at, key_id, addition.clone()));
+        if !self.is_former_replica(at, key_id) {
+            let number = self.draw();
+            self.ledger().additions.insert((at, addition), (key_id, number));
+            self.tell(at, key_id, &[number]);
         }
     }
 
-    /// Checks that a key has what its present store has acknowledged, and nothing that no client has added in this Region.
+    /// Ends the additions to a key resource that is gone.
+    pub(super) fn forget_additions(&mut self, at: usize, key_id: KeyId) {
+        self.ledger().additions.retain(|(site, _), (key, _)| (*site, *key) != (at, key_id));
+    }
+
+    /// Checks that a key has every addition that binds its store, and none that no client has made in this Region.
     pub(super) fn check_additions(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         let (key_id, store) = (record.key_id, &self.sites[at].disk.regional);
         let grants = store.grants_of(&key_id, None).map(|grant| Addition::Grant(grant.grant_id));
@@ -51,11 +60,27 @@ impl World {
             Addition::Grant(_) | Addition::Alias(_) => true,
             Addition::Import(id) => !self.has_ended(at, (key_id, *id)) && self.is_version(&key_id, id),
         };
-        let stored = self.ledger.stored.iter().filter(|(site, key, _)| (*site, *key) == (at, key_id));
-        match stored.map(|(_, _, addition)| addition).filter(is_needed).find(|it| !found.contains(it)) {
+        let binds = |key: &KeyId, number| *key == key_id && self.sites[at].disk.told.contains(number);
+        let binding =
+            self.ledger.additions.iter().filter(|((site, _), (key, number))| *site == at && binds(key, number));
+        match binding
+            .map(|((_, addition), _)| addition)
+            .filter(is_needed)
+            .find(|it| !found.contains(it) && !self.is_displaced(at, key_id, it))
+        {
             Some(lost) => Err(format!("store: {lost:?} is gone, and no client has removed it")),
             None => Ok(()),
         }
+    }
+
+    /// Returns whether an import still waited for its rotation when another store accepted a later one. As in AWS, only
+    /// one version of a key can wait.
+    fn is_displaced(&self, at: usize, key_id: KeyId, addition: &Addition) -> bool {
+        let Addition::Import(id) = addition else { return false };
+        let is_later =
+            |(site, key, other): &(usize, KeyId, Addition)| (*site, *key) == (at, key_id) && other > addition;
+        let waits = !key_id.is_multi_region() && !self.ledger.settled.contains(&(key_id, *id));
+        self.excuse(Excuse::SecondPendingImport, waits && self.ledger.added.iter().any(is_later))
     }
 
     /// Returns whether the control log has this version of a multi-Region key. It may have been withdrawn, or lost

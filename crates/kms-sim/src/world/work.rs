@@ -3,16 +3,20 @@
 use super::{Keyring, World};
 use crate::steps::{Place, Task};
 use kms_core::behind::Knowledge;
-use kms_core::control::{ActivateMaterial, ControlBody, ReportDestroyed};
-use kms_core::regional::{Lifecycle, RegionalBody};
+use kms_core::control::{ActivateMaterial, ControlBody};
+use kms_core::regional::{Lifecycle, RegionalBody, Removal};
 use kms_core::schedule::{self, Due};
 use kms_types::{KeyId, RotationType};
-use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Longest time that a request waits in a Region before it is applied.
+const REQUEST_MAX: Duration = Duration::from_millis(700);
 
 impl World {
     /// Does one round of a node's work: one task for every key. Returns whether there was any.
     pub(crate) fn work(&mut self, at: usize) -> bool {
-        let mut busy = self.review(at) | self.renew_line(at) | self.report_destroyed(at) | self.do_due(at, None);
+        let mut busy = self.review(at) | self.renew_line(at) | self.keep_folder(at);
+        busy |= self.report_destroyed(at) | self.do_due(at, None);
         for key in 0..self.keys.len() {
             let key_id = self.keys[key];
             busy |= key_id.is_multi_region() && self.step(at, &key_id);
@@ -63,8 +67,9 @@ impl World {
     /// due. Returns whether the client got an acknowledgement.
     pub(crate) fn cancel_at_the_last_moment(&mut self, at: usize) -> bool {
         let (items, now) = (self.due(at), self.earliest(at));
+        let is_recent = |date| self.now.since(date) < REQUEST_MAX;
         let overdue = self.sites[at].disk.regional.keys_after(None).find_map(|record| match record.lifecycle {
-            Lifecycle::PendingDeletion { deletion_date, .. } if deletion_date <= now => {
+            Lifecycle::PendingDeletion { deletion_date, .. } if deletion_date <= now && is_recent(deletion_date) => {
                 Some((record.key_id, deletion_date))
             }
             _ => None,
@@ -79,7 +84,10 @@ impl World {
     }
 
     fn due(&self, at: usize) -> Vec<Due> {
-        let (site, knowledge, now) = (&self.sites[at], self.knowledge(at), self.earliest(at));
+        let (site, now) = (&self.sites[at], self.earliest(at));
+        // The folder may have a change that lifts a date.
+        let is_unread = site.folder.as_ref().is_some_and(|folder| !folder.is_surveyed);
+        let knowledge = if is_unread { Knowledge::MayBeBehind } else { self.knowledge(at) };
         schedule::due(&site.region, &site.disk.regional, &site.view.state, knowledge, now, usize::MAX)
     }
 
@@ -121,17 +129,15 @@ impl World {
     /// Reports destroyed single-Region keys, and forgets them once the control log has them on record.
     fn report_destroyed(&mut self, at: usize) -> bool {
         let site = &self.sites[at];
-        let keys: BTreeSet<KeyId> = site.disk.regional.unreported().copied().collect();
-        if self.knowledge(at) == Knowledge::MayBeBehind {
-            return false;
-        }
-        if keys.is_empty() {
-            let withdrawal = site.view.state.withdrawn_destructions(&site.region, &site.disk.regional).pop();
-            return withdrawal.is_some_and(|body| self.propose(at, body));
-        }
-        if keys.iter().all(|key_id| site.view.state.destroyed_keys().any(|it| it.key_id == *key_id)) {
+        let report = site.view.state.report_of_destroyed(&site.disk.regional);
+        let Some((report, keys)) = report.filter(|_| self.knowledge(at) == Knowledge::Current) else { return false };
+        let is_recorded = |key_id: &KeyId| {
+            let tombstone = site.disk.regional.removal(&Removal::Key(*key_id));
+            tombstone.is_some_and(|stamp| site.view.state.has_destruction(&site.region, *key_id, stamp.time()))
+        };
+        if keys.iter().all(is_recorded) {
             return self.submit(at, RegionalBody::ForgetDestroyed(keys));
         }
-        self.propose(at, ControlBody::ReportDestroyed(ReportDestroyed(keys)))
+        self.propose(at, report)
     }
 }

@@ -104,7 +104,7 @@ enum DrillCommand {
         /// The Region that loses its disk. Without a backup folder its single-Region keys are lost.
         #[arg(long, value_name = "REGION")]
         region: String,
-        /// The Region's backup folder, as this machine sees it [default: that of the development cluster].
+        /// The Region's backup folder, as this machine sees it, for `meridian restore` [default: the Region restores itself].
         #[arg(long, value_name = "FOLDER", requires = "identity")]
         backup: Option<PathBuf>,
         /// File with the private key of the folder's recipient.
@@ -268,7 +268,7 @@ async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &Cluste
             is_held(&region)?;
             stage.check_loss_of(&region).await?;
             let status = fault::status(&stage.operator, &region).await?.unwrap_or_default();
-            let folder = Folder::find(stage, &region, folder, cluster);
+            let folder = Folder::find(stage, (&region, &status), folder, cluster);
             if let Some(folder) = &folder {
                 folder.check(&status).await.map_err(Failure::failed)?;
             }

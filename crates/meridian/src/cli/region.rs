@@ -14,6 +14,7 @@ mod restored;
 mod sealing_key;
 mod secrets;
 mod set_aside;
+mod stop_waiting;
 
 pub(crate) use restored::accept_copied_cluster;
 
@@ -111,6 +112,7 @@ enum RegionCommand {
     ExtendLease(extend_lease::ExtendLeaseArgs),
     HeldDates(held_dates::HeldDatesArgs),
     SetAside(set_aside::SetAsideArgs),
+    StopWaiting(stop_waiting::StopWaitingArgs),
     /// Begin a new epoch of the Region KEK and wait until everything is re-wrapped.
     RotateKek {
         /// Region.
@@ -159,6 +161,7 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
         RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&connect()?, &extend, args.output)),
         RegionCommand::SetAside(keys) => runtime.block_on(set_aside::run(&connect()?, &keys, args.output)),
         RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&connect()?, &held, args.output)),
+        RegionCommand::StopWaiting(stop) => runtime.block_on(stop_waiting::run(&connect()?, &stop, args.output)),
         RegionCommand::RotateKek { region, destroy_old, yes } => {
             let client = connect()?;
             let region = client.known(&region)?;

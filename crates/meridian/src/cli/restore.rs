@@ -1,26 +1,23 @@
 //! `meridian restore`: checks a backup without a cluster, and brings back what a Region has lost.
 
-mod file;
-mod folder;
-mod plan;
-mod sending;
-mod survey;
+mod show;
+mod verify;
 
 use super::cluster::ClusterArgs;
 use super::confirm::confirm;
 use crate::exit::Failure;
-use crate::output::Format;
+use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::Args;
-use folder::{Folder, InMemory};
+use kms_backup::{Backup, Folder, FolderReader, ReadError, RegionFiles, with_identity};
+use kms_client::restore::{self, FolderFacts, Input, Options};
 use kms_crypto::BackupIdentity;
 use kms_node::config::read_private_text;
+use kms_node::node::system::SystemEntropy;
 use kms_types::KeyId;
-use sending::{Sending, Terms};
 use std::fs::File;
-use std::io::{BufReader, Read, Seek as _};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use survey::Survey;
 
 /// Check a backup, or bring back from it what its Region has lost.
 #[derive(Debug, Args)]
@@ -30,14 +27,14 @@ Examples:
   meridian restore us-east-1.backup --identity identity.key --to us-east-1  shows a plan, then asks
   meridian restore /mnt/backup --identity identity.key --to us-east-1       from a backup folder
 
-First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region
-keys from the other Regions. The restore then adds what the backup has and the cluster lacks:
-single-Region keys, versions of key material, aliases and grants. Keys that were destroyed after the
-backup are skipped. Backups can be restored in any order. The plan names what may have been revoked
-since the backup. Repeat the command after an interruption: it continues. It ends with 0 only if
-everything has returned that could.
+A Region with backup.self_restore merges its own folder without this command.
 
-A backup folder has every change, so from it keys, aliases and grants return as they were last.")]
+First rebuild the Region with an empty disk and wait until it is ready: it recovers its multi-Region
+keys from the other Regions. The restore then merges the backup into it. For each property, alias
+and grant the later change wins, and key material only grows. Keys that were destroyed after the
+backup are skipped. Files and folders can be restored in any order. The plan names what may have
+been revoked since the backup. Repeat the command after an interruption: it continues. It ends with
+0 only if everything has returned that could.")]
 pub(crate) struct RestoreArgs {
     /// The backup: a file, or a backup folder.
     file: PathBuf,
@@ -74,75 +71,105 @@ pub(crate) struct RestoreArgs {
 
 pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let identity = read_identity(&args.identity)?;
-    if args.file.is_dir() { from_folder(&args, &identity) } else { from_file(&args, &identity) }
-}
-
-fn from_file(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
-    let unreadable = || args.file.display().to_string();
-    let file = File::open(&args.file).with_context(unreadable)?;
-    let survey = Survey::of(BufReader::new(&file), identity).with_context(unreadable)?;
-    let Some(to) = &args.to else { return survey.print(args.output) };
-    let client = args.cluster.connect()?;
-    let region = client.known(to)?;
-    let header = &survey.header;
-    if header.region != region || header.cluster_id != *client.cluster_id() {
-        let (of, cluster) = (&header.region, &header.cluster_id);
-        let text =
-            format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
-        return Err(Failure::failed(text).into());
-    }
-    let source = || {
-        (&file).rewind()?;
-        Ok(Box::new(BufReader::new(&file)) as Box<dyn Read>)
+    let Some(to) = &args.to else {
+        return if args.file.is_dir() {
+            verify_folder(&args, &identity)
+        } else {
+            verify::print(&read_file(&args.file, &identity)?, args.output)
+        };
     };
-    let terms = args.terms();
-    let sending =
-        Sending { client: &client, region: &region, identity, source: &source, survey: &survey, terms: &terms };
-    super::runtime()?.block_on(carry_out(args, &sending, None))
-}
-
-fn from_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
-    let Some(to) = &args.to else { return folder::verify(&args.file, identity, args.output) };
-    let (client, mut terms) = (args.cluster.connect()?, args.terms());
-    let (region, runtime) = (client.known(to)?, super::runtime()?);
-    let folder = runtime.block_on(Folder::read(&args.file, identity, &client, &region, &mut terms))?;
-    let InMemory { bytes, survey } = folder.backup()?;
-    let source = || Ok(Box::new(bytes.as_slice()) as Box<dyn Read>);
-    let sending =
-        Sending { client: &client, region: &region, identity, source: &source, survey: &survey, terms: &terms };
-    runtime.block_on(carry_out(args, &sending, Some(&folder)))
-}
-
-/// Shows the plan, asks, restores and reports.
-async fn carry_out(args: &RestoreArgs, sending: &Sending<'_>, folder: Option<&Folder<'_>>) -> anyhow::Result<()> {
-    let mut plan = sending.plan().await?;
-    plan.folder = folder.map(|folder| folder.plan(|key_id| plan.changes(key_id)));
-    if plan.has_work() {
+    let file = (!args.file.is_dir()).then(|| read_file(&args.file, &identity)).transpose()?;
+    let (client, runtime) = (args.cluster.connect()?, super::runtime()?);
+    let region = client.known(to)?;
+    let input = if let Some(backup) = file {
+        Input::File(Box::new(backup))
+    } else {
+        let (status, all) = (runtime.block_on(restore::folder_status(&client, &region))?, regions_in(&args.file)?);
+        let files = all.iter().find(|files| files.region == region && files.cluster_id == *client.cluster_id());
+        let files = files.ok_or_else(|| {
+            let found = all.iter().map(|files| format!("{} in the cluster {}", files.region, files.cluster_id));
+            Failure::failed(format!("this is the backup folder of {}", found.collect::<Vec<_>>().join(", ")))
+        })?;
+        Input::Folder(Box::new(read_folder(files, &identity, !args.destroyed.is_empty())?), Box::new(status))
+    };
+    let brought_back = args.destroyed.iter().copied().collect();
+    let options = Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back };
+    let plan = runtime.block_on(restore::plan(&client, &region, input, options))?;
+    if plan.findings.has_work() {
         if !args.yes || args.output == Format::Table {
-            plan.print(sending.survey, sending.terms, false, args.output)?;
+            show::print(&plan, None, args.output)?;
         }
-        confirm(&format!("Restore this to {}?", sending.region), args.yes)?;
+        confirm(&format!("Restore this to {region}?"), args.yes)?;
     }
-    let mut report = if sending.has_steps(&plan) { sending.restore(&plan).await? } else { plan };
-    if let Some(folder) = folder {
-        report.folder = Some(folder.amend(|key_id| report.changes(key_id)).await?);
+    let report = runtime.block_on(restore::apply(&client, &plan, &identity, &SystemEntropy))?;
+    show::print(&plan, Some(&report), args.output)?;
+    if let Some((name, reason)) = report.obstacles.first_key_value() {
+        let others = Some(report.obstacles.len() - 1).filter(|more| *more > 0);
+        let others = others.map(|more| format!(" (and {more} more)")).unwrap_or_default();
+        return Err(
+            Failure::failed(format!("the restore is incomplete: {name} has not returned: {reason}{others}")).into()
+        );
     }
-    report.print(sending.survey, sending.terms, true, args.output)?;
-    report.outcome()?;
-    match folder {
-        Some(folder) => folder.confirm().await,
+    let FolderFacts { damage, locked, .. } = plan.folder.unwrap_or_default();
+    Ok(unreadable("only the readable part of the folder was restored: ", &damage, &locked)?)
+}
+
+fn verify_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {
+    let (mut damage, mut locked) = (Vec::new(), Vec::new());
+    for files in regions_in(&args.file)? {
+        let folder = read_folder(&files, identity, false)?;
+        if folder.damage.is_empty() {
+            let generations = folder.signatures.iter().map(|(file, _)| file.generation.to_string()).collect();
+            let written_at = folder.backups.iter().map(|it| it.signed.header.origin.taken_at).max().unwrap_or_default();
+            show::file_lines(&generations, written_at, &folder.torn)
+                .for_each(|line| output::note(format_args!("{line}.")));
+            // The others are from an earlier format level, signing key or cluster.
+            folder.backups.last().map(|backup| verify::print(backup, args.output)).transpose()?;
+        }
+        damage.extend(folder.damage);
+        locked.extend(folder.locked.into_iter().map(|(_, why)| why));
+    }
+    Ok(unreadable("", &damage, &locked)?)
+}
+
+fn unreadable(prefix: &str, damage: &[String], locked: &[String]) -> Result<(), Failure> {
+    match locked.first() {
+        _ if !damage.is_empty() => Err(Failure::damaged(format!("{prefix}{}", damage.join("\nmeridian: ")))),
+        Some(why) => Err(Failure::failed(format!("{prefix}{why}"))),
         None => Ok(()),
     }
 }
 
-impl RestoreArgs {
-    fn terms(&self) -> Terms {
-        Terms {
-            new_cluster: self.new_cluster,
-            keys_only: self.keys_only,
-            is_current: false,
-            brought_back: self.destroyed.iter().copied().collect(),
-        }
+fn read_file(path: &Path, identity: &BackupIdentity) -> anyhow::Result<Backup> {
+    let named = || path.display().to_string();
+    let file = BufReader::new(File::open(path).with_context(named)?);
+    Backup::read(file, &with_identity(identity)).map_err(failure).with_context(named)
+}
+
+/// Fails if no file can be read. With `reads_covered`, the result also has keys that were destroyed since.
+fn read_folder(files: &RegionFiles, identity: &BackupIdentity, reads_covered: bool) -> anyhow::Result<Folder> {
+    let opening = &with_identity(identity);
+    let reader = FolderReader { files, opening, is_own: &|_| None, progress: &|| {}, reads_covered };
+    let folder = reader.read(&files.list()?, |_| true).map_err(failure)?;
+    if folder.backups.is_empty() {
+        unreadable("", &folder.damage, &folder.locked.iter().map(|(_, why)| why.clone()).collect::<Vec<_>>())?;
+    }
+    Ok(folder)
+}
+
+fn regions_in(directory: &Path) -> anyhow::Result<Vec<RegionFiles>> {
+    let all = RegionFiles::all(directory).with_context(|| directory.display().to_string())?;
+    if all.is_empty() {
+        let text = "is not a backup folder; for a directory with files of `meridian backup`, name one of them";
+        return Err(Failure::failed(format!("{} {text}", directory.display())).into());
+    }
+    Ok(all)
+}
+
+fn failure(error: ReadError) -> Failure {
+    match error {
+        ReadError::Damaged(text) => Failure::damaged(text),
+        ReadError::Locked(text) | ReadError::Failed(text) => Failure::failed(text),
     }
 }
 

@@ -11,6 +11,7 @@ mod control;
 mod latency;
 mod overload;
 mod region;
+mod self_restore;
 
 use meridian_tests::{Cluster, http1};
 use std::process::ExitCode;
@@ -28,12 +29,13 @@ async fn main() -> ExitCode {
         Some("lost-disk") => control::lost_disk(count(400)).await,
         Some("overload") => overload::compare(count(4_000)).await,
         Some("backup-folder") => backup_folder::compare(count(4_000)).await,
+        Some("self-restore") => self_restore::measure(count(100_000)).await,
         Some("latency") => latency::compare().await,
         Some("changes") => control::changes().await,
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|churn|principals|absence|lost-disk|overload|backup-folder [COUNT]\n       scale latency|changes|idle"
+                "usage: scale keys|versions|grants|churn|principals|absence|lost-disk|overload|backup-folder|self-restore [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }

@@ -4,10 +4,10 @@ use super::Step;
 use crate::control::{
     ADDRESS_BYTES_MAX, ControlChange, ControlEffect, ControlState, DESTROYED_MAX, DESTROYED_REPORT_MAX, DestroyedKey,
     FormatLevel, HolderStatus, KeySet, MEMBERS_MAX, MemberEntry, MemberStanding, MembershipBody, NewMember,
-    RELEASED_MAX, Refusal, RegionEntry, ReportDestroyed,
+    RELEASED_MAX, Refusal, RegionEntry,
 };
 use kms_types::{KeyId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl ControlState {
@@ -184,13 +184,13 @@ impl ControlState {
     }
 
     /// Records destroyed keys. A full record drops its oldest entries.
-    pub(super) fn report_destroyed(&self, region: &RegionName, at: Timestamp, body: &ReportDestroyed) -> Step {
-        if body.0.len() > DESTROYED_REPORT_MAX || body.0.iter().any(KeyId::is_multi_region) {
+    pub(super) fn report_destroyed(&self, region: &RegionName, keys: &BTreeMap<KeyId, Timestamp>) -> Step {
+        if keys.len() > DESTROYED_REPORT_MAX || keys.keys().any(KeyId::is_multi_region) {
             return Err(Refusal::Malformed);
         }
-        let surplus = self.destroyed.len().saturating_add(body.0.len()).saturating_sub(DESTROYED_MAX);
+        let surplus = self.destroyed.len().saturating_add(keys.len()).saturating_sub(DESTROYED_MAX);
         let dropped = self.destroyed.iter().take(surplus).cloned().map(ControlChange::DeleteDestroyedKey);
-        let added = body.0.iter().map(|key_id| DestroyedKey { at, key_id: *key_id, region: region.clone() });
+        let added = keys.iter().map(|(key_id, at)| DestroyedKey { at: *at, key_id: *key_id, region: region.clone() });
         Ok((dropped.chain(added.map(ControlChange::PutDestroyedKey)).collect(), Vec::new()))
     }
 

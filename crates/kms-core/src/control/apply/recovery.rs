@@ -24,6 +24,7 @@ impl ControlState {
             RecoveryBody::TrustKeys { region, sealing_public_key, signing_public_key } => {
                 self.trust_keys(region, at, sealing_public_key, signing_public_key)
             }
+            RecoveryBody::ReportDestructions(keys) => self.report_destroyed(region, keys),
             RecoveryBody::WithdrawDestruction { key_id, reported_at } => {
                 let known =
                     self.destroyed.get(&DestroyedKey { at: *reported_at, key_id: *key_id, region: region.clone() });

@@ -109,7 +109,13 @@ impl ControlState {
         let after = concerned.filter_map(|(key_id, new)| {
             let before = self.histories.get(&key_id).map(AsRef::as_ref);
             let old = self.key_sets.get(&key_id).map(AsRef::as_ref);
-            KeyHistory::after(before, old, new, mark, cause)
+            let history = KeyHistory::after(before, old, new, mark, cause);
+            match (body, new) {
+                (ControlBody::RestoreKeySet(named), Some(new)) => {
+                    history.map(|it| it.with_lacking(&named.0, new, mark))
+                }
+                _ => history,
+            }
         });
         after.map(|history| ControlChange::PutKeyHistory(Arc::new(history))).collect()
     }

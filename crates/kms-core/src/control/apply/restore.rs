@@ -31,6 +31,10 @@ impl ControlState {
         if !alone || !set.key_id.is_multi_region() {
             return Err(Refusal::Malformed);
         }
+        if self.format_level >= FormatLevel::STAMPS {
+            // An empty box names a version that the backup lacks. Only the history keeps it.
+            set.materials.retain(|version| version.boxes.values().all(|sealed| !sealed.bytes.is_empty()));
+        }
         put(set)
     }
 

@@ -2,7 +2,7 @@
 
 use super::{
     AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, PolicyEntry, PolicyId, PolicyRef,
-    PrincipalEntry, ProfileEntry, ProfileId, RoleEntry, SessionKeyEntry,
+    PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, SessionKeyEntry,
 };
 use kms_types::{AccessKeyId, AccountId, IamName, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +24,7 @@ pub struct IdentityState {
     pub(super) former: BTreeMap<NameEpoch, Arc<FormerPrincipal>>,
     /// The time of the newest backup from which the directory has returned.
     restored_as_of: Option<Timestamp>,
+    revision: Option<Revision>,
     /// Deletions by name; derived.
     pub(super) deletions: BTreeMap<NameId, BTreeSet<NameEpoch>>,
     /// Access keys by user; derived.
@@ -175,6 +176,12 @@ impl IdentityState {
         self.restored_as_of
     }
 
+    /// Returns the place of this state in the control log; `None` below [`crate::control::FormatLevel::STAMPS`].
+    #[must_use]
+    pub const fn revision(&self) -> Option<Revision> {
+        self.revision
+    }
+
     /// Returns how many users an account has.
     pub(in crate::control) fn users_of(&self, account: &AccountId) -> usize {
         self.principals.keys().filter(|id| id.account == *account).count()
@@ -229,6 +236,7 @@ impl IdentityState {
                 self.session_keys.remove(epoch);
             }
             IdentityChange::PutRestoredAsOf(at) => self.restored_as_of = Some(*at),
+            IdentityChange::PutRevision(revision) => self.revision = Some(*revision),
             IdentityChange::PutFormer(former) => {
                 self.deletions.entry(former.id.clone()).or_default().insert(former.deleted);
                 self.former.insert(former.deleted, Arc::clone(former));
@@ -251,6 +259,7 @@ impl IdentityState {
             .chain(self.policies.values().map(|e| IdentityChange::PutPolicy(Arc::clone(e))))
             .chain(self.iam_api.map(IdentityChange::PutIamApi))
             .chain(self.profiles.values().map(|e| IdentityChange::PutProfile(Arc::clone(e))))
+            .chain(self.revision.map(IdentityChange::PutRevision))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.

@@ -1,7 +1,9 @@
 //! Commands about aliases.
 
 use super::Step;
-use crate::regional::{AliasRecord, KeyRecord, RegionalChange, RegionalRefusal, RegionalState, SetAlias};
+use crate::regional::{
+    AliasRecord, KeyRecord, RegionalChange, RegionalRefusal, RegionalState, Removal, SetAlias, Stamp,
+};
 use kms_types::{AccountId, AliasName, KmsOperation, Timestamp};
 use std::sync::Arc;
 
@@ -12,6 +14,8 @@ impl RegionalState {
         }
         let target = self.record_for(&body.target, KmsOperation::CreateAlias)?;
         self.check_room_for_alias(&target, body)?;
+        let removed = self.removal(&Removal::Alias(body.account, body.name.clone()));
+        let at = removed.map_or(at, |removed| removed.replaced_at(at).time());
         Ok(vec![RegionalChange::PutAlias(Arc::new(AliasRecord {
             account: body.account,
             name: body.name.clone(),
@@ -30,7 +34,8 @@ impl RegionalState {
         if old.target != body.target {
             self.check_room_for_alias(&target, body)?;
         }
-        let alias = AliasRecord { target: body.target, updated_at: at, ..AliasRecord::clone(old) };
+        let updated_at = Stamp::at(old.updated_at).replaced_at(at).time();
+        let alias = AliasRecord { target: body.target, updated_at, ..AliasRecord::clone(old) };
         Ok(vec![RegionalChange::PutAlias(Arc::new(alias))])
     }
 

@@ -4,6 +4,7 @@ use super::{Step, import, put};
 use crate::StateFault;
 use crate::regional::{KeyRecord, Lifecycle, RegionalChange, RegionalRefusal, RegionalState, ScheduleDeletion};
 use kms_types::{KeyId, KmsOperation, Timestamp};
+use std::collections::BTreeSet;
 
 /// Most grants deleted by one command, whose rows the store writes as one batch.
 const GRANTS_PER_COMMAND: usize = 1_000;
@@ -108,6 +109,12 @@ impl RegionalState {
         if record.is_multi_region() { Err(RegionalRefusal::WrongKind) } else { Ok(self.rows_to_delete(&record)) }
     }
 
+    /// Drops destroyed keys that the control log has on record.
+    pub(super) fn forget_destroyed(&self, keys: &BTreeSet<KeyId>) -> Vec<RegionalChange> {
+        let reported = keys.iter().filter(|key_id| self.is_unreported(key_id));
+        reported.map(|key_id| RegionalChange::DeleteUnreported(*key_id)).collect()
+    }
+
     /// Returns a key unless its deletion is held.
     fn unless_held(&self, key_id: &KeyId) -> Result<KeyRecord, RegionalRefusal> {
         Some(self.record(key_id)?).filter(|record| !self.is_deletion_held(record)).ok_or(NOT_PENDING)
@@ -125,9 +132,8 @@ impl RegionalState {
         let materials = present.map(|m| RegionalChange::DeleteMaterial(*key_id, m.material_id));
         let aliases = self.aliases_of(key_id).map(|name| RegionalChange::DeleteAlias(record.account, name.clone()));
         let last_use = self.last_use(key_id).map(|_| RegionalChange::DeleteLastUse(*key_id));
-        let restoration = self.restoration(key_id).map(|_| RegionalChange::DeleteRestoration(*key_id));
         let key = [RegionalChange::DeleteKey(*key_id)];
-        materials.chain(aliases).chain(grants).chain(last_use).chain(restoration).chain(key).collect()
+        materials.chain(aliases).chain(grants).chain(last_use).chain(key).collect()
     }
 }
 

@@ -12,12 +12,18 @@ impl RegionalState {
         if changes.contains(&RegionalChange::DeleteKey(new.key_id)) {
             changes
                 .retain(|change| !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteMaterial(..)));
-            changes.extend(Self::default().create_replica(new)?.into_iter().map(|change| match change {
+            changes.extend(Self::default().create_replica(new)?.into_iter().filter_map(|change| match change {
                 RegionalChange::PutKey(record) => {
-                    put(KeyRecord { materials: former.materials.clone(), ..KeyRecord::clone(&record) })
+                    Some(put(KeyRecord { materials: former.materials.clone(), ..KeyRecord::clone(&record) }))
                 }
-                other => other,
+                _ => None,
             }));
+            // Stamps never go back, or an older backup would replace what the key has returned with.
+            let (old, mut stamps) = (self.stamps(&former), new.stamps.clone());
+            stamps.base = stamps.base.max(old.base);
+            let later = old.own.iter().filter(|(property, stamp)| **stamp > new.stamps.of(property));
+            stamps.own.extend(later.map(|(property, stamp)| (property.clone(), *stamp)));
+            changes.push(RegionalChange::PutStamps(new.key_id, stamps.into()));
         }
         Ok(changes)
     }

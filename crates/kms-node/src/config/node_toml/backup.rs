@@ -13,6 +13,7 @@ pub(super) struct RawBackup {
     pub(super) directory: Option<String>,
     pub(super) recipient: Option<String>,
     pub(super) full_interval: Option<String>,
+    pub(super) self_restore: Option<bool>,
 }
 
 /// The folder in which a Region keeps a backup of every change.
@@ -24,6 +25,8 @@ pub struct BackupFolderConfig {
     pub recipient: PathBuf,
     /// Longest time between two full backups.
     pub(crate) full_interval: Duration,
+    /// Whether the Region can open the folder with its own key, and merges what its store lacks.
+    pub(crate) self_restore: bool,
 }
 
 /// Matches every recipient. Development clusters have it.
@@ -60,7 +63,11 @@ impl Checker {
         if full_interval.is_none() {
             self.problem("backup.full_interval", "must be a length of time of 1s or more, such as 24h");
         }
+        let self_restore = raw.self_restore.unwrap_or_default();
         if raw.directory.is_none() && raw.recipient.is_none() {
+            if self_restore {
+                self.problem("backup.self_restore", "needs a backup folder: set backup.directory and backup.recipient");
+            }
             return None;
         }
         let directory = self.path("backup.directory", raw.directory.clone());
@@ -68,7 +75,12 @@ impl Checker {
             self.problem("backup.directory", "is inside data_dir and would be lost with it; use another volume");
         }
         let recipient = self.path("backup.recipient", raw.recipient.clone());
-        Some(BackupFolderConfig { directory: directory?, recipient: recipient?, full_interval: full_interval? })
+        Some(BackupFolderConfig {
+            directory: directory?,
+            recipient: recipient?,
+            full_interval: full_interval?,
+            self_restore,
+        })
     }
 
     pub(super) fn backup_recipients(&mut self, raw: RawBackup) -> BackupRecipients {

@@ -2,10 +2,11 @@
 
 use crate::grpc::status::check_count;
 use kms_core::backup::SharedBackup;
+use kms_core::regional::{Removal, Stamp};
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
-use kms_proto::backup_codec::{decode_key, decode_shared};
+use kms_proto::backup_codec::{decode_key, decode_removals, decode_shared};
 use kms_proto::cluster::v1 as pb;
-use kms_service::{RestoredItem, SealedKey};
+use kms_service::{Materials, OfferedKey, RestoredItem};
 use kms_types::{GrantId, KeyMaterialId};
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -16,7 +17,8 @@ pub(super) const PARTS_MAX: usize = 1_000;
 /// The parts of a backup in one request.
 #[derive(Debug)]
 pub(super) struct Content {
-    pub(super) keys: Vec<SealedKey>,
+    pub(super) keys: Vec<OfferedKey<'static>>,
+    pub(super) removals: Vec<(Removal, Stamp)>,
     pub(super) shared: Vec<SharedBackup>,
 }
 
@@ -24,27 +26,28 @@ impl Content {
     pub(super) fn of(request: &pb::RestoreKeysRequest) -> Result<Self, Status> {
         check_count("keys", request.keys.len(), PARTS_MAX)?;
         check_count("shared parts", request.shared.len(), PARTS_MAX)?;
-        if !request.new_cluster && (request.ends_shared || !request.shared.is_empty()) {
-            return Err(Status::invalid_argument("users, roles and residency rules return only to a new cluster"));
-        }
-        let keys: Vec<SealedKey> = request.keys.iter().map(sealed_key).collect::<Result<_, _>>()?;
+        let keys: Vec<OfferedKey<'_>> = request.keys.iter().map(sealed_key).collect::<Result<_, _>>()?;
         if keys.iter().map(|sealed| sealed.key.record.key_id).collect::<BTreeSet<_>>().len() < keys.len() {
             return Err(Status::invalid_argument("two parts of one key"));
         }
         let shared = request.shared.iter().map(|part| decode_shared(part)).collect::<Result<_, _>>();
-        Ok(Self { keys, shared: shared.map_err(|error| Status::invalid_argument(error.to_string()))? })
+        let invalid = |error: kms_proto::FormatError| Status::invalid_argument(error.to_string());
+        let removals =
+            request.removals.as_deref().map(decode_removals).transpose().map_err(invalid)?.unwrap_or_default();
+        check_count("tombstones", removals.len(), PARTS_MAX)?;
+        Ok(Self { keys, removals, shared: shared.map_err(invalid)? })
     }
 }
 
-fn sealed_key(sealed: &pb::SealedKey) -> Result<SealedKey, Status> {
+fn sealed_key(sealed: &pb::SealedKey) -> Result<OfferedKey<'static>, Status> {
     let id = |bytes: &[u8]| {
         <[u8; 32]>::try_from(bytes).map_err(|_length| Status::invalid_argument("an ID must have 32 bytes"))
     };
     let boxes =
         sealed.materials.iter().map(|it| Ok((KeyMaterialId::from_bytes(id(&it.material_id)?), it.sealed.clone())));
-    Ok(SealedKey {
+    Ok(OfferedKey {
         key: decode_key(&sealed.key).map_err(|error| Status::invalid_argument(error.to_string()))?,
-        boxes: boxes.collect::<Result<_, Status>>()?,
+        materials: Materials::Sealed(boxes.collect::<Result<_, Status>>()?),
         grants_after: sealed.grants_after.as_deref().map(id).transpose()?.map(GrantId::from_bytes),
         consent: match sealed.may_replace {
             Some(true) => Consent::Given,
@@ -56,9 +59,13 @@ fn sealed_key(sealed: &pb::SealedKey) -> Result<SealedKey, Status> {
 
 pub(super) fn response(
     keys: Vec<pb::RestoredKey>,
+    removed: Vec<KeyReport>,
     shared: impl IntoIterator<Item = RestoredItem>,
+    needs_shared: bool,
 ) -> pb::RestoreKeysResponse {
-    pb::RestoreKeysResponse { keys, shared: shared.into_iter().map(item).collect(), compares_material: true }
+    let (removed, shared) =
+        (removed.into_iter().map(|it| key(it, false)).collect(), shared.into_iter().map(item).collect());
+    pb::RestoreKeysResponse { keys, removed, shared, needs_shared, compares_material: true, merges: true }
 }
 
 pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {
@@ -87,13 +94,18 @@ pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {
         obstacle: report.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
         materials: count(report.materials),
         imports_left_out: count(report.imports_left_out),
-        keeps_deleted_import: report.keeps_deleted_import,
+        keeps_deleted_import: false,
         lacks_material: report.lacks_material,
         others_must_import: report.others_must_import,
         alias_names: report.aliases.iter().map(ToString::to_string).collect(),
         aliases_left_out: report.aliases_left_out.iter().map(ToString::to_string).collect(),
         grant_ids: report.grants.iter().map(ToString::to_string).collect(),
         replaces: report.replaces,
+        enables: report.enables,
+        has_other_policy: report.has_other_policy,
+        aliases_removed: count(report.aliases_removed),
+        grants_revoked: count(report.grants_revoked),
+        is_outdated: report.is_outdated,
     }
 }
 
@@ -104,6 +116,7 @@ fn item(restored: RestoredItem) -> pb::RestoredItem {
         SharedFate::Deleted => pb::ItemFate::Deleted,
         SharedFate::Unchanged => pb::ItemFate::Unchanged,
         SharedFate::Taken => pb::ItemFate::Taken,
+        SharedFate::Lost => pb::ItemFate::Lost,
         SharedFate::Skipped => pb::ItemFate::Skipped,
     };
     let obstacle = restored.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default();

@@ -5,7 +5,7 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::restore::Terms;
+use kms_core::restore::{Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
@@ -25,11 +25,11 @@ pub(super) async fn plan(
     request: &pb::RestoreKeysRequest,
 ) -> Result<pb::RestoreKeysResponse, Status> {
     let restore = handles.service.restore_from(terms(handles, request).await?);
-    let Content { keys, shared } = Content::of(request)?;
+    let Content { keys, removals, shared } = Content::of(request)?;
     let keys =
         keys.iter().map(|sealed| restore.plan(sealed)).map(|plan| messages::key(plan.report, plan.step.is_some()));
     let shared = shared.iter().flat_map(|part| restore.plan_shared(part));
-    Ok(messages::response(keys.collect(), shared))
+    Ok(messages::response(keys.collect(), restore.plan_removals(&removals), shared, restore.needs_shared()))
 }
 
 /// Brings back what the request has.
@@ -64,10 +64,11 @@ async fn restore_content(
     if request.ends_shared {
         restore.finish_shared().await?;
     }
+    let removed = restore.restore_removals(&content.removals).await?;
     // Together, so that the keys share the syncs of both logs.
     let keys = futures::future::join_all(content.keys.iter().map(|sealed| restore.restore(details, sealed))).await;
     let keys = keys.into_iter().map(|report| Ok(messages::key(report?, false))).collect::<Result<_, KmsError>>()?;
-    Ok(messages::response(keys, shared))
+    Ok(messages::response(keys, removed, shared, false))
 }
 
 /// Returns the parameters of a restore for its record.
@@ -85,7 +86,7 @@ pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> 
         key.obstacle.is_empty()
             && (key.materials > 0 || matches!(key.fate(), pb::KeyFate::Returns | pb::KeyFate::Completes))
     };
-    let returned = response.keys.iter().filter(has_returned).map(|key| key.key_id.clone());
+    let returned = response.keys.iter().chain(&response.removed).filter(has_returned).map(|key| key.key_id.clone());
     let answered = Elements::new().texts(Member::KEY_IDS, returned.collect::<Vec<_>>());
     let has_changed = |item: &&pb::RestoredItem| {
         item.obstacle.is_empty()
@@ -115,11 +116,16 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
     check_signer(handles, request)?;
     let brought_back = request.destroyed_key_ids.iter().map(|id| KeyId::parse(id)).collect::<Result<_, _>>();
     let landmarks = request.landmarks.as_deref().map(decode_shared).transpose();
-    let history = handles.backups.history();
+    let stamping = match header.signing_key_id {
+        Some(_) => Stamping::Recorded,
+        None if request.is_current => Stamping::Folder,
+        None if handles.backups.history().missed_until(&header.origin).is_some() => Stamping::Missed,
+        None => Stamping::Own,
+    };
     Ok(Terms {
         origin: header.origin,
-        missed_until: history.missed_until(&header.origin).or(request.is_current.then_some(history.since)),
-        is_current: request.is_current,
+        stamping,
+        is_certain: true,
         new_cluster: request.new_cluster,
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,

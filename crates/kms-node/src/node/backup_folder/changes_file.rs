@@ -1,52 +1,16 @@
-//! A file of changes, and the thread that appends to it.
-//!
-//! ```text
-//! file   0..4 "MRDC"   4 version, 1   5..13 batches   13..21 intact bytes   a backup file without a last record
-//! ```
-//! The numbers are big endian and are overwritten in place. The first record has the Region's signature of the bytes
-//! before it. These contain the sealed data key, so the signature covers every record under that key.
+//! The thread that appends to a file of changes. `kms_backup` describes the format.
 
+use kms_backup::Position;
 use kms_files::files::NewFile;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-const MAGIC: [u8; 5] = *b"MRDC\x01";
 /// At most an append and the positions before and after it wait for the thread.
 const REQUESTS_MAX: usize = 4;
-
-/// How far a file of changes has come. It has no secret, so that the node can read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// Batches of the generation that the store has. A store that counts fewer is an older copy.
-    pub batches: u64,
-    /// Where the last synced write begins. An unreadable record before it is damage, a later one a torn write.
-    pub intact: u64,
-}
-
-impl Position {
-    /// Bytes at the beginning of a file that hold the position.
-    pub const BYTES: u64 = 21;
-
-    /// Reads the beginning of a file.
-    pub fn read(input: &mut impl Read) -> io::Result<Self> {
-        let (mut magic, mut batches, mut intact) = ([0; MAGIC.len()], [0; 8], [0; 8]);
-        [&mut magic[..], &mut batches, &mut intact].into_iter().try_for_each(|field| input.read_exact(field))?;
-        if magic != MAGIC {
-            let text = "this is not a file of changes, or it is from a newer version";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-        }
-        Ok(Self { batches: u64::from_be_bytes(batches), intact: u64::from_be_bytes(intact) })
-    }
-
-    /// Returns the bytes that are stored.
-    pub fn encode(self) -> Vec<u8> {
-        [MAGIC.as_slice(), &self.batches.to_be_bytes(), &self.intact.to_be_bytes()].concat()
-    }
-}
 
 enum Request {
     Append(Vec<u8>),

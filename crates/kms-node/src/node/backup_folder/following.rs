@@ -14,6 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Time between two checks of an idle folder.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time without progress, a Region no longer delays its start for a merge.
+const MERGE_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Records what other Regions change, until shutdown.
 pub(crate) async fn run(folder: Arc<BackupFolder>, regional: Arc<dyn RegionalLog>, shutdown: CancellationToken) {
@@ -30,6 +32,9 @@ pub(crate) async fn run(folder: Arc<BackupFolder>, regional: Arc<dyn RegionalLog
             if recorder.as_ref().is_some_and(|recorder| recorder.is_none()) {
                 folder.report(no_response(folder.deadline).to_string());
             }
+        }
+        if health.phase == Phase::Merging && folder.progressed.lock().elapsed() > MERGE_PATIENCE {
+            folder.report(no_response(MERGE_PATIENCE).to_string());
         }
         tokio::select! {
             () = shutdown.cancelled() => return,

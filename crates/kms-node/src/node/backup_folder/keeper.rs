@@ -1,22 +1,22 @@
 //! The thread that opens the backup folder, writes full backups and removes old files.
 //!
 //! A start, a fault and the regular interval have the same remedy: a new file of changes, and a full backup of the state
-//! at which that file begins.
+//! at which that file begins. A start or a fault also begins a new generation, so that no two copies of a store ever
+//! write the same file.
 
-use super::changes_file::{Appender, Position};
-use super::files::{self, FolderFile, Generation, Kind, RegionFiles};
-use super::recorder::{Recorder, batches_key};
+use super::changes_file::Appender;
+use super::inspector::Inspector;
+use super::recorder::Recorder;
+use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::node::backup_file::{self, Snapshot};
 use crate::node::handles::Handles;
 use crate::node::system::SystemEntropy;
-use anyhow::Context as _;
 use kms_audit::Signer as _;
+use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
-use kms_proto::backup_codec::{BackupEnd, encode_end, encode_header, signed_bytes};
-use kms_store::{Keyspace, Store};
-use std::fs::File;
+use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,20 +28,18 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 const PAUSE: Duration = Duration::from_secs(1);
 /// Longest pause after a failed full backup, unless the attempt itself took longer.
 const PAUSE_MAX: Duration = Duration::from_secs(16);
-/// Time between two checks for the Region's registration, for which changes wait.
-const REGISTRATION_PAUSE: Duration = Duration::from_millis(20);
+/// Time between two checks for something that others wait for.
+const SHORT_PAUSE: Duration = Duration::from_millis(20);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
 /// Bytes of a full backup in one write.
 const WRITE_BYTES: usize = 256 * 1024;
-/// How long a generation stays after it has been restored.
-const RESTORED_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
 
 struct Keeper {
     folder: Arc<BackupFolder>,
     files: RegionFiles,
     handles: Arc<Handles>,
-    store: Arc<dyn Store>,
+    inspector: Inspector,
     shutdown: CancellationToken,
     runtime: Handle,
     /// The ID of the next new generation. Failed attempts share it, because each ID leaves a row in the store.
@@ -63,16 +61,17 @@ struct Full {
 pub(crate) fn start(
     folder: Arc<BackupFolder>,
     handles: Arc<Handles>,
-    store: Arc<dyn Store>,
     shutdown: CancellationToken,
 ) -> io::Result<WaitForCancellationFutureOwned> {
-    let (files, ended) = (region_files(&folder, &handles), shutdown.child_token());
+    let (directory, region) = (folder.config.directory.clone(), handles.service.region().clone());
+    let (files, ended) =
+        (RegionFiles { directory, cluster_id: handles.cluster_id.clone(), region }, shutdown.child_token());
     let running = ended.clone().drop_guard();
     let keeper = Keeper {
+        inspector: Inspector::new(Arc::clone(&folder), Arc::clone(&handles)),
         folder,
         files,
         handles,
-        store,
         shutdown,
         runtime: Handle::current(),
         next_id: random_id(),
@@ -85,45 +84,29 @@ pub(crate) fn start(
     Ok(ended.cancelled_owned())
 }
 
-impl BackupFolder {
-    /// Records that this store has what these earlier generations have. Blocks for as long as the volume does.
-    ///
-    /// # Errors
-    /// Fails when the folder has further generations, lacks changes of this store, or cannot be written.
-    pub(crate) fn confirm_restore(&self, handles: &Handles, restored: &[String]) -> anyhow::Result<()> {
-        let health = self.health.borrow().clone();
-        let own = health.generation.filter(|_| health.phase == Phase::Current);
-        let own = own.context("the backup folder does not have all changes of this Region yet")?;
-        let files = region_files(self, handles);
-        let mut earlier = files::needed_generations(&files.list()?);
-        anyhow::ensure!(earlier.pop() == Some(own), "another store has written to the backup folder");
-        if let Some(other) = earlier.iter().find(|generation| !restored.contains(&generation.to_string())) {
-            anyhow::bail!("the backup folder also has the generation {other}, which has not been restored");
-        }
-        if !earlier.is_empty() {
-            NewFile::create(&files.path(FolderFile { generation: own, number: 0, kind: Kind::Restored }))?.finish()?;
-        }
-        self.health.send_modify(|health| health.unrestored.clear());
-        Ok(())
-    }
-}
-
 impl Keeper {
     fn run(mut self) {
         let (handles, started) = (Arc::clone(&self.handles), Instant::now());
         while !handles.registration.can_sign(&handles.control) && !self.shutdown.is_cancelled() {
-            std::thread::sleep(REGISTRATION_PAUSE.max(started.elapsed() / 200).min(PAUSE));
+            std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
         }
-        self.folder.health.send_modify(|health| health.enter(Phase::Opening));
-        let mut backoff = PAUSE;
+        self.folder.update(|health| health.enter(Phase::Opening));
+        let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
-            let began = Instant::now();
-            if self.is_due() && !self.renew() {
-                std::thread::sleep(backoff.max(began.elapsed()).min(self.folder.config.full_interval));
-                backoff = (backoff * 2).min(PAUSE_MAX);
-            } else {
-                backoff = PAUSE;
-                std::thread::sleep(PAUSE);
+            match self.inspector.inspect(&self.files) {
+                Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}")),
+                Ok(survey) if Instant::now() >= not_before && self.is_due() => {
+                    let began = Instant::now();
+                    let pause = if self.renew(&survey) { Duration::ZERO } else { backoff.max(began.elapsed()) };
+                    backoff = (pause * 2).clamp(PAUSE, PAUSE_MAX);
+                    not_before = Instant::now() + pause.min(self.folder.config.full_interval);
+                }
+                Ok(_) => {}
+            }
+            let (paused, is_asked) = (Instant::now(), || self.folder.needs_full.load(Ordering::Acquire));
+            let was_asked = is_asked();
+            while paused.elapsed() < PAUSE && is_asked() == was_asked {
+                std::thread::sleep(PAUSE / 10);
             }
         }
     }
@@ -132,7 +115,7 @@ impl Keeper {
         let changed = self.folder.recorder.lock().as_ref().map(|recorder| recorder.bytes);
         let (Some(changed), Some(full)) = (changed, &self.full) else { return true };
         if !std::fs::metadata(self.files.path(full.file)).is_ok_and(|file| file.len() == full.bytes) {
-            self.leave(&Phase::Current, Phase::CatchingUp);
+            self.folder.leave(&Phase::Current, Phase::CatchingUp);
             return true;
         }
         self.folder.needs_full.load(Ordering::Acquire)
@@ -141,8 +124,8 @@ impl Keeper {
     }
 
     /// Begins a file of changes and writes its full backup. Returns `false` if that backup failed.
-    fn renew(&mut self) -> bool {
-        let (changes, snapshot) = match self.open() {
+    fn renew(&mut self, before: &Survey) -> bool {
+        let (changes, snapshot, survey) = match self.open(before) {
             Ok(opened) => opened,
             Err(error) => {
                 self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}"));
@@ -150,115 +133,101 @@ impl Keeper {
             }
         };
         let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
+        let removable = survey.removable(file, taken_at, snapshot.header.signing_key_id.is_some());
+        let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
+        let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).collect();
+        let snapshot = snapshot.in_folder(covered, self.folder.config.self_restore);
         let written = self.write_full(file, snapshot).and_then(|bytes| {
             self.handles.backups.record(taken_at)?;
             Ok(Full { file, bytes, made: Instant::now() })
         });
         let fault = written.as_ref().err().map(|error| format!("{error:#}"));
-        self.folder.health.send_modify(|health| health.full_fault.clone_from(&fault));
+        self.folder.update(|health| health.full_fault.clone_from(&fault));
         self.full = written.ok();
-        self.leave(&Phase::Opening, Phase::CatchingUp);
+        self.folder.leave(&Phase::Opening, Phase::CatchingUp);
         if let Some(fault) = fault {
             if !self.shutdown.is_cancelled() {
                 tracing::error!(fault, "the full backup could not be written to the backup folder; it will be retried");
             }
             return false;
         }
-        self.leave(&Phase::CatchingUp, Phase::Current);
+        self.folder.leave(&Phase::CatchingUp, Phase::Current);
         tracing::info!(file = self.files.name(file), "full backup written to the backup folder");
-        if let Err(error) = self.remove_old_files(file.generation) {
+        if let Err(error) = removable.into_iter().try_for_each(|file| std::fs::remove_file(self.files.path(file))) {
             tracing::warn!(%error, "old files could not be removed from the backup folder");
         }
         true
     }
 
-    /// Changes the phase, unless the regional writer has reported a fault meanwhile.
-    fn leave(&self, from: &Phase, to: Phase) {
-        self.folder.health.send_modify(|health| {
-            if health.phase == *from {
-                health.enter(to);
-            }
-        });
-    }
-
-    /// Lets the regional writer continue in a new file. Returns the file and the state at which it begins.
-    fn open(&mut self) -> anyhow::Result<(FolderFile, Snapshot)> {
-        let mut listed = self.files.list()?;
+    /// Lets the regional writer continue in a new file. Returns the file, the state at which it begins, and a survey of
+    /// the files whose contents that state has.
+    fn open(&mut self, before: &Survey) -> anyhow::Result<(FolderFile, Snapshot, Survey)> {
+        let (folder, handles) = (Arc::clone(&self.folder), Arc::clone(&self.handles));
         self.files.remove_unfinished()?;
-        let continued = self.continuation(&listed)?;
-        let (file, batches) = match continued {
-            Some(continued) => continued,
+        let needs_full = folder.needs_full.swap(false, Ordering::AcqRel);
+        let header = backup_file::header(&handles, &folder.recipient);
+        let is_stamped = header.signing_key_id.is_some();
+        let recorder = folder.recorder.lock();
+        let open = recorder.as_ref().filter(|it| it.is_stamped == is_stamped).map(|it| (it.file, it.bytes));
+        // Failed full backups must not fill the folder with files of changes.
+        if let Some((file, _)) =
+            open.filter(|(_, bytes)| self.full.is_none() && !needs_full && (is_stamped || *bytes == 0))
+        {
+            return Ok((file, Snapshot::take(&handles, &folder.recipient), before.clone()));
+        }
+        drop(recorder);
+        // Without stamps a restore tells stores apart by their generations, so a store continues its own.
+        let last =
+            before.0.last().filter(|last| !is_stamped && last.standing == Standing::Written).map(|last| last.file);
+        let continued = if is_stamped { open.map(|(file, _)| file) } else { last };
+        let file = match continued {
+            Some(last) => FolderFile { number: last.number.saturating_add(1), kind: Kind::Changes, ..last },
             None => {
-                let number = listed.last().map_or(1, |last| last.generation.number.saturating_add(1));
-                let generation = Generation { number, id: self.next_id };
-                self.store.put_durably(Keyspace::Regional, &batches_key(generation), &0_u64.to_be_bytes())?;
-                (FolderFile { generation, number: 1, kind: Kind::Changes }, 0)
+                let number = before.0.last().map_or(1, |last| last.file.generation.number.saturating_add(1));
+                FolderFile { generation: Generation { number, id: self.next_id }, number: 1, kind: Kind::Changes }
             }
         };
-        let (sealer, start) = self.signed_start()?;
-        let appender = Appender::create(&self.files.path(file), batches, &start)?;
-        self.next_id = random_id();
-        listed.push(file);
-        let mut unrestored = files::needed_generations(&listed);
-        unrestored.pop();
-        if continued.is_none() && !unrestored.is_empty() {
-            tracing::warn!("the backup folder has changes that this store lacks; return them with `meridian restore`");
+        let (generation, ledger) = (file.generation, &folder.ledger);
+        let batches = ledger.batches(generation)?;
+        if batches.is_none() {
+            ledger.set_batches(generation, 0)?;
         }
+        let (sealer, start) = self.signed_start(header)?;
+        let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
+        self.next_id = random_id();
 
-        let (folder, handles, generation) = (&self.folder, &self.handles, file.generation);
         let mut recorder = folder.recorder.lock();
         // Counts as a batch, because the full backup may have changes that no batch in the folder has.
-        let batches = self.stored_batches(generation)?.unwrap_or_default() + 1;
-        self.store.put_durably(Keyspace::Regional, &batches_key(generation), &batches.to_be_bytes())?;
+        let batches = ledger.batches(generation)?.unwrap_or_default() + 1;
+        ledger.set_batches(generation, batches)?;
         appender.stored(batches);
         let (service, keyring) = (Arc::clone(&handles.service), Arc::clone(&handles.registration.keyring));
         let last_append = Instant::now();
-        *recorder = Some(Recorder { service, keyring, generation, batches, sealer, appender, bytes: 0, last_append });
-        folder.needs_full.store(false, Ordering::Release);
-        folder.health.send_modify(|health| {
-            let is_same = health.generation == Some(generation);
+        *recorder =
+            Some(Recorder { service, keyring, file, is_stamped, batches, sealer, appender, bytes: 0, last_append });
+        folder.update(|health| {
             match health.phase {
-                Phase::Current if is_same => {}
-                // The changes of a new generation are compared with its first full backup, so they wait for it.
-                Phase::Opening if continued.is_none() => {}
+                Phase::Current if health.generation == Some(generation) => {}
+                // Without stamps the changes of a new generation are compared with its first full backup.
+                Phase::Opening if continued.is_none() && !is_stamped => {}
                 _ => health.enter(Phase::CatchingUp),
             }
-            (health.generation, health.unrestored) = (Some(generation), unrestored);
+            health.generation = Some(generation);
         });
-        Ok((file, Snapshot::take(handles, &folder.recipient)))
-    }
-
-    /// Returns the next file of the last generation and its batches so far; `None` if this store lacks some of them.
-    fn continuation(&self, listed: &[FolderFile]) -> anyhow::Result<Option<(FolderFile, u64)>> {
-        let Some(last) = listed.last() else { return Ok(None) };
-        let own = listed.iter().filter(|file| file.generation == last.generation && file.kind == Kind::Changes);
-        let mut batches = 0;
-        // The file before the last one gets changes until the node has switched over.
-        for file in own.rev().take(2) {
-            match Position::read(&mut File::open(self.files.path(*file))?) {
-                Ok(position) => batches = position.batches.max(batches),
-                // A new generation keeps everything in the folder until an operator has restored it.
-                Err(error) if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof) => {
-                    return Ok(None);
-                }
-                Err(error) => return Err(error.into()),
-            }
+        let snapshot = Snapshot::take(&handles, &folder.recipient);
+        drop(recorder);
+        // The previous file of changes has its final length only now.
+        let mut survey = before.clone();
+        for entry in survey.0.iter_mut().filter(|entry| Some(entry.file) == open.map(|(file, _)| file)) {
+            entry.bytes = std::fs::metadata(self.files.path(entry.file))?.len();
         }
-        let next =
-            FolderFile { generation: last.generation, number: last.number.saturating_add(1), kind: Kind::Changes };
-        Ok(self.stored_batches(last.generation)?.filter(|stored| *stored >= batches).map(|_| (next, batches)))
-    }
-
-    fn stored_batches(&self, generation: Generation) -> anyhow::Result<Option<u64>> {
-        let row = self.store.get(Keyspace::Regional, &batches_key(generation))?;
-        Ok(row.and_then(|row| row.try_into().ok()).map(u64::from_be_bytes))
+        Ok((file, snapshot, survey))
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.
-    fn signed_start(&self) -> anyhow::Result<(BackupSealer, Vec<u8>)> {
-        let recipient = &self.folder.recipient;
-        let header = encode_header(&backup_file::header(&self.handles, recipient));
-        let (mut sealer, mut start) = BackupSealer::begin(recipient, &header, &SystemEntropy)?;
+    fn signed_start(&self, header: BackupHeader) -> anyhow::Result<(BackupSealer, Vec<u8>)> {
+        let (recipient, self_restore) = (&self.folder.recipient, self.folder.config.self_restore);
+        let (mut sealer, mut start) = backup_file::begin(&self.handles, header, recipient, self_restore)?;
         let signature = self.handles.signer.sign(&signed_bytes(&sealer.digest()))?;
         let signed = BackupEnd { keys: 0, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
         start.extend(sealer.seal(&encode_end(&signed), [], &SystemEntropy)?);
@@ -282,26 +251,6 @@ impl Keeper {
         new.write(&buffer)?;
         new.finish()?;
         Ok(length)
-    }
-
-    fn remove_old_files(&self, own: Generation) -> io::Result<()> {
-        let listed = self.files.list()?;
-        if listed.last().is_none_or(|last| last.generation != own) {
-            return Ok(());
-        }
-        let is_aged = |file| {
-            let modified = std::fs::metadata(self.files.path(file)).and_then(|file| file.modified());
-            modified.is_ok_and(|at| at.elapsed().is_ok_and(|age| age >= RESTORED_KEPT_FOR))
-        };
-        files::removable(&listed, is_aged).into_iter().try_for_each(|file| std::fs::remove_file(self.files.path(file)))
-    }
-}
-
-fn region_files(folder: &BackupFolder, handles: &Handles) -> RegionFiles {
-    RegionFiles {
-        directory: folder.config.directory.clone(),
-        cluster_id: handles.cluster_id.clone(),
-        region: handles.service.region().clone(),
     }
 }
 

@@ -1,11 +1,12 @@
 //! Seals the changes of each batch of the regional writer and appends them to the open file.
 
+use super::BackupFolder;
 use super::changes_file::Appender;
-use super::files::Generation;
-use super::{BackupFolder, Unwritten};
+use super::ledger::batches_key;
 use crate::node::system::SystemEntropy;
+use kms_backup::FolderFile;
 use kms_core::backup::KeyBackup;
-use kms_core::control::FormatLevel;
+use kms_core::control::{ControlChange, FormatLevel};
 use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_crypto::{BackupSealer, KeyMaterial};
 use kms_proto::control_codec;
@@ -18,8 +19,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// First byte of the row that counts the batches in a generation. Below every row kind of the regional codec.
-const BATCHES_PREFIX: u8 = 0x0b;
 /// A batch without a change checks the folder if this time has passed since the last append.
 const CHECK_AFTER: Duration = Duration::from_millis(400);
 
@@ -28,17 +27,14 @@ const CHECK_AFTER: Duration = Duration::from_millis(400);
 pub(super) struct Recorder {
     pub(super) service: Arc<Service>,
     pub(super) keyring: Arc<Keyring>,
-    pub(super) generation: Generation,
+    pub(super) file: FolderFile,
+    /// Whether the file has stamps and tombstones, which earlier versions cannot read.
+    pub(super) is_stamped: bool,
     pub(super) batches: u64,
     pub(super) sealer: BackupSealer,
     pub(super) appender: Appender,
     pub(super) bytes: u64,
     pub(super) last_append: Instant,
-}
-
-/// Returns the key of the row that counts the batches in a generation.
-pub(super) fn batches_key(generation: Generation) -> Vec<u8> {
-    [[BATCHES_PREFIX].as_slice(), &generation.id.to_be_bytes()].concat()
 }
 
 /// The folder during one batch of the regional writer.
@@ -73,9 +69,13 @@ impl<'a> Batch<'a> {
         let unwritten = std::mem::take(&mut *self.folder.unwritten.lock());
         let recorder = self.recorder.as_mut()?;
         let mut records = Records { recorder, at, bytes: Vec::new() };
-        let written = records.add_regional(changes, corrections).and_then(|()| {
+        let written = records.add_regional(changes, corrections, state).and_then(|()| {
+            records.add_shared(self.folder, unwritten.shared.into_values())?;
+            // A store that lacks any of these records is an older copy.
             self.is_counted = !records.bytes.is_empty();
-            records.add_control(self.folder, unwritten, state)?;
+            for record in unwritten.key_sets.iter().filter_map(|key_id| state.key(key_id)) {
+                records.add(&FolderChange::KeySet(records.resource(record, state)), &[])?;
+            }
             if adds_material && records.bytes.is_empty() {
                 records.add(&FolderChange::Probe, &[])?;
             }
@@ -87,7 +87,7 @@ impl<'a> Batch<'a> {
         }
         self.is_counted.then(|| {
             recorder.batches += 1;
-            Row { key: batches_key(recorder.generation), value: Some(recorder.batches.to_be_bytes().to_vec()) }
+            Row { key: batches_key(recorder.file.generation), value: Some(recorder.batches.to_be_bytes().to_vec()) }
         })
     }
 
@@ -99,6 +99,9 @@ impl<'a> Batch<'a> {
     }
 }
 
+/// Wrapped material that the store does not have yet.
+type NewMaterial<'a> = BTreeMap<(KeyId, KeyMaterialId), &'a [u8]>;
+
 /// The sealed records of one batch.
 struct Records<'a> {
     recorder: &'a mut Recorder,
@@ -107,74 +110,88 @@ struct Records<'a> {
 }
 
 impl Records<'_> {
-    fn add_regional(&mut self, changes: &[RegionalChange], corrections: &BTreeSet<usize>) -> anyhow::Result<()> {
-        // Material that the store does not have yet.
-        let mut new: BTreeMap<(KeyId, KeyMaterialId), &[u8]> = BTreeMap::new();
+    fn add_regional(
+        &mut self,
+        changes: &[RegionalChange],
+        corrections: &BTreeSet<usize>,
+        state: &RegionalState,
+    ) -> anyhow::Result<()> {
+        let (mut new, mut touched, is_stamped) = (NewMaterial::new(), BTreeSet::new(), self.recorder.is_stamped);
         for (position, change) in changes.iter().enumerate() {
             match change {
                 RegionalChange::PutMaterial(key_id, material) => {
                     new.insert((*key_id, material.material_id), &material.wrapped);
                 }
-                // With all its material, so that the record is of use although the folder has missed earlier ones.
+                RegionalChange::PutKey(record) if is_stamped => drop(touched.insert(record.key_id)),
+                RegionalChange::PutStamps(key_id, _) if is_stamped => drop(touched.insert(*key_id)),
                 RegionalChange::PutKey(record) => {
-                    let (keyring, key_id) = (&self.recorder.keyring, &record.key_id);
-                    let present = record.materials.iter().filter(|version| version.is_present());
-                    let materials = present.map(|version| match new.get(&(*key_id, version.material_id)) {
-                        Some(wrapped) => keyring.unwrap(key_id, &version.material_id, wrapped),
-                        None => keyring.material(key_id, &version.material_id),
-                    });
-                    let materials = materials.collect::<Result<Vec<_>, _>>()?;
                     let kind =
                         if corrections.contains(&position) { FolderChange::CorrectedKey } else { FolderChange::Key };
-                    self.add(&kind(self.with_key_set(record)), &materials)?;
+                    self.add(&kind(self.resource(record, state)), &self.materials(record, &new)?)?;
                 }
-                RegionalChange::DeleteKey(_)
+                RegionalChange::PutRemoval(..) if !is_stamped => {}
+                RegionalChange::PutRemoval(..)
+                | RegionalChange::DeleteKey(_)
                 | RegionalChange::PutAlias(_)
                 | RegionalChange::DeleteAlias(..)
                 | RegionalChange::PutGrant(_)
                 | RegionalChange::DeleteGrant(..) => self.add(&FolderChange::Regional(change.clone()), &[])?,
                 // Only full backups have last uses, so that cryptography causes no write. The key resource shows deleted
-                // material, and the other rows describe this store.
+                // material, a later stamp voids a tombstone, and the other rows describe this store.
                 RegionalChange::PutLastUse(..)
                 | RegionalChange::DeleteLastUse(_)
                 | RegionalChange::DeleteMaterial(..)
-                | RegionalChange::PutRestoration(..)
-                | RegionalChange::DeleteRestoration(_)
+                | RegionalChange::PutStamps(..)
+                | RegionalChange::DeleteStamps(_)
+                | RegionalChange::DeleteRemoval(_)
+                | RegionalChange::PutUnstampedUntil(_)
                 | RegionalChange::PutHeldDate(_)
                 | RegionalChange::DeleteHeldDate(_)
                 | RegionalChange::PutUnreported(_)
                 | RegionalChange::DeleteUnreported(_) => {}
             }
         }
+        // One record has a key and its stamps, so that a torn write cannot separate them.
+        for record in touched.iter().filter_map(|key_id| state.key(key_id)) {
+            self.add(&FolderChange::Key(self.resource(record, state)), &self.materials(record, &new)?)?;
+        }
         Ok(())
     }
 
-    fn add_control(
+    /// Returns all material of a key, so that its record is of use although the folder has missed earlier ones.
+    fn materials(&self, record: &KeyRecord, new: &NewMaterial<'_>) -> anyhow::Result<Vec<KeyMaterial>> {
+        let (keyring, key_id) = (&self.recorder.keyring, &record.key_id);
+        let present = record.materials.iter().filter(|version| version.is_present());
+        let materials = present.map(|version| match new.get(&(*key_id, version.material_id)) {
+            Some(wrapped) => keyring.unwrap(key_id, &version.material_id, wrapped),
+            None => keyring.material(key_id, &version.material_id),
+        });
+        Ok(materials.collect::<Result<_, _>>()?)
+    }
+
+    fn add_shared(
         &mut self,
         folder: &BackupFolder,
-        unwritten: Unwritten,
-        state: &RegionalState,
+        changes: impl ExactSizeIterator<Item = ControlChange>,
     ) -> anyhow::Result<()> {
-        for record in unwritten.key_sets.iter().filter_map(|key_id| state.key(key_id)) {
-            self.add(&FolderChange::KeySet(self.with_key_set(record)), &[])?;
-        }
         // Below this level full backups have no shared rows, and single ones would be taken for all.
         let level = || self.recorder.service.published().read(|_, control| control.format_level());
-        if unwritten.shared.is_empty() || level() < FormatLevel::COPIES {
+        if changes.len() == 0 || level() < FormatLevel::COPIES {
             return Ok(());
         }
-        for change in unwritten.shared.into_values() {
+        for change in changes {
             let change = self.recorder.service.shared_row_for_backup(change, &folder.recipient)?;
             self.add(&FolderChange::Shared(control_codec::change_to_row(&change)), &[])?;
         }
         Ok(())
     }
 
-    fn with_key_set(&self, record: &Arc<KeyRecord>) -> KeyBackup {
+    fn resource(&self, record: &Arc<KeyRecord>, state: &RegionalState) -> KeyBackup {
         let published = self.recorder.service.published();
         let set =
             record.is_multi_region().then(|| published.read(|_, control| control.key_set(&record.key_id).cloned()));
-        KeyBackup::of_resource(record, set.flatten().as_deref())
+        let stamps = self.recorder.is_stamped.then(|| state.stamps(record).into_owned());
+        KeyBackup::of_resource(record, stamps, set.flatten().as_deref())
     }
 
     fn add(&mut self, change: &FolderChange, materials: &[KeyMaterial]) -> anyhow::Result<()> {

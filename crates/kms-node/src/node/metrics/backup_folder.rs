@@ -19,7 +19,7 @@ pub(super) fn observe(node: &Handles) {
     );
     gauge(
         "meridian_backup_folder_unrestored_generations",
-        "Earlier stores whose changes are in the backup folder and have not been restored",
+        "Generations in the backup folder with changes that this store has not merged",
         status.unrestored_generations.len(),
     );
     gauge(

@@ -17,9 +17,32 @@ pub struct BackupFolderStatus {
     /// The generation that this store writes, as in the names of its files; empty until the folder has been opened.
     #[prost(string, tag = "5")]
     pub generation: ::prost::alloc::string::String,
-    /// Earlier generations, whose changes have not been restored to this store.
+    /// Generations with changes that this store has not merged.
     #[prost(string, repeated, tag = "6")]
     pub unrestored_generations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the Region merges the folder automatically.
+    #[prost(bool, tag = "40")]
+    pub self_restore: bool,
+    /// Whether the Region answers with a retryable error for keys and aliases that it does not know.
+    #[prost(bool, tag = "41")]
+    pub waits: bool,
+    /// Generations that another cluster of the same name has written. The Region leaves them alone.
+    #[prost(string, repeated, tag = "42")]
+    pub foreign_generations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent if this store has merged nothing.
+    #[prost(message, optional, tag = "43")]
+    pub last_merge: ::core::option::Option<FolderMerge>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderMerge {
+    #[prost(uint64, tag = "1")]
+    pub at_ms: u64,
+    /// What was merged, as a sentence.
+    #[prost(string, tag = "2")]
+    pub summary: ::prost::alloc::string::String,
+    /// What could not be merged, as sentences.
+    #[prost(string, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeBackupFolderRequest {
@@ -53,11 +76,24 @@ pub struct AmendKeysRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AmendKeysResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConfirmRestoreRequest {
-    /// The generations that have been restored.
+    /// From the command line of 0.2. Names do not show how much was restored, so they have no effect.
     #[prost(string, repeated, tag = "1")]
     pub generations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The files that have been merged.
+    #[prost(message, repeated, tag = "40")]
+    pub files: ::prost::alloc::vec::Vec<MergedFile>,
+    /// The operator gives up the changes that the Region still waits for.
+    #[prost(bool, tag = "41")]
+    pub ends_wait: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MergedFile {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConfirmRestoreResponse {}
@@ -3326,10 +3362,10 @@ pub struct RestoreKeysRequest {
     /// The keys; at most one part of each.
     #[prost(message, repeated, tag = "8")]
     pub keys: ::prost::alloc::vec::Vec<SealedKey>,
-    /// The backup has every change up to now, so whatever the Region lacks of it was lost. Nothing is replaced.
+    /// The backup is a folder to which the Region's present store has written too.
     #[prost(bool, tag = "9")]
     pub is_current: bool,
-    /// For a new cluster: deleted principals, users with their access keys, roles and residency rules, one in each
+    /// Deleted principals, users with their access keys, roles and residency rules, one in each
     /// meridian.state.v1.BackupShared. They return in this order, and before the keys. RestoreKeys needs the secrets of
     /// access keys sealed to the Region.
     #[prost(bytes = "vec", repeated, tag = "10")]
@@ -3340,10 +3376,13 @@ pub struct RestoreKeysRequest {
     /// All shared items of the backup have returned. From now on only a newer backup changes them.
     #[prost(bool, tag = "12")]
     pub ends_shared: bool,
-    /// If the principals return: for each epoch of a text in this request, the last principal that was deleted up to it
-    /// (meridian.state.v1.BackupShared).
+    /// If the principals return: for each epoch of a text in this request, the last principal that was deleted up to it,
+    /// and the revision of the directory (meridian.state.v1.BackupShared).
     #[prost(bytes = "vec", optional, tag = "13")]
     pub landmarks: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// Tombstones (meridian.state.v1.BackupRemovals). They are merged after `shared`, and before the keys.
+    #[prost(bytes = "vec", optional, tag = "40")]
+    pub removals: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SealedKey {
@@ -3379,6 +3418,15 @@ pub struct RestoreKeysResponse {
     /// False in earlier versions, which add no material to existing keys and ignore `shared`.
     #[prost(bool, tag = "3")]
     pub compares_material: bool,
+    /// False in versions before 0.3, which know no stamps.
+    #[prost(bool, tag = "40")]
+    pub merges: bool,
+    /// The directory with the revision in `landmarks` can have something for the cluster.
+    #[prost(bool, tag = "41")]
+    pub needs_shared: bool,
+    /// The keys that the tombstones change.
+    #[prost(message, repeated, tag = "42")]
+    pub removed: ::prost::alloc::vec::Vec<RestoredKey>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredItem {
@@ -3406,7 +3454,7 @@ pub struct RestoredKey {
     /// Grants that stay away because their grantee was deleted, or is another principal of the same name now.
     #[prost(uint32, tag = "5")]
     pub grants_left_out: u32,
-    /// The deletion of the key was scheduled when the backup was made. The key returns disabled.
+    /// The key gets a deletion date, which is held.
     #[prost(bool, tag = "6")]
     pub was_pending_deletion: bool,
     /// The residency rule that forbids the key in this Region; it stays away then. Empty if none does.
@@ -3415,7 +3463,7 @@ pub struct RestoredKey {
     /// Versions of imported key material that return.
     #[prost(uint32, tag = "8")]
     pub imports: u32,
-    /// In a plan: RestoreKeys has something to do for the key, if only to record that this backup was restored.
+    /// In a plan: RestoreKeys has something to do for the key, if only to store stamps.
     #[prost(bool, tag = "9")]
     pub has_steps: bool,
     /// Why the key does not return completely; empty if it does.
@@ -3424,10 +3472,10 @@ pub struct RestoredKey {
     /// Generated material versions that are added to a key which exists in the cluster.
     #[prost(uint32, tag = "11")]
     pub materials: u32,
-    /// Versions of imported material that are skipped, because they have expired or were deleted after the backup.
+    /// Versions of imported material that are skipped, because they were deleted after the backup.
     #[prost(uint32, tag = "12")]
     pub imports_left_out: u32,
-    /// The key has imported material that this newer backup shows as deleted. It stays.
+    /// Only in 0.2: the key keeps imported material that this newer backup shows as deleted.
     #[prost(bool, tag = "13")]
     pub keeps_deleted_import: bool,
     /// Afterwards the key has a version of which no Region has the material.
@@ -3447,6 +3495,18 @@ pub struct RestoredKey {
     /// The backup replaces the policy, state, tags or description, or removes or moves aliases or grants.
     #[prost(bool, tag = "19")]
     pub replaces: bool,
+    /// What it replaces.
+    #[prost(bool, tag = "40")]
+    pub enables: bool,
+    #[prost(bool, tag = "41")]
+    pub has_other_policy: bool,
+    #[prost(uint32, tag = "42")]
+    pub aliases_removed: u32,
+    #[prost(uint32, tag = "43")]
+    pub grants_revoked: u32,
+    /// The backup is older than the Region's tombstones, so its aliases and grants are skipped.
+    #[prost(bool, tag = "44")]
+    pub is_outdated: bool,
 }
 /// What a restore does with a user, a role, an access key or the residency rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3463,6 +3523,8 @@ pub enum ItemFate {
     Taken = 5,
     /// It was deleted after the backup, or the backup lacks its secret.
     Skipped = 6,
+    /// The lost Regions have added or changed it after the state with which the cluster was recovered. It is skipped.
+    Lost = 7,
 }
 impl ItemFate {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3478,6 +3540,7 @@ impl ItemFate {
             Self::Unchanged => "ITEM_FATE_UNCHANGED",
             Self::Taken => "ITEM_FATE_TAKEN",
             Self::Skipped => "ITEM_FATE_SKIPPED",
+            Self::Lost => "ITEM_FATE_LOST",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3490,6 +3553,7 @@ impl ItemFate {
             "ITEM_FATE_UNCHANGED" => Some(Self::Unchanged),
             "ITEM_FATE_TAKEN" => Some(Self::Taken),
             "ITEM_FATE_SKIPPED" => Some(Self::Skipped),
+            "ITEM_FATE_LOST" => Some(Self::Lost),
             _ => None,
         }
     }

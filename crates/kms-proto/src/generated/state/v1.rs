@@ -183,7 +183,7 @@ pub struct OneReplica {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 50")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -206,6 +206,9 @@ pub mod recovery_command {
         /// Needs format level 7.
         #[prost(message, tag = "11")]
         WithdrawDestruction(super::WithdrawDestruction),
+        /// Needs format level 8.
+        #[prost(message, tag = "40")]
+        ReportDestructions(super::ReportDestructions),
         /// Needs format level 8.
         #[prost(message, tag = "50")]
         ReportFingerprints(super::ReportFingerprints),
@@ -335,6 +338,41 @@ pub struct KeptProperties {
     pub properties: ::core::option::Option<InitialProperties>,
     #[prost(bool, tag = "2")]
     pub enabled: bool,
+    /// Needs format level 8.
+    #[prost(message, optional, tag = "40")]
+    pub stamps: ::core::option::Option<KeyStamps>,
+}
+/// Reports single-Region keys that the proposing Region has destroyed.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportDestructions {
+    /// By key ID, ascending.
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<report_destructions::Key>,
+}
+/// Nested message and enum types in `ReportDestructions`.
+pub mod report_destructions {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Key {
+        #[prost(string, tag = "1")]
+        pub key_id: ::prost::alloc::string::String,
+        /// The time of its tombstone.
+        #[prost(uint64, tag = "2")]
+        pub at_ms: u64,
+    }
+}
+/// Row 0x40: the place of the directory and the residency rules in the control log. Needs format level 8.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectoryRevision {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint64, tag = "2")]
+    pub group_epoch: u64,
+    /// Rises with every change.
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// Its value when this group began.
+    #[prost(uint64, tag = "4")]
+    pub inherited_ms: u64,
 }
 /// Changes the members of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1478,6 +1516,57 @@ pub struct KeyRecord {
     #[prost(uint64, tag = "15")]
     pub policy_names: u64,
 }
+/// Row 0x40, then the key ID: when the properties of a key resource were set. A stamp is the millisecond of a request,
+/// followed by 16 bits that count the steps after it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyStamps {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    /// The stamp of every property without its own.
+    #[prost(uint64, tag = "2")]
+    pub base: u64,
+    /// The store has had every alias, grant and import of the key up to this stamp.
+    #[prost(uint64, tag = "3")]
+    pub listed: u64,
+    /// In the order of `property`, then ascending.
+    #[prost(message, repeated, tag = "4")]
+    pub own: ::prost::alloc::vec::Vec<key_stamps::Own>,
+    /// The key was disabled when it began to wait for an import.
+    #[prost(bool, tag = "5")]
+    pub waits_disabled: bool,
+}
+/// Nested message and enum types in `KeyStamps`.
+pub mod key_stamps {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Own {
+        #[prost(uint64, tag = "4")]
+        pub stamp: u64,
+        #[prost(oneof = "own::Property", tags = "1, 2, 3")]
+        pub property: ::core::option::Option<own::Property>,
+    }
+    /// Nested message and enum types in `Own`.
+    pub mod own {
+        #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Property {
+            /// 1 key state, 2 policy, 3 description, 4 rotation schedule.
+            #[prost(uint32, tag = "1")]
+            Single(u32),
+            #[prost(string, tag = "2")]
+            Tag(::prost::alloc::string::String),
+            #[prost(bytes, tag = "3")]
+            ImportedMaterialId(::prost::alloc::vec::Vec<u8>),
+        }
+    }
+}
+/// Row 0x41: a tombstone. Its key continues with 1, key ID and grant ID; with 2, account and alias name; with 3 and key ID;
+/// or with 0 for dropped tombstones. Row 0x42: the stamp of all that a version without stamps has written.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StampRow {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(uint64, tag = "2")]
+    pub stamp: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Lifecycle {
     #[prost(enumeration = "LifecycleState", tag = "1")]
@@ -2139,6 +2228,12 @@ pub struct BackupHeader {
     /// SHA-256 of the recipient's public key.
     #[prost(bytes = "vec", tag = "9")]
     pub recipient: ::prost::alloc::vec::Vec<u8>,
+    /// ID of the key that signs the file. Present from format level 8 on, and exactly then the keys have stamps.
+    #[prost(bytes = "vec", tag = "40")]
+    pub signing_key_id: ::prost::alloc::vec::Vec<u8>,
+    /// In a folder of a Region that restores itself: the data key once more, sealed to the Region's sealing key.
+    #[prost(bytes = "vec", tag = "41")]
+    pub region_data_key: ::prost::alloc::vec::Vec<u8>,
 }
 /// A key, or a part of a key with very many grants. Its material follows in the same record of the file.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2151,7 +2246,8 @@ pub struct BackupKey {
     /// Another part of the key follows.
     #[prost(bool, tag = "3")]
     pub more: bool,
-    /// Rows of the regional state as they are stored: the key resource first, then aliases, last use and grants.
+    /// Rows of the regional state as they are stored: the key resource first, then its stamps, aliases, last use and
+    /// grants.
     #[prost(message, repeated, tag = "4")]
     pub rows: ::prost::alloc::vec::Vec<BackupRow>,
     /// The row of the key set, with empty boxes. Absent for a single-Region key.
@@ -2167,6 +2263,32 @@ pub struct BackupShared {
     /// BackupKey does not use this number, which tells the two apart.
     #[prost(message, repeated, tag = "16")]
     pub rows: ::prost::alloc::vec::Vec<BackupRow>,
+}
+/// Tombstones, as rows of the regional state. Such records come before the keys, from format level 8 on.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupRemovals {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, repeated, tag = "17")]
+    pub rows: ::prost::alloc::vec::Vec<BackupRow>,
+}
+/// In a folder, from format level 8 on: other files of the folder whose whole contents this full backup has.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupCoverage {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(message, repeated, tag = "18")]
+    pub files: ::prost::alloc::vec::Vec<backup_coverage::File>,
+}
+/// Nested message and enum types in `BackupCoverage`.
+pub mod backup_coverage {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct File {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "2")]
+        pub bytes: u64,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRow {
@@ -2208,7 +2330,7 @@ pub mod folder_record {
         /// A BackupKey of which only the key set has changed.
         #[prost(bytes, tag = "4")]
         KeySet(::prost::alloc::vec::Vec<u8>),
-        /// A new or changed row of an alias or a grant.
+        /// A new or changed row of an alias, a grant or a tombstone.
         #[prost(message, tag = "5")]
         Row(super::BackupRow),
         /// The key of the deleted row of a key resource, an alias or a grant.
@@ -2220,12 +2342,13 @@ pub mod folder_record {
         /// The key of such a row that was deleted.
         #[prost(bytes, tag = "8")]
         DeletedSharedRow(::prost::alloc::vec::Vec<u8>),
-        /// Like key, but the properties come from the control log or a backup, and not from a caller.
+        /// Like key, but the properties come from the control log or a backup, and not from a caller. Only below
+        /// format level 8.
         #[prost(bytes, tag = "9")]
         CorrectedKey(::prost::alloc::vec::Vec<u8>),
     }
 }
-/// The row of a key resource, an alias or a grant in two states. At least one has it.
+/// The row of a key resource, an alias or a grant in two states, as the command line of 0.2 sends it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Amendment {
     #[prost(uint32, tag = "1")]

@@ -80,6 +80,8 @@ mod tests {
             audit_sequence: 0,
             audit_hash: String::new(),
             recipient: recipient.fingerprint(),
+            signing_key_id: None,
+            region_data_key: Vec::new(),
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

@@ -61,7 +61,7 @@ pub(super) async fn conduct(
     }];
     let note = match keys {
         Some((folder, keys)) => {
-            let (goal, note) = restore_keys(stage, region, folder, &keys).await;
+            let (goal, note) = restore_keys(stage, region, folder, &keys, Instant::now() + settings.give_up()).await;
             goals.push(goal);
             note
         }
@@ -83,9 +83,15 @@ pub(super) async fn conduct(
 }
 
 /// Restores the backup folder and compares the keys. Returns the goal, and a note on what was checked.
-async fn restore_keys(stage: &Stage, region: &RegionName, folder: &Folder, keys: &Keys) -> (Goal, String) {
+async fn restore_keys(
+    stage: &Stage,
+    region: &RegionName,
+    folder: &Folder,
+    keys: &Keys,
+    deadline: Instant,
+) -> (Goal, String) {
     let began = stage.journal.now();
-    let restored = folder.restore(region).await;
+    let restored = folder.restore(stage, region, deadline).await;
     let took = stage.journal.now().saturating_sub(began);
     let checked = match restored {
         Ok(()) => keys.check(stage, region).await.map_err(|error| format!("{error:#}")),
@@ -97,6 +103,7 @@ async fn restore_keys(stage: &Stage, region: &RegionName, folder: &Folder, keys:
         Err(reason) => format!("The single-Region keys of {region} are not restored: {reason}."),
     };
     stage.journal.step(if checked.is_ok() { "restored" } else { "not restored" }, note.clone());
-    let promise = "The Region's single-Region keys return from its backup folder as they were".to_owned();
+    let way = if matches!(folder, Folder::Automatic) { ", without a command" } else { "" };
+    let promise = format!("The Region's single-Region keys return from its backup folder as they were{way}");
     (Goal { promise, outcome: checked.map(|_| took), limit: None }, note)
 }

@@ -109,7 +109,7 @@ mod tests {
         let command = service.lines().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).unwrap();
         let command = command.replace("%i", "us-east-1");
         assert!(crate::cli::tests::is_accepted(&command), "{command}");
-        let manual = include_str!("../../../../../docs/operations.md");
+        let manual = include_str!("../../../../../docs/backups.md");
         for word in command.split(' ').filter(|word| word.starts_with('/')) {
             let (directory, name) = word.rsplit_once('/').unwrap();
             assert!(manual.contains(directory) && manual.contains(name), "{word}");

@@ -24,6 +24,10 @@ impl ControlState {
                 let latest = self.identities.restored_as_of().map_or(*at, |known| known.max(*at));
                 return Ok(vec![IdentityChange::PutRestoredAsOf(latest)]);
             }
+            IdentityChange::PutRevision(ended) => {
+                let next = self.identities.revision().and_then(|own| own.after_end_of(ended));
+                return Ok(next.map(IdentityChange::PutRevision).into_iter().collect());
+            }
             _ => return Err(Refusal::Malformed),
         }
         Ok(vec![row.clone()])

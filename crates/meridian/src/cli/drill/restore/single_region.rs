@@ -5,25 +5,37 @@ use crate::cli::cluster::ClusterArgs;
 use crate::cli::drill::stage::Stage;
 use crate::dev::backups;
 use futures::TryStreamExt as _;
+use kms_backup::RegionFiles;
 use kms_client::FolderState;
 use kms_client::keys::{self, KeySummary};
 use kms_client::status::RegionStatus;
 use kms_node::config::NodeConfig;
-use kms_node::node::backup_folder::files::RegionFiles;
 use kms_proto::kms::v1::{DecryptRequest, EncryptRequest};
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 use tokio::task::spawn_blocking;
+use tokio::time::Instant;
 
 /// Most keys with which the drill tries to encrypt. It compares the state and material of all.
 const SAMPLES_MAX: usize = 20;
+const POLL_PAUSE: Duration = Duration::from_millis(100);
+
+/// How the keys return from the backup folder.
+#[derive(Clone, Debug)]
+pub(in crate::cli::drill) enum Folder {
+    /// The Region merges it automatically.
+    Automatic,
+    /// The drill runs `meridian restore`.
+    Manual(Manual),
+}
 
 /// A backup folder, and the means to restore it.
 #[derive(Clone, Debug)]
-pub(in crate::cli::drill) struct Folder {
+pub(in crate::cli::drill) struct Manual {
     directory: PathBuf,
     identity: PathBuf,
     /// The arguments that name the cluster.
@@ -31,13 +43,16 @@ pub(in crate::cli::drill) struct Folder {
 }
 
 impl Folder {
-    /// Returns the folder that the operator has named, otherwise that of a development cluster.
+    /// Returns the folder that the operator has named, otherwise the Region's own way, or the folder of a development cluster.
     pub(in crate::cli::drill) fn find(
         stage: &Stage,
-        region: &RegionName,
+        (region, status): (&RegionName, &RegionStatus),
         named: Option<(PathBuf, PathBuf)>,
         cluster: &ClusterArgs,
     ) -> Option<Self> {
+        if named.is_none() && status.backup_folder.as_ref().is_some_and(|folder| folder.self_restore) {
+            return Some(Self::Automatic);
+        }
         let usual = stage.development.as_ref().map(|running| &running.data_dir);
         let usual = usual.map(|root| (backups::folder(root, region), backups::identity(root)));
         let (directory, identity) = named.or(usual.filter(|(directory, _)| directory.is_dir()))?;
@@ -45,29 +60,45 @@ impl Folder {
             Some(file) => ["--cluster".into(), file.into()],
             None => ["--port".into(), cluster.port().to_string().into()],
         };
-        Some(Self { directory, identity, cluster })
+        Some(Self::Manual(Manual { directory, identity, cluster }))
     }
 
     /// Checks, before the disk is lost, that this is the Region's folder, that it is current, and that the private key
     /// opens it.
     pub(in crate::cli::drill) async fn check(&self, status: &RegionStatus) -> Result<(), String> {
-        let (region, directory) = (&status.region, self.directory.display());
+        let region = &status.region;
         let own = status.backup_folder.as_ref().filter(|folder| folder.state == FolderState::Current);
         let own = own.ok_or_else(|| format!("{region} has no current backup folder; see `meridian status`"))?;
-        let all = RegionFiles::all(&self.directory).map_err(|error| format!("{directory}: {error}"))?;
+        let Self::Manual(manual) = self else { return Ok(()) };
+        let directory = manual.directory.display();
+        let all = RegionFiles::all(&manual.directory).map_err(|error| format!("{directory}: {error}"))?;
         let mut listed = all.iter().flat_map(|files| files.list().unwrap_or_default());
         if !listed.any(|file| Some(file.generation.to_string()) == own.generation) {
             return Err(format!("{directory} is not the folder to which {region} writes"));
         }
-        self.run(vec!["--verify".into()]).await
+        manual.run(vec!["--verify".into()]).await
     }
 
-    /// Runs the command of the runbook.
-    pub(super) async fn restore(&self, region: &RegionName) -> Result<(), String> {
-        let arguments = ["--to".into(), region.as_str().into(), "--yes".into()];
-        self.run(arguments.into_iter().chain(self.cluster.clone()).collect()).await
+    /// Follows the runbook: waits for the Region's own merge until `deadline`, or runs the command.
+    pub(super) async fn restore(&self, stage: &Stage, region: &RegionName, deadline: Instant) -> Result<(), String> {
+        if let Self::Manual(manual) = self {
+            let arguments = ["--to".into(), region.as_str().into(), "--yes".into()];
+            return manual.run(arguments.into_iter().chain(manual.cluster.clone()).collect()).await;
+        }
+        loop {
+            let status = stage.operator.status_of(region).await.map_err(|error| error.to_string());
+            let folder = status.map(|status| status.backup_folder.unwrap_or_default());
+            match folder.map(|folder| (folder.last_merge, folder.waits)) {
+                Ok((Some(_), false)) => return Ok(()),
+                Ok((Some(merge), _)) if !merge.problems.is_empty() => return Err(merge.problems.join("; ")),
+                _ if Instant::now() >= deadline => return Err(format!("{region} has not merged its backup folder")),
+                _ => tokio::time::sleep(POLL_PAUSE).await,
+            }
+        }
     }
+}
 
+impl Manual {
     async fn run(&self, arguments: Vec<OsString>) -> Result<(), String> {
         let mut command = Command::new(std::env::current_exe().map_err(|error| error.to_string())?);
         command.arg("restore").arg(&self.directory).arg("--identity").arg(&self.identity).args(arguments);

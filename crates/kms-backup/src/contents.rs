@@ -1,0 +1,84 @@
+//! What a backup file, or the files of a folder, add up to.
+
+use crate::ReadError;
+use crate::file::{BackupFile, Next, Opening};
+use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::restore::Source;
+use kms_crypto::KeyMaterial;
+use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem};
+use kms_types::{KeyId, KeyMaterialId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
+use std::sync::Arc;
+
+/// The header of a file, and the Region's signature of the file.
+#[derive(Clone, Debug)]
+pub struct Signed {
+    /// The header.
+    pub header: BackupHeader,
+    /// SHA-256 of the signed bytes.
+    pub digest: [u8; 32],
+    /// The signature.
+    pub end: BackupEnd,
+}
+
+/// A source with its material.
+#[derive(Debug)]
+pub struct Backup {
+    /// The file, or the last file of a folder with the time of the last write to it.
+    pub signed: Signed,
+    /// The keys and tombstones.
+    pub source: Source,
+    /// The last users, roles and residency rules of each group of the control log, oldest first.
+    pub shared: Vec<SharedBackup>,
+    /// The material of the keys.
+    pub materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
+    /// The names and lengths of the files of a folder that this has whole.
+    pub files: Vec<(String, u64)>,
+}
+
+impl Backup {
+    /// Reads a backup file to its end.
+    ///
+    /// # Errors
+    /// Fails at the first damage.
+    pub fn read(input: impl Read, opening: Opening<'_>) -> Result<Self, ReadError> {
+        let mut file = BackupFile::open(input, opening)?;
+        let (mut source, mut shared) = (Source::default(), SharedBackup::default());
+        let (mut materials, mut files, mut policies) = (BTreeMap::new(), Vec::new(), BTreeSet::<Arc<str>>::new());
+        let (end, digest) = loop {
+            let (item, secrets) = match file.next()? {
+                Next::Item(item, secrets) => (*item, secrets),
+                Next::End(end, digest) => break (end, digest),
+            };
+            match item {
+                BackupItem::Shared(part) => part.rows().for_each(|row| shared.absorb(&row)),
+                BackupItem::Removals(removals) => source.removals.extend(removals),
+                BackupItem::Coverage(covered) => files.extend(covered),
+                BackupItem::Key(mut key) => {
+                    let key_id = key.record.key_id;
+                    materials.extend(secrets.into_iter().map(|(id, material)| ((key_id, id), material)));
+                    // Most keys have the same policy, and it is longer than all their other properties.
+                    match policies.get(&key.record.policy) {
+                        Some(known) => Arc::make_mut(&mut key.record).policy = Arc::clone(known),
+                        None => drop(policies.insert(Arc::clone(&key.record.policy))),
+                    }
+                    match source.keys.last_mut().filter(|first| key.part > 0 && first.record.key_id == key_id) {
+                        Some(first) => first.grants.append(&mut key.grants),
+                        None => source.keys.push(KeyBackup { more: false, ..key }),
+                    }
+                }
+            }
+        };
+        if end.keys != source.keys.len() as u64 {
+            return Err(ReadError::Damaged(format!("the file has {} keys instead of {}", source.keys.len(), end.keys)));
+        }
+        Ok(Self { signed: Signed { header: file.header, digest, end }, source, shared: vec![shared], materials, files })
+    }
+
+    /// Returns whether the file has stamps of its own; see `kms_core::unstamped`.
+    #[must_use]
+    pub const fn is_stamped(&self) -> bool {
+        self.signed.header.signing_key_id.is_some()
+    }
+}

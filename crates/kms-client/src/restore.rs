@@ -1,0 +1,132 @@
+//! Merges a backup file or a backup folder into its Region. `kms_backup` reads them.
+//!
+//! The order is that of `kms_core::restore::Source::batches`. The Region decides about each key, so [`apply`] continues
+//! wherever an interrupted one has stopped.
+
+mod findings;
+mod folder;
+mod sending;
+
+pub use findings::{Findings, Names};
+pub use folder::{FolderFacts, folder_status, stop_waiting};
+
+use crate::{Client, ClientError, Result};
+use kms_backup::{Backup, Folder};
+use kms_crypto::{BackupIdentity, Entropy};
+use kms_proto::cluster::v1::BackupFolderStatus;
+use kms_types::{KeyId, RegionName, Timestamp};
+use sending::{Agreement, Sending};
+use std::collections::BTreeSet;
+
+/// What to restore from.
+#[derive(Debug)]
+pub enum Input {
+    /// A file of `meridian backup`.
+    File(Box<Backup>),
+    /// The Region's files in a folder, and the [`folder_status`] from before they were read.
+    Folder(Box<Folder>, Box<BackupFolderStatus>),
+}
+
+/// The operator's choices.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// The whole cluster was lost and created again, so another cluster has signed the backup.
+    pub new_cluster: bool,
+    /// Only single-Region keys return, without aliases and grants.
+    pub keys_only: bool,
+    /// Keys that return although they, or their imported material, count as destroyed.
+    pub brought_back: BTreeSet<KeyId>,
+}
+
+/// What a restore would do.
+#[derive(Debug)]
+pub struct Plan {
+    /// The Region.
+    pub region: RegionName,
+    /// When the newest source was last written.
+    pub written_at: Timestamp,
+    /// What changes.
+    pub findings: Findings,
+    /// What was read, if it is a folder.
+    pub folder: Option<FolderFacts>,
+    options: Options,
+    /// Newest first.
+    sources: Vec<Source>,
+}
+
+/// A backup, and how it relates to the Region.
+#[derive(Debug)]
+struct Source {
+    backup: Backup,
+    is_foreign: bool,
+    /// Whether the Region's present store has written to it.
+    is_current: bool,
+}
+
+/// Asks the Region what a restore would do.
+///
+/// # Errors
+/// Fails when the backup is of another Region or cluster, or the Region has no majority.
+pub async fn plan(client: &Client, region: &RegionName, input: Input, options: Options) -> Result<Plan> {
+    let (mut sources, mut folder) = match input {
+        Input::File(backup) => {
+            (vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false }], None)
+        }
+        Input::Folder(folder, status) => {
+            let (sources, facts) = folder::sources(client, region, *folder, &status, &options).await?;
+            (sources, Some(facts))
+        }
+    };
+    let mut findings = Findings::default();
+    for index in 0..sources.len() {
+        let Some((source, later)) = sources.get_mut(..=index).and_then(<[_]>::split_last_mut) else { continue };
+        let header = &source.backup.signed.header;
+        if header.region != *region || header.cluster_id != *client.cluster_id() {
+            let (of, cluster) = (&header.region, &header.cluster_id);
+            let text =
+                format!("this is a backup of {of} in the cluster {cluster}; if that Region was removed, add it again");
+            return Err(ClientError::failed(text));
+        }
+        // The Region compares each source with its store alone, which lacks the tombstones of the others so far.
+        later.iter().for_each(|later| source.backup.source.add_removals(&later.backup.source));
+        Sending { client, region, source, options: &options, agreed: None }.send(&mut findings).await?;
+    }
+    for key_id in options.brought_back.iter().map(KeyId::as_str) {
+        if findings.destroyed.contains(key_id) {
+            findings
+                .obstacles
+                .insert(key_id.to_owned(), "a multi-Region key that its owner deleted never returns".to_owned());
+        } else if !findings.mentions(key_id) {
+            findings.obstacles.insert(key_id.to_owned(), "it is not among the keys of this restore".to_owned());
+        }
+    }
+    if let Some(folder) = &mut folder {
+        folder.check(region, &sources, &findings)?;
+    }
+    let written_at = sources.iter().map(|it| it.backup.signed.header.origin.taken_at).max().unwrap_or_default();
+    Ok(Plan { region: region.clone(), written_at, findings, folder, options, sources })
+}
+
+/// Carries out a plan, and returns what has changed. `identity` opens the secrets of access keys.
+///
+/// # Errors
+/// Fails when the Region cannot be reached. A key that it refuses is among the obstacles of the result instead.
+pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entropy: &dyn Entropy) -> Result<Findings> {
+    let (region, options, mut report) = (&plan.region, &plan.options, Findings::default());
+    let key = sending::sealing_key(client, region).await?;
+    let agreed = Some(Agreement { plan: &plan.findings, key: &key, identity, entropy });
+    for source in &plan.sources {
+        Sending { client, region, source, options, agreed }.send(&mut report).await?;
+    }
+    // A later source was skipped for such a key before an earlier one brought its material.
+    for key_id in plan.findings.without_material.intersection(&plan.findings.returning) {
+        report
+            .obstacles
+            .insert(key_id.clone(), "it lacks later changes from the folder: repeat the restore".to_owned());
+    }
+    report.complete_from(&plan.findings);
+    if plan.folder.as_ref().is_some_and(|it| it.has_own_folder) && report.obstacles.is_empty() && !options.keys_only {
+        folder::confirm(client, region, &plan.sources).await?;
+    }
+    Ok(report)
+}

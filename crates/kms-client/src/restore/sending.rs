@@ -1,0 +1,222 @@
+//! Sends one source to its Region in batches, with all secrets sealed to that Region.
+
+use super::{Findings, Options, Source};
+use crate::{Client, ClientError, Event, Result};
+use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::control::ControlChange;
+use kms_core::control::identity::{IdentityChange, NameId};
+use kms_core::restore::{Batch, SharedItem};
+use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
+use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
+use kms_proto::cluster::v1::{
+    DescribeSealingKeyRequest, ItemFate, RestoreKeysRequest, RestoreKeysResponse, SealedKey, SealedMaterial,
+};
+use kms_types::{GrantId, NameEpoch, RegionName};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// About how many bytes of keys one call has.
+const BYTES_PER_CALL: usize = 1 << 20;
+/// Time between two reports of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The plan to which the operator has agreed, and the means to seal secrets for it.
+#[derive(Clone, Copy)]
+pub(super) struct Agreement<'a> {
+    pub(super) plan: &'a Findings,
+    pub(super) key: &'a SealingPublicKey,
+    pub(super) identity: &'a BackupIdentity,
+    pub(super) entropy: &'a dyn Entropy,
+}
+
+/// A plan, or with an agreement the restore itself.
+pub(super) struct Sending<'a> {
+    pub(super) client: &'a Client,
+    pub(super) region: &'a RegionName,
+    pub(super) source: &'a Source,
+    pub(super) options: &'a Options,
+    pub(super) agreed: Option<Agreement<'a>>,
+}
+
+impl Sending<'_> {
+    /// Sends every key for a plan, or the keys that an agreed plan needs with their material.
+    pub(super) async fn send(&self, findings: &mut Findings) -> Result<()> {
+        let (backup, keys_only) = (&self.source.backup, self.options.keys_only);
+        let mut shared = Vec::new();
+        // The first call also has the Region check the signature of a backup without keys.
+        self.ask(RestoreKeysRequest::default(), false).await?;
+        for state in backup.shared.iter().rev().filter(|state| !keys_only && !state.is_empty()) {
+            let probe = RestoreKeysRequest { landmarks: landmarks(state, []), ..Default::default() };
+            shared.extend(self.ask(probe, false).await?.needs_shared.then_some(state));
+        }
+        // In a new cluster, the last directory decides whom the names in keys mean.
+        let directory = shared.first().copied().filter(|_| self.source.is_foreign);
+        let batches = backup.source.batches(shared, &self.options.brought_back);
+        let (mut sent, mut shown, mut taken) = (0, Instant::now(), None);
+        for batch in batches.collect::<Vec<_>>() {
+            let mut request = RestoreKeysRequest::default();
+            match batch {
+                Batch::Shared(state, parts) => {
+                    let roles = parts.iter().flat_map(|part| part.directory.roles());
+                    request.landmarks = landmarks(state, roles.map(|role| role.trust_names));
+                    request.shared = parts.iter().map(|part| self.with_secrets(part)).collect::<Result<_>>()?;
+                    let agreed = self
+                        .agreed
+                        .iter()
+                        .flat_map(|it| [ItemFate::Replaced, ItemFate::Deleted].map(|fate| it.plan.items(fate)));
+                    request.agreed_items = agreed.flatten().cloned().collect();
+                }
+                Batch::EndOfShared(state) if self.agreed.is_some() && findings.obstacles.is_empty() => {
+                    (request.landmarks, request.ends_shared) = (landmarks(state, []), true);
+                }
+                Batch::Removals(removals) if !keys_only => request.removals = Some(encode_removals(&removals)),
+                Batch::EndOfShared(_) | Batch::Removals(_) => continue,
+                Batch::Keys(keys) => {
+                    sent += keys.iter().filter(|(key, _)| key.part == 0).count();
+                    let directory = directory.map(|it| (it, &*taken.get_or_insert_with(|| taken_names(it, findings))));
+                    self.send_keys(keys, directory, findings).await?;
+                    if shown.elapsed() >= PROGRESS_INTERVAL {
+                        self.client.report(Event::Step(format!("{sent} of {} keys", backup.source.keys.len())));
+                        shown = Instant::now();
+                    }
+                    continue;
+                }
+            }
+            findings.add(self.ask(request, self.agreed.is_some()).await?);
+        }
+        Ok(())
+    }
+
+    async fn send_keys(
+        &self,
+        mut keys: Vec<(KeyBackup, Option<GrantId>)>,
+        directory: Option<(&SharedBackup, &BTreeSet<NameId>)>,
+        findings: &mut Findings,
+    ) -> Result<()> {
+        keys.retain(|(key, _)| {
+            let key_id = &key.record.key_id;
+            let is_needed = self.agreed.is_none_or(|it| it.plan.to_send.contains(key_id.as_str()));
+            is_needed && !(self.options.keys_only && key_id.is_multi_region())
+        });
+        let mut keys = keys.into_iter().peekable();
+        while keys.peek().is_some() {
+            let (mut request, mut epochs, mut bytes) = (RestoreKeysRequest::default(), BTreeSet::new(), 0);
+            while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
+                let (all, key_id) = (key.grants.len(), key.record.key_id);
+                key.grants.retain(|grant| directory.is_none_or(|(it, taken)| it.keeps_grantee(grant, taken)));
+                findings.grants_left_out += (all - key.grants.len()) as u64;
+                epochs.extend(key.grants.iter().map(|grant| grant.names).chain([key.record.policy_names]));
+                let sealed = SealedKey {
+                    key: encode_key(&key),
+                    materials: self.materials(&key)?,
+                    may_replace: Some(true),
+                    grants_after: grants_after.map(|grant_id| grant_id.as_bytes().to_vec()),
+                };
+                bytes += sealed.key.len() + sealed.materials.iter().map(|it| it.sealed.len()).sum::<usize>();
+                request.keys.push(sealed);
+                request.destroyed_key_ids.extend(self.options.brought_back.get(&key_id).map(ToString::to_string));
+            }
+            request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
+            findings.add(self.ask(request, self.agreed.is_some()).await?);
+        }
+        Ok(())
+    }
+
+    async fn ask(&self, content: RestoreKeysRequest, changes: bool) -> Result<RestoreKeysResponse> {
+        let (signed, region) = (&self.source.backup.signed, self.region);
+        let request = RestoreKeysRequest {
+            header: encode_header(&signed.header),
+            digest: signed.digest.to_vec(),
+            signing_key_id: signed.end.signing_key_id.to_vec(),
+            signature: signed.end.signature.clone(),
+            new_cluster: self.source.is_foreign,
+            keys_only: self.options.keys_only,
+            is_current: self.source.is_current,
+            ..content
+        };
+        let mut service = self.client.backup(region)?;
+        let answer = if changes {
+            self.client.change(region, service.restore_keys(request)).await?
+        } else {
+            self.client.change(region, service.plan_restore(request)).await?
+        };
+        if !answer.merges {
+            let text =
+                format!("{region} runs an earlier version; upgrade it, or restore with the command of that version");
+            return Err(ClientError::failed(text));
+        }
+        Ok(answer)
+    }
+
+    /// Returns the material of a key, sealed to the Region. A plan needs none.
+    fn materials(&self, key: &KeyBackup) -> Result<Vec<SealedMaterial>> {
+        let Some(agreed) = self.agreed.filter(|_| key.part == 0) else { return Ok(Vec::new()) };
+        let (backup, key_id) = (&self.source.backup, &key.record.key_id);
+        let (cluster_id, region) = (&backup.signed.header.cluster_id, self.region);
+        let present = key.record.materials.iter().filter(|version| version.is_present());
+        let known = present.filter_map(|version| backup.materials.get_key_value(&(*key_id, version.material_id)));
+        let sealed = known.map(|((_, material_id), material)| {
+            let info = SealInfo { cluster_id, key_id, material_id, source: region, destination: region };
+            let sealed = seal(agreed.key, &info, material, agreed.entropy).map_err(ClientError::caused_by)?;
+            Ok(SealedMaterial { material_id: material_id.as_bytes().to_vec(), sealed })
+        });
+        sealed.collect()
+    }
+
+    /// Encodes a part whose secrets are sealed to the Region instead of the recipient. A plan needs no secrets.
+    fn with_secrets(&self, part: &SharedBackup) -> Result<Vec<u8>> {
+        let reseal = |mut row| {
+            if let (ControlChange::Identity(IdentityChange::PutAccessKey(entry)), Some(agreed)) =
+                (&mut row, self.agreed)
+            {
+                let (cluster_id, name) = (self.client.cluster_id(), SecretInfo::name_of_access_key(&entry.id));
+                let info = SecretInfo { cluster_id, name: &name, source: self.region, destination: self.region };
+                for secret in Arc::make_mut(entry).boxes.values_mut() {
+                    let resealed =
+                        agreed.identity.reseal_access_key(&info, &secret.sealed.bytes, agreed.key, agreed.entropy);
+                    secret.sealed.bytes = resealed.map_err(ClientError::caused_by)?;
+                }
+            }
+            Ok(row)
+        };
+        Ok(encode_shared(&part.rows().map(reseal).collect::<Result<_>>()?))
+    }
+}
+
+fn landmarks(state: &SharedBackup, epochs: impl IntoIterator<Item = NameEpoch>) -> Option<Vec<u8>> {
+    Some(encode_shared(&state.landmarks(epochs)))
+}
+
+/// Returns the backup's users and roles whose names belong to other principals in the cluster, or may come to.
+fn taken_names(SharedBackup { directory, .. }: &SharedBackup, findings: &Findings) -> BTreeSet<NameId> {
+    let users = directory.principals().map(|user| NameId::User(user.id.clone()));
+    let all = users.chain(directory.roles().map(|role| NameId::Role(role.id.clone())));
+    let own =
+        [ItemFate::Returns, ItemFate::Replaced, ItemFate::Unchanged].into_iter().flat_map(|it| findings.items(it));
+    let (own, taken): (BTreeSet<_>, BTreeSet<_>) = (own.collect(), findings.items(ItemFate::Taken).collect());
+    let is_taken = |name: String| taken.contains(&name) || !own.contains(&name);
+    all.filter(|id| is_taken(SharedItem::Principal(id.clone()).to_string())).collect()
+}
+
+/// Returns the key to which material for a Region is sealed, as another Region has it in the control log. So an
+/// attacker with the Region's certificate alone gets nothing.
+pub(super) async fn sealing_key(client: &Client, region: &RegionName) -> Result<SealingPublicKey> {
+    let others = client.regions_except(Some(region));
+    let mut failure = None;
+    for through in if others.is_empty() { vec![region.clone()] } else { others } {
+        let mut keys = client.region_keys(&through)?;
+        let request = DescribeSealingKeyRequest { region: region.to_string(), is_current: true, with_loss: false };
+        match client.change(&through, keys.describe_sealing_key(request)).await {
+            Ok(answer) if !answer.unconfirmed_fingerprint.is_empty() => {
+                let text = "has new keys that no operator has confirmed; see `meridian region trust --help`";
+                return Err(ClientError::failed(format!("{region} {text}")));
+            }
+            Ok(answer) => {
+                return SealingPublicKey::from_bytes(&answer.sealing_public_key).map_err(ClientError::caused_by);
+            }
+            Err(error) => failure = Some(error),
+        }
+    }
+    Err(failure.unwrap_or_else(|| ClientError::failed("the cluster has no Region")))
+}

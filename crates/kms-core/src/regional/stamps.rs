@@ -1,0 +1,132 @@
+//! Stamps and tombstones: when a request has set a property, or has removed something. [`crate::merge`] compares them.
+
+use super::KeyRecord;
+use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a Region keeps a tombstone.
+pub const TOMBSTONES_KEPT_FOR: Duration = Duration::from_secs(400 * 24 * 3_600);
+
+/// Most tombstones of tags and of pending imports that a key keeps. The oldest are dropped first.
+const TOMBSTONES_PER_KEY: usize = 200;
+
+/// A hybrid logical clock: the millisecond of a request, then 16 bits that count the steps which follow from it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stamp(pub u64);
+
+impl Stamp {
+    /// The stamp of a value whose age is unknown. Any other stamp wins against it.
+    pub const UNKNOWN: Self = Self(0);
+    const STEPS: u64 = 1 << 16;
+
+    /// Returns the stamp of a request at this time.
+    #[must_use]
+    pub const fn at(time: Timestamp) -> Self {
+        Self(time.millis().saturating_mul(Self::STEPS))
+    }
+
+    /// Returns the stamp after every request at this time, and after all steps that follow from them.
+    #[must_use]
+    pub const fn end_of(time: Timestamp) -> Self {
+        Self(Self::at(time).0 | (Self::STEPS - 1))
+    }
+
+    /// Returns the time of the request.
+    #[must_use]
+    pub const fn time(self) -> Timestamp {
+        Timestamp::from_millis(self.0 / Self::STEPS)
+    }
+
+    /// Returns the stamp of a request that replaces this one. It is later even if the clock has gone back.
+    #[must_use]
+    pub fn replaced_at(self, now: Timestamp) -> Self {
+        Self::at(now.max(self.time().plus(Duration::from_millis(1))))
+    }
+
+    /// Returns the stamp of a step that follows from this request, such as an expiry. It loses against every later
+    /// request, also one that this store has missed.
+    #[must_use]
+    pub const fn next_step(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
+
+/// A part of a key resource that one request sets.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Property {
+    /// The key state with its deletion date.
+    State,
+    /// The key policy.
+    Policy,
+    /// The description.
+    Description,
+    /// The schedule of automatic rotation.
+    Rotation,
+    /// The tag with this name.
+    Tag(String),
+    /// Whether this version is imported, and when it expires.
+    Import(KeyMaterialId),
+}
+
+/// The stamps of a key resource. The store has a row for them only if they differ from [`Self::since`] its creation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyStamps {
+    /// The stamp of every property that has none of its own.
+    pub base: Stamp,
+    /// Up to this stamp the store has had every alias, grant and import of the key. An older one that it lacks was
+    /// removed. It is the creation of the resource, or the last write of a version that kept no tombstones.
+    pub listed: Stamp,
+    /// The stamps of single properties. One of a tag or import that the resource lacks is a tombstone.
+    pub own: BTreeMap<Property, Stamp>,
+    /// Whether the key was disabled when it began to wait for an import. AWS reports no such state, but a merge that
+    /// returns the material must leave the key disabled.
+    pub waits_disabled: bool,
+}
+
+impl KeyStamps {
+    /// Returns the stamps of a resource that was complete at one moment, and has not changed since.
+    #[must_use]
+    pub const fn since(stamp: Stamp) -> Self {
+        Self { base: stamp, listed: stamp, own: BTreeMap::new(), waits_disabled: false }
+    }
+
+    /// Returns the stamp of a property.
+    #[must_use]
+    pub fn of(&self, property: &Property) -> Stamp {
+        self.own.get(property).copied().unwrap_or(self.base)
+    }
+
+    /// Returns the stamp of an import that has none of its own. Material that a lost disk took along has no stamp, so it
+    /// is no tombstone.
+    pub(crate) const fn of_import(&self, is_present: bool) -> Stamp {
+        if is_present { self.base } else { self.listed }
+    }
+
+    /// Bounds the row of a key whose callers keep inventing names of tags.
+    pub(crate) fn drop_oldest_tombstones(&mut self, record: &KeyRecord) {
+        let is_tombstone = |property: &Property| match property {
+            Property::Tag(name) => !record.tags.contains_key(name),
+            Property::Import(id) => record.material(id).is_none(),
+            Property::State | Property::Policy | Property::Description | Property::Rotation => false,
+        };
+        let mut all: Vec<_> = self.own.iter().filter(|(it, _)| is_tombstone(it)).map(|(it, at)| (*at, it)).collect();
+        all.sort();
+        all.truncate(all.len().saturating_sub(TOMBSTONES_PER_KEY));
+        let dropped: Vec<Property> = all.into_iter().map(|(_, property)| property.clone()).collect();
+        self.own.retain(|property, _| !dropped.contains(property));
+    }
+}
+
+/// What a tombstone records the removal of.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Removal {
+    /// Tombstones themselves: those up to the stamp were dropped after [`TOMBSTONES_KEPT_FOR`].
+    Tombstones,
+    /// A grant. Its ID is never used again, so the tombstone wins whatever its stamp.
+    Grant(KeyId, GrantId),
+    /// An alias. One that was set with the same stamp wins: only its former target has lost it, or its key was gone.
+    Alias(AccountId, AliasName),
+    /// A key resource. The stamp follows that of the `ScheduleKeyDeletion`, so a later key state makes it void.
+    Key(KeyId),
+}

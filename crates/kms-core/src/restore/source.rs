@@ -1,0 +1,160 @@
+//! What a restore reads, and the order in which it returns. The command, the node and the simulation all follow it.
+
+use crate::backup::{KeyBackup, SharedBackup};
+use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
+use crate::merge::{Cells, is_destroyed, keep_greater};
+use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
+use kms_types::{GrantId, KeyId, RegionName};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Most keys, tombstones and shared parts in one batch. Shared parts return one after another.
+const KEYS_PER_BATCH: usize = 256;
+const REMOVALS_PER_BATCH: usize = 1_000;
+const SHARED_PER_BATCH: usize = 5;
+
+/// A backup file, or the merge of a folder's files, without the material.
+#[derive(Clone, Debug, Default)]
+pub struct Source {
+    /// The keys, each with all its grants.
+    pub keys: Vec<KeyBackup>,
+    /// The tombstones.
+    pub removals: BTreeMap<Removal, Stamp>,
+}
+
+/// What returns together. A batch may begin once the one before it is complete.
+#[derive(Clone, Debug)]
+pub enum Batch<'a> {
+    /// Parts of a state of users, roles and residency rules, which return in order.
+    Shared(&'a SharedBackup, Vec<SharedBackup>),
+    /// All parts of that state have returned.
+    EndOfShared(&'a SharedBackup),
+    /// Tombstones.
+    Removals(Vec<(Removal, Stamp)>),
+    /// Parts of different keys, each with the last grant of the part before it.
+    Keys(Vec<(KeyBackup, Option<GrantId>)>),
+}
+
+impl Source {
+    /// Returns whether the source itself has the destruction of one of its keys.
+    #[must_use]
+    pub fn has_destroyed(&self, key: &KeyBackup) -> bool {
+        let state = key.stamps.as_ref().map(|stamps| stamps.of(&Property::State)).unwrap_or_default();
+        is_destroyed(state, self.removals.get(&Removal::Key(key.record.key_id)).copied())
+    }
+
+    /// Adds the tombstones of another source.
+    pub fn add_removals(&mut self, other: &Self) {
+        other.removals.iter().for_each(|(removal, stamp)| keep_greater(&mut self.removals, removal.clone(), *stamp));
+    }
+
+    /// Returns the batches of a restore. Principals come first, because they decide whom names mean. Tombstones precede
+    /// keys, so that an interrupted restore has granted nothing that the source shows as revoked. `brought_back` names
+    /// the destroyed keys that an operator wants back.
+    pub fn batches<'a>(
+        &'a self,
+        shared: impl IntoIterator<Item = &'a SharedBackup>,
+        brought_back: &BTreeSet<KeyId>,
+    ) -> impl Iterator<Item = Batch<'a>> {
+        let shared = shared.into_iter().flat_map(|state| {
+            let stages = state.stages().into_iter();
+            let parts = stages.flat_map(|stage| stage.chunks(SHARED_PER_BATCH).map(<[_]>::to_vec).collect::<Vec<_>>());
+            parts.map(|parts| Batch::Shared(state, parts)).chain([Batch::EndOfShared(state)])
+        });
+        let is_alive = |key: &&KeyBackup| !self.has_destroyed(key) || brought_back.contains(&key.record.key_id);
+        let alive: Vec<&KeyBackup> = self.keys.iter().filter(is_alive).collect();
+        let ids: BTreeSet<KeyId> = alive.iter().map(|key| key.record.key_id).collect();
+        let is_void = |removal: &Removal| matches!(removal, Removal::Key(key_id) if ids.contains(key_id));
+        let removals: Vec<_> =
+            self.removals.iter().filter(|(it, _)| !is_void(it)).map(|(it, at)| (it.clone(), *at)).collect();
+        let removals: Vec<_> = removals.chunks(REMOVALS_PER_BATCH).map(|some| Batch::Removals(some.to_vec())).collect();
+        let keys: Vec<Vec<&KeyBackup>> = alive.chunks(KEYS_PER_BATCH).map(<[_]>::to_vec).collect();
+        shared.chain(removals).chain(keys.into_iter().flat_map(|keys| key_batches(&keys)))
+    }
+}
+
+/// Returns the first parts of all keys, then the second ones, and so on.
+fn key_batches<'a>(keys: &[&KeyBackup]) -> Vec<Batch<'a>> {
+    let mut rounds: BTreeMap<u32, Vec<_>> = BTreeMap::new();
+    for key in keys {
+        let mut after = None;
+        for part in KeyBackup::clone(key).into_parts() {
+            let last = part.grants.last().map(|grant| grant.grant_id);
+            rounds.entry(part.part).or_default().push((part, std::mem::replace(&mut after, last)));
+        }
+    }
+    rounds.into_values().map(Batch::Keys).collect()
+}
+
+/// The merge of a folder's files so far.
+#[derive(Clone, Debug, Default)]
+pub struct FolderMerge {
+    cells: Cells,
+    sets: ControlState,
+}
+
+/// A full backup with the changes after it, as the store has applied them.
+#[derive(Clone, Debug, Default)]
+pub struct Replay(RegionalState);
+
+impl Replay {
+    /// Applies a row. A deleted key stays: its tombstone says whether it may return.
+    pub fn absorb(&mut self, change: &RegionalChange) {
+        if !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteStamps(_)) {
+            self.0.absorb(change);
+        }
+    }
+
+    /// Returns the rows.
+    #[must_use]
+    pub const fn state(&self) -> &RegionalState {
+        &self.0
+    }
+
+    /// Returns the cells. Without the full backup, the changes list only some aliases and grants of each key.
+    #[must_use]
+    pub fn cells(&self, has_full: bool) -> Cells {
+        let mut cells = Cells::of_state(&self.0);
+        cells.keys.values_mut().filter(|_| !has_full).for_each(|key| key.listed = Stamp::UNKNOWN);
+        cells
+    }
+}
+
+impl FolderMerge {
+    /// Adds what some files know.
+    pub fn add(&mut self, cells: Cells) {
+        self.cells.merge(cells);
+    }
+
+    /// Adds a state of a key set. An older copy writes sets that lack later versions, so every version stays that was
+    /// ever activated.
+    pub fn add_key_set(&mut self, set: Arc<KeySet>) {
+        let progress = |set: &KeySet| (set.epoch, set.current().map(|it| it.created_at));
+        let (mut set, other) = match self.sets.key_set(&set.key_id).cloned() {
+            Some(known) if progress(&known) > progress(&set) => (known, set),
+            Some(known) => (set, known),
+            None => (Arc::clone(&set), set),
+        };
+        for version in other.materials.iter().filter(|version| version.activation.is_some()) {
+            if set.material(&version.material_id).is_some_and(|known| known.activation.is_some()) {
+                continue;
+            }
+            let set = Arc::make_mut(&mut set);
+            let empty = |region: &RegionName| (region.clone(), SealedBox { source: region.clone(), bytes: Vec::new() });
+            let boxes = set.holders.keys().filter(|_| !set.is_external()).map(empty).collect();
+            set.materials.retain(|known| known.material_id != version.material_id);
+            let is_older =
+                |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
+            let place = set.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
+            set.materials.insert(place, MaterialVersion { boxes, imported_by: BTreeSet::new(), ..version.clone() });
+        }
+        self.sets.absorb(&ControlChange::PutKeySet(set));
+    }
+
+    /// Returns the source.
+    #[must_use]
+    pub fn finish(self) -> Source {
+        let (keys, removals) = self.cells.into_rows(&self.sets);
+        Source { keys, removals }
+    }
+}

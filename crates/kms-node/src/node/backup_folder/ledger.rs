@@ -1,0 +1,104 @@
+//! What this store has of the files in its backup folder, by contents and not by names.
+//!
+//! ```text
+//! regional  0x0b GENERATION-ID      batches of a generation that this store has written
+//! node      backup/merged/FILE      bytes of a file that it has merged, and when
+//!           backup/noticed/GEN      bytes of a generation for which it has held its dates
+//!           backup/lacks            since when it knows that it lacks changes
+//!           backup/last-merge       meridian.cluster.v1.FolderMerge
+//! ```
+//! Numbers and times in milliseconds have 8 bytes, big endian.
+
+use kms_backup::Generation;
+use kms_proto::cluster::v1::FolderMerge;
+use kms_store::{Keyspace, Store, StoreError, WriteBatch};
+use kms_types::Timestamp;
+use prost::Message as _;
+use std::sync::Arc;
+
+/// Below every row kind of the regional codec.
+const BATCHES_PREFIX: u8 = 0x0b;
+const LACKS: &[u8] = b"backup/lacks";
+const LAST_MERGE: &[u8] = b"backup/last-merge";
+
+#[derive(Debug)]
+pub(super) struct Ledger(pub(super) Arc<dyn Store>);
+
+/// Returns the key of the row that counts the batches in a generation.
+pub(super) fn batches_key(generation: Generation) -> Vec<u8> {
+    [[BATCHES_PREFIX].as_slice(), &generation.id.to_be_bytes()].concat()
+}
+
+fn merged_key(file: &str) -> Vec<u8> {
+    format!("backup/merged/{file}").into_bytes()
+}
+
+impl Ledger {
+    /// Returns how many batches of a generation this store has; `None` if another store has begun it.
+    pub(super) fn batches(&self, generation: Generation) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Regional, &batches_key(generation))?.map(|[batches]| batches))
+    }
+
+    pub(super) fn set_batches(&self, generation: Generation, batches: u64) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Regional, &batches_key(generation), &batches.to_be_bytes())
+    }
+
+    /// Returns when this store has merged a file, if it has merged this many bytes of it.
+    pub(super) fn merged_at(&self, file: &str, bytes: u64) -> Result<Option<Timestamp>, StoreError> {
+        let row = self.numbers(Keyspace::Node, &merged_key(file))?;
+        Ok(row.filter(|[merged, _]| *merged >= bytes).map(|[_, at]| Timestamp::from_millis(at)))
+    }
+
+    /// Records that this store has these bytes of these files.
+    pub(super) fn add_merged(&self, files: &[(String, u64)], at: Timestamp) -> Result<(), StoreError> {
+        let mut batch = WriteBatch::new();
+        for (file, bytes) in files {
+            if self.merged_at(file, *bytes)?.is_none() {
+                batch.put(merged_key(file), [bytes.to_be_bytes(), at.millis().to_be_bytes()].concat());
+            }
+        }
+        self.0.write_durably(Keyspace::Node, batch)
+    }
+
+    /// Records that a generation has bytes which this store lacks. Calls `first` before, unless that is on record.
+    pub(super) fn notice(
+        &self,
+        generation: Generation,
+        bytes: u64,
+        first: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let key = format!("backup/noticed/{generation}").into_bytes();
+        if self.numbers(Keyspace::Node, &key)?.is_none_or(|[noticed]| noticed < bytes) {
+            first()?;
+            self.0.put_durably(Keyspace::Node, &key, &bytes.to_be_bytes())?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn lacks_since(&self) -> Result<Option<Timestamp>, StoreError> {
+        Ok(self.numbers(Keyspace::Node, LACKS)?.map(|[since]| Timestamp::from_millis(since)))
+    }
+
+    pub(super) fn set_lacks_since(&self, since: Option<Timestamp>) -> Result<(), StoreError> {
+        let mut batch = WriteBatch::new();
+        match since {
+            Some(since) => batch.put(LACKS, since.millis().to_be_bytes()),
+            None => batch.remove(LACKS),
+        }
+        self.0.write_durably(Keyspace::Node, batch)
+    }
+
+    pub(super) fn last_merge(&self) -> Result<Option<FolderMerge>, StoreError> {
+        Ok(self.0.get(Keyspace::Node, LAST_MERGE)?.and_then(|row| FolderMerge::decode(row.as_slice()).ok()))
+    }
+
+    pub(super) fn set_last_merge(&self, merge: &FolderMerge) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, LAST_MERGE, &merge.encode_to_vec())
+    }
+
+    /// A damaged row counts as absent, so that the store claims less than it has.
+    fn numbers<const N: usize>(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<[u64; N]>, StoreError> {
+        let row = self.0.get(keyspace, key)?.unwrap_or_default();
+        Ok(<[[u8; 8]; N]>::try_from(row.as_chunks().0).ok().map(|numbers| numbers.map(u64::from_be_bytes)))
+    }
+}

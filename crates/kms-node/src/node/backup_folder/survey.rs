@@ -1,0 +1,161 @@
+//! Compares the files in the folder with the [`Ledger`]. It reads names, sizes and headers only.
+
+use super::ledger::Ledger;
+use kms_backup::{FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
+use kms_proto::backup_codec::BackupHeader;
+use kms_types::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::time::Duration;
+
+/// How long the files of another store stay after they have been merged.
+const MERGED_KEPT_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+/// Whether this store has the contents of a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// It has written the file.
+    Written,
+    /// It has merged the file at this time.
+    Merged(Timestamp),
+    /// It has not.
+    Lacking,
+}
+
+/// A file in the folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) file: FolderFile,
+    pub(super) bytes: u64,
+    pub(super) standing: Standing,
+}
+
+/// The Region's files at one moment, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Survey(pub(super) Vec<Entry>);
+
+impl Survey {
+    /// Lists the folder. `own` is the generation that this run of the node writes. Blocks for as long as the volume does.
+    pub(super) fn take(files: &RegionFiles, ledger: &Ledger, own: Option<Generation>) -> anyhow::Result<Self> {
+        let (listed, mut entries, mut restored_at) = (files.list()?, Vec::new(), None);
+        for generation in listed.chunk_by(|a, b| a.generation == b.generation).rev() {
+            let is_written = generation.first().is_some_and(|file| Some(file.generation) == own)
+                || is_written(files, ledger, generation)?;
+            let mut marked_at = None;
+            for &file in generation.iter().rev() {
+                let metadata = std::fs::metadata(files.path(file))?;
+                let merged_at = ledger.merged_at(&files.name(file), metadata.len())?.or(restored_at);
+                let standing =
+                    if is_written { Standing::Written } else { merged_at.map_or(Standing::Lacking, Standing::Merged) };
+                if file.kind == Kind::Restored && is_written {
+                    marked_at =
+                        Some(Timestamp::default().plus(metadata.modified()?.duration_since(std::time::UNIX_EPOCH)?));
+                }
+                // The mark of 0.2 is empty, so no store can lack it.
+                if file.kind != Kind::Restored || is_written {
+                    entries.push(Entry { file, bytes: metadata.len(), standing });
+                }
+            }
+            restored_at = marked_at.or(restored_at);
+        }
+        entries.reverse();
+        Ok(Self(entries))
+    }
+
+    /// Returns the generations with files that this store lacks, each with the bytes of all its files.
+    pub(super) fn lacking(&self) -> BTreeMap<Generation, u64> {
+        let lacking = self.0.iter().filter(|it| it.standing == Standing::Lacking).map(|it| it.file.generation);
+        let bytes = |generation| self.0.iter().filter(|it| it.file.generation == generation).map(|it| it.bytes).sum();
+        lacking.map(|generation| (generation, bytes(generation))).collect()
+    }
+
+    /// Returns the last readable header of a generation.
+    pub(super) fn header(&self, files: &RegionFiles, generation: Generation) -> Option<BackupHeader> {
+        let mut own = self.0.iter().rev().filter(|it| it.file.generation == generation);
+        own.find_map(|it| read_header(&files.path(it.file), it.file.kind).ok())
+    }
+
+    /// Returns the files before `full` whose contents this store has.
+    pub(super) fn covered(&self, full: FolderFile) -> impl Iterator<Item = &Entry> {
+        self.0.iter().filter(move |it| it.file < full && it.standing != Standing::Lacking)
+    }
+
+    /// Returns the files to remove after `full` is complete. The survey must be from before its snapshot. One earlier
+    /// full backup stays, with the changes after it.
+    pub(super) fn removable(&self, full: FolderFile, now: Timestamp, is_stamped: bool) -> Vec<FolderFile> {
+        let fulls = self.covered(full).filter(|it| it.file.kind == Kind::Full && it.standing == Standing::Written);
+        let fulls: Vec<FolderFile> = fulls.map(|it| it.file).collect();
+        let Some(kept) = fulls.last() else { return Vec::new() };
+        let others: BTreeSet<_> =
+            self.0.iter().filter(|it| it.standing != Standing::Written).map(|it| it.file).collect();
+        let is_removable = |it: &&Entry| match (it.standing, it.file.kind) {
+            (Standing::Merged(at), _) => now.since(at) >= MERGED_KEPT_FOR,
+            _ if others.is_empty() => it.file < *kept,
+            (_, Kind::Restored) => false,
+            // Without stamps, only its changes and its first full backup show what a store has changed.
+            (_, kind) if !is_stamped && (kind == Kind::Changes || fulls.first() == Some(&it.file)) => false,
+            _ => it.file < *kept,
+        };
+        self.covered(full).filter(is_removable).map(|it| it.file).collect()
+    }
+}
+
+/// Returns whether this store has begun a generation, and has every batch in its files.
+fn is_written(files: &RegionFiles, ledger: &Ledger, generation: &[FolderFile]) -> anyhow::Result<bool> {
+    let Some(stored) = generation.first().map(|file| ledger.batches(file.generation)).transpose()?.flatten() else {
+        return Ok(false);
+    };
+    // The file before the last one gets changes until the node has switched over.
+    for file in generation.iter().rev().filter(|file| file.kind == Kind::Changes).take(2) {
+        match Position::read(&mut File::open(files.path(*file))?) {
+            Ok(position) if position.batches <= stored => {}
+            Err(error @ ReadError::Failed(_)) => return Err(error.into()),
+            Ok(_) | Err(_) => return Ok(false),
+        }
+    }
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: Duration = Duration::from_secs(24 * 3_600);
+
+    fn file(generation: u32, number: u64, kind: Kind) -> FolderFile {
+        FolderFile { generation: Generation { number: generation, id: 0xabc }, number, kind }
+    }
+
+    fn pairs(generation: u32, numbers: std::ops::RangeInclusive<u64>, standing: Standing) -> Vec<Entry> {
+        let files = numbers.flat_map(|number| [Kind::Full, Kind::Changes].map(|kind| file(generation, number, kind)));
+        files.map(|file| Entry { file, bytes: 1, standing }).collect()
+    }
+
+    fn removable(entries: &[Vec<Entry>], days: u32, is_stamped: bool) -> Vec<(u32, u64, Kind)> {
+        let (full, now) = (file(9, 1, Kind::Full), Timestamp::default().plus(DAY * days));
+        let files = Survey(entries.concat()).removable(full, now, is_stamped);
+        files.iter().map(|file| (file.generation.number, file.number, file.kind)).collect()
+    }
+
+    #[test]
+    fn one_earlier_full_backup_stays_with_its_changes() {
+        assert_eq!(removable(&[pairs(1, 1..=1, Standing::Written)], 0, true), []);
+        let two = [pairs(1, 1..=1, Standing::Written), pairs(2, 1..=1, Standing::Written)];
+        assert_eq!(removable(&two, 0, true), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
+    }
+
+    #[test]
+    fn a_file_stays_until_the_store_has_had_its_contents_for_a_week() {
+        let beside = |standing| [pairs(1, 1..=1, standing), pairs(2, 1..=1, Standing::Written)];
+        assert_eq!(removable(&beside(Standing::Lacking), 1_000, true), []);
+        let merged = beside(Standing::Merged(Timestamp::default()));
+        assert_eq!(removable(&merged, 6, true), []);
+        assert_eq!(removable(&merged, 7, true), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
+    }
+
+    #[test]
+    fn a_store_without_stamps_keeps_its_changes_beside_those_of_another() {
+        let entries = [pairs(1, 1..=1, Standing::Lacking), pairs(2, 1..=3, Standing::Written)];
+        assert_eq!(removable(&entries, 0, false), [(2, 2, Kind::Full)]);
+    }
+}

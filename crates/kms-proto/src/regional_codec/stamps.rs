@@ -1,0 +1,93 @@
+//! Encodes stamps and tombstones.
+
+use super::{REMOVAL_PREFIX, ROW, parse_key_id};
+use crate::format::{Format, VERSION};
+use crate::state::v1::key_stamps::{Own, own};
+use crate::{FormatError, state::v1 as pb};
+use kms_core::regional::{KeyStamps, Property, Removal, Stamp};
+use kms_types::GrantId;
+use prost::Message;
+
+const F: Format = Format("stamps");
+const SINGLE: [Property; 4] = [Property::State, Property::Policy, Property::Description, Property::Rotation];
+/// Lengths of a key ID and of an account ID in the key of a row.
+const KEY_ID_BYTES: usize = 36;
+const ACCOUNT_BYTES: usize = 12;
+
+pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
+    let own = stamps.own.iter().map(|(property, stamp)| {
+        let property = match property {
+            Property::Tag(name) => Some(own::Property::Tag(name.clone())),
+            Property::Import(id) => Some(own::Property::ImportedMaterialId(id.as_bytes().to_vec())),
+            single => (1..).zip(&SINGLE).find(|(_, it)| *it == single).map(|(code, _)| own::Property::Single(code)),
+        };
+        Own { property, stamp: stamp.0 }
+    });
+    let KeyStamps { base, listed, waits_disabled, .. } = *stamps;
+    pb::KeyStamps { format: VERSION, base: base.0, listed: listed.0, own: own.collect(), waits_disabled }
+}
+
+pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
+    F.version(m.format)?;
+    let own = m.own.into_iter().map(|own| {
+        let property = match F.required(own.property, "property")? {
+            own::Property::Single(code) => F.required((1..).zip(SINGLE).find(|(it, _)| *it == code), "property")?.1,
+            own::Property::Tag(name) => Property::Tag(name),
+            own::Property::ImportedMaterialId(id) => Property::Import(F.material_id(&id)?),
+        };
+        Ok((property, Stamp(own.stamp)))
+    });
+    let own = own.collect::<Result<_, FormatError>>()?;
+    Ok(KeyStamps { base: Stamp(m.base), listed: Stamp(m.listed), own, waits_disabled: m.waits_disabled })
+}
+
+pub(super) fn decode_of_key(bytes: &[u8]) -> Result<KeyStamps, FormatError> {
+    parse(F.message(bytes)?)
+}
+
+pub(super) fn encode(stamp: Stamp) -> Vec<u8> {
+    pb::StampRow { format: VERSION, stamp: stamp.0 }.encode_to_vec()
+}
+
+pub(super) fn decode(bytes: &[u8]) -> Result<Stamp, FormatError> {
+    let m: pb::StampRow = F.message(bytes)?;
+    F.version(m.format)?;
+    Ok(Stamp(m.stamp))
+}
+
+pub(super) fn removal_key(removal: &Removal) -> Vec<u8> {
+    let (kind, owner, name): (u8, &[u8], &[u8]) = match removal {
+        Removal::Tombstones => (0, &[], &[]),
+        Removal::Grant(key_id, grant_id) => (1, key_id.as_bytes(), grant_id.as_bytes()),
+        Removal::Alias(account, name) => (2, account.as_str().as_bytes(), name.as_str().as_bytes()),
+        Removal::Key(key_id) => (3, key_id.as_bytes(), &[]),
+    };
+    [&[REMOVAL_PREFIX, kind], owner, name].concat()
+}
+
+/// Parses the key of a tombstone's row after its first byte.
+pub(super) fn parse_removal(key: &[u8]) -> Result<Removal, FormatError> {
+    let (kind, name) = ROW.required(key.split_first(), "too short")?;
+    parse_name(*kind, name)
+}
+
+/// Parses the name of a grant, an alias or a key, as the keys of their own rows have it too.
+pub(crate) fn parse_name(kind: u8, name: &[u8]) -> Result<Removal, FormatError> {
+    let text = |bytes| ROW.required(str::from_utf8(bytes).ok(), "name");
+    Ok(match kind {
+        0 => Removal::Tombstones,
+        1 => {
+            let (key_id, grant_id) = ROW.required(name.split_at_checked(KEY_ID_BYTES), "key of a grant")?;
+            Removal::Grant(
+                parse_key_id(key_id)?,
+                GrantId::from_bytes(ROW.required(grant_id.try_into().ok(), "grant ID")?),
+            )
+        }
+        2 => {
+            let (account, name) = ROW.required(name.split_at_checked(ACCOUNT_BYTES), "key of an alias")?;
+            Removal::Alias(ROW.account(text(account)?)?, ROW.alias(text(name)?)?)
+        }
+        3 => Removal::Key(parse_key_id(name)?),
+        _ => return Err(ROW.error("kind of tombstone")),
+    })
+}

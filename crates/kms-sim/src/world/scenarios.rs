@@ -1,0 +1,150 @@
+//! Fixed sequences of events that random runs reach only rarely. The usual checks judge them.
+//!
+//! Each function returns the check that fails.
+#![expect(clippy::missing_errors_doc, reason = "the module says it once")]
+
+use super::requests::WINDOW_DAYS;
+use super::{Damage, Kind, Request, World};
+use crate::cast;
+use kms_core::copies::Departure;
+use kms_core::regional::{RegionalBody, SetAlias};
+use kms_types::AliasName;
+use std::sync::Arc;
+
+/// A caller replicates a restored key with a new policy. Then an earlier backup of that Region is restored.
+pub fn replica_with_a_new_policy_before_its_backup() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    world.ask(0, Request::Replicate(1), 0);
+    world.back_up(0);
+    world.back_up(1);
+    world.lose_cluster()?;
+    world.restore_backup(0)?;
+    world.ask(0, Request::Replicate(1), 0);
+    world.restore_backup(1)?;
+    world.converge()
+}
+
+/// A Region leaves with the last copy of imported material, and returns with a backup that has a grant.
+pub fn replica_that_rejoins_with_a_grant() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegionImported);
+    let import = Request::Import { expires: false };
+    for (at, request) in [(0, Request::ImportNew), (0, import), (0, Request::Replicate(1)), (1, import)] {
+        world.ask(at, request, 0);
+    }
+    world.ask(1, Request::ChangeGrant, 0);
+    world.back_up(1);
+    world.lose_disk(0, Damage::Disk);
+    world.settle()?;
+    world.remove_and_add(1)?;
+    world.restore_backup(0)?;
+    world.converge()
+}
+
+/// An alias moves to a replica that no restore returns, and an earlier backup has it on its former key. With
+/// `loses_disk`, a new store sets the alias without knowing of the former key.
+pub fn alias_on_a_key_that_does_not_return(loses_disk: bool) -> Result<(), String> {
+    let mut world = World::with_key(Kind::SingleRegion);
+    world.ask(1, Request::Create(Kind::MultiRegion), 0);
+    world.ask(1, Request::Replicate(0), 1);
+    let (account, name) = (cast::account(), AliasName::parse("alias/moved").unwrap());
+    let second = if loses_disk { RegionalBody::CreateAlias } else { RegionalBody::UpdateAlias };
+    for (key, command) in [RegionalBody::CreateAlias, second].into_iter().enumerate() {
+        if loses_disk && key == 1 {
+            world.lose_disk(0, Damage::Disk);
+            world.settle()?;
+        }
+        let target = world.keys[key];
+        assert!(world.acknowledge(
+            0,
+            target,
+            command(SetAlias { account, name: name.clone(), target, alias_limit: 1 })
+        ));
+        world.back_up(0);
+    }
+    world.remove_and_add(0)?;
+    world.restore_backup(0)?;
+    world.restore_backup(1)?;
+    world.converge()
+}
+
+/// A key returns to a new cluster with only its newest version. An earlier backup has only the first one.
+pub fn backups_that_share_no_version() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    world.back_up(0);
+    world.lose_disk(0, Damage::RootKey);
+    world.settle()?;
+    for request in [Request::Delete, Request::CancelDeletion, Request::Enable, Request::Rotate] {
+        world.ask(0, request, 0);
+    }
+    world.back_up(0);
+    world.lose_cluster()?;
+    world.restore_backup(1)?;
+    world.restore_backup(0)?;
+    world.converge()
+}
+
+/// The control log loses the first import of a key with its majority. The owner imports other material before the restore.
+pub fn import_that_the_survivor_never_saw() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegionImported);
+    let requests = [Request::ImportNew, Request::Import { expires: false }];
+    world.sites[2].is_dead = true;
+    requests.into_iter().for_each(|request| world.ask(0, request, 0));
+    world.back_up(0);
+    (0..2).for_each(|at| world.lose_disk(at, Damage::Machine));
+    world.sites[2].is_dead = false;
+    assert!(world.recover()?.is_some());
+    (0..2).try_for_each(|at| world.depart(at, Departure::Disk))?;
+    requests.into_iter().for_each(|request| world.ask(0, request, 0));
+    world.restore_backup(0)?;
+    world.converge()
+}
+
+/// A grant is revoked and its key destroyed. Before the control log knows, an older copy starts, and a caller enables the
+/// key there.
+pub fn revoked_grant_of_a_key_that_an_older_copy_keeps() -> Result<(), String> {
+    let mut world = World::with_key(Kind::SingleRegion);
+    let key_id = world.keys[0];
+    world.configure_folders(true);
+    world.ask(0, Request::ChangeGrant, 0);
+    world.copy_disk(0);
+    world.ask(0, Request::ChangeGrant, 0);
+    world.ask(0, Request::Delete, 0);
+    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
+    assert!(world.do_due(0, None) && world.put_copy_back(0));
+    world.ask(0, Request::Enable, 0);
+    assert!(world.encrypts_with(0, &key_id).is_some() && !world.lacks_files(0));
+    world.converge()
+}
+
+impl World {
+    fn with_key(kind: Kind) -> Self {
+        let mut world = Self::found(3, 3, false);
+        world.ask(0, Request::Create(kind), 0);
+        world
+    }
+
+    fn lose_cluster(&mut self) -> Result<(), String> {
+        (0..self.sites.len()).for_each(|at| self.lose_disk(at, Damage::Machine));
+        assert!(self.recover()?.is_some());
+        self.settle()
+    }
+
+    fn depart(&mut self, at: usize, departure: Departure) -> Result<(), String> {
+        let mut command = self.departing(at, departure, true);
+        while self.advance(&mut command) {
+            self.settle()?;
+        }
+        Ok(())
+    }
+
+    fn remove_and_add(&mut self, at: usize) -> Result<(), String> {
+        self.depart(at, Departure::Region)?;
+        self.ask(at, Request::Join, 0);
+        Ok(())
+    }
+
+    fn restore_backup(&mut self, number: usize) -> Result<(), String> {
+        let is_complete = self.restore_to_end(Arc::clone(&self.backups[number]))?;
+        is_complete.then_some(()).ok_or_else(|| format!("way back: backup {number} is refused"))
+    }
+}

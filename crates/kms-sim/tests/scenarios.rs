@@ -1,0 +1,34 @@
+//! Runs the fixed sequences of `kms_sim::world::scenarios`.
+
+use kms_sim::world::scenarios;
+
+#[test]
+fn a_backup_does_not_replace_the_policy_of_a_later_replica() -> Result<(), String> {
+    scenarios::replica_with_a_new_policy_before_its_backup()
+}
+
+#[test]
+fn a_replica_that_rejoins_gets_its_grants() -> Result<(), String> {
+    scenarios::replica_that_rejoins_with_a_grant()
+}
+
+#[test]
+fn a_moved_alias_does_not_return_to_its_former_key() -> Result<(), String> {
+    scenarios::alias_on_a_key_that_does_not_return(false)?;
+    scenarios::alias_on_a_key_that_does_not_return(true)
+}
+
+#[test]
+fn an_earlier_backup_adds_the_versions_that_a_later_one_lacked() -> Result<(), String> {
+    scenarios::backups_that_share_no_version()
+}
+
+#[test]
+fn a_grant_stays_revoked_when_a_destruction_becomes_void() -> Result<(), String> {
+    scenarios::revoked_grant_of_a_key_that_an_older_copy_keeps()
+}
+
+#[test]
+fn an_import_returns_although_the_control_log_has_lost_it() -> Result<(), String> {
+    scenarios::import_that_the_survivor_never_saw()
+}

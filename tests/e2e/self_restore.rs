@@ -1,0 +1,177 @@
+//! A Region with `backup.self_restore` on installed clusters: what returns without a command, and what it answers while it
+//! lacks changes.
+
+use crate::backup_folder::{folder_becomes, grant, grants, start, status};
+use aws_sdk_kms::types::KeyState;
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::installed::Installed;
+use meridian_tests::{AP, EU, Kms, REGIONS, US, eventually, keys, refused};
+use serde_json::json;
+use std::path::Path;
+use std::process::Command;
+
+const SELF_RESTORE: &str = "self_restore = true\n";
+const UNKNOWN: &str = "00000000-0000-4000-8000-000000000000";
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+fn put_back(copy: &Path, original: &Path) {
+    std::fs::remove_dir_all(original).unwrap();
+    std::fs::rename(copy, original).unwrap();
+}
+
+async fn error_for(kms: &Kms, key_id: &str) -> String {
+    refused(kms.describe_key().key_id(key_id).send().await).code
+}
+
+/// Starts three Regions, and waits until the first one would survive the loss of its disk.
+async fn started(folder: &BackupFolder) -> Installed {
+    let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
+    cluster.until_keys_are_kept(US).await;
+    cluster
+}
+
+fn lose_disk(cluster: &mut Installed) {
+    cluster.kill(US);
+    std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_disk_is_back_when_the_node_is_ready() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    let (own, doomed, shared) = (keys::create(&us).await, keys::create(&us).await, keys::create_primary(&us).await);
+    keys::replicate(&us, &cluster.kms(EU), &shared).await;
+    let ciphertext = keys::encrypt(&us, &own, b"text").await;
+    keys::rotate(&us, &own).await;
+    let (kept, revoked) = (grant(&us, &shared).await, grant(&us, &shared).await);
+    us.revoke_grant().key_id(&shared).grant_id(revoked).send().await.unwrap();
+    us.create_alias().alias_name("alias/own").target_key_id(&own).send().await.unwrap();
+    us.schedule_key_deletion().key_id(&doomed).send().await.unwrap();
+
+    for _loss in 0..2 {
+        lose_disk(&mut cluster);
+        cluster.start_again(US).await;
+        assert_eq!(keys::decrypt(&us, &ciphertext).await, b"text");
+        assert_eq!(keys::state(&us, "alias/own").await, Some(KeyState::Enabled));
+        assert_eq!(keys::state(&us, &doomed).await, Some(KeyState::PendingDeletion));
+        assert_eq!(grants(&us, &shared).await, [kept.as_str()]);
+        assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
+    }
+    let shown = cluster.cli(&["status"]).await.stdout;
+    assert!(shown.contains("has merged its backup folder") && shown.contains("keys returned: 2"), "{shown}");
+    assert!(shown.contains("holds 1 deletion") && !shown.contains("in backups only"), "{shown}");
+    let records =
+        cluster.cli(&["audit", "search", "--operation", "ReportRecovery", "--region", US, "--output", "json"]).await;
+    assert!(records.stdout.contains("keys returned: 2"), "{records:?}");
+
+    folder_becomes(&cluster, "current").await;
+    let merge = status(&cluster).await["backup_folder"]["last_merge"].clone();
+    cluster.kill(US);
+    cluster.start_again(US).await;
+    assert_eq!(status(&cluster).await["backup_folder"]["last_merge"], merge, "a normal start merges nothing");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_older_copy_needs_no_majority() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    let old = keys::create(&us).await;
+    let revoked = grant(&us, &old).await;
+    let (data, older) = (cluster.data_dir(US), cluster.directory().join("older"));
+    cluster.kill(US);
+    copy(&data, &older);
+    cluster.start_again(US).await;
+    us.revoke_grant().key_id(&old).grant_id(revoked).send().await.unwrap();
+    let new = keys::create(&us).await;
+    let ciphertext = keys::encrypt(&us, &new, b"text").await;
+    [US, EU, AP].into_iter().for_each(|region| cluster.kill(region));
+
+    put_back(&older, &data);
+    cluster.start_again(US).await;
+    assert_eq!(keys::decrypt(&us, &ciphertext).await, b"text");
+    assert_eq!(grants(&us, &old).await, [""; 0]);
+    for region in [EU, AP] {
+        cluster.start_again(region).await;
+    }
+    eventually("the wait ends", || async { (error_for(&us, UNKNOWN).await == "NotFoundException").then_some(()) })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_folder_is_awaited_and_a_copy_of_it_hides_nothing() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let (us, [nightly, real]) = (cluster.kms(US), ["nightly", "real"].map(|name| folder.path.with_file_name(name)));
+    let early = keys::create(&us).await;
+    copy(&folder.path, &nightly);
+    let late = keys::create(&us).await;
+    lose_disk(&mut cluster);
+    std::fs::rename(&folder.path, &real).unwrap();
+
+    cluster.start_again(US).await;
+    for key_id in [early.as_str(), "alias/unknown"] {
+        assert_eq!(error_for(&us, key_id).await, "DependencyTimeoutException");
+    }
+    std::fs::rename(&nightly, &folder.path).unwrap();
+    keys::state_becomes(&us, &early, &KeyState::Enabled).await;
+    folder_becomes(&cluster, "current").await;
+    us.disable_key().key_id(&early).send().await.unwrap();
+
+    std::fs::rename(&folder.path, &nightly).unwrap();
+    std::fs::rename(&real, &folder.path).unwrap();
+    keys::state_becomes(&us, &late, &KeyState::Enabled).await;
+    assert_eq!(keys::state(&us, &early).await, Some(KeyState::Disabled));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_operator_ends_the_wait_for_a_folder_that_is_lost() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    let lost = keys::create(&us).await;
+    lose_disk(&mut cluster);
+    let is_own = |file: &std::path::PathBuf| file.to_str().unwrap().contains(US);
+    let files = ["backup", "changes"].into_iter().flat_map(|kind| folder.files(kind)).filter(is_own);
+    files.for_each(|file| std::fs::remove_file(file).unwrap());
+
+    for _start in 0..2 {
+        cluster.start_again(US).await;
+        folder_becomes(&cluster, "current").await;
+        assert_eq!(error_for(&us, &lost).await, "DependencyTimeoutException");
+        let shown = cluster.cli(&["status"]).await;
+        assert!(shown.code == 69 && shown.stdout.contains("meridian region stop-waiting us-east-1"), "{shown:?}");
+        cluster.kill(US);
+    }
+    cluster.start_again(US).await;
+    let stopped = cluster.cli(&["region", "stop-waiting", US, "--yes", "--output", "json"]).await.done().json();
+    assert_eq!(stopped, json!({ "region": US, "waited": true }));
+    cluster.kill(US);
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, &lost).await, "NotFoundException");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_files_of_another_cluster_are_named_and_left_alone() {
+    let folder = BackupFolder::create();
+    let trial = started(&folder).await;
+    let of_trial = keys::create(&trial.kms(US)).await;
+    drop(trial);
+    let files = folder.files("changes");
+
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    let own = keys::create(&us).await;
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    assert_eq!(keys::state(&us, &own).await, Some(KeyState::Enabled));
+    assert_eq!(error_for(&us, &of_trial).await, "NotFoundException");
+    folder_becomes(&cluster, "current").await;
+    let shown = cluster.cli(&["status"]).await.stdout;
+    assert!(shown.contains("has files of another cluster") && !shown.contains("from an earlier store"), "{shown}");
+    assert!(files.iter().all(|file| file.exists()));
+}
