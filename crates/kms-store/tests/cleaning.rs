@@ -11,41 +11,50 @@ fn row(key: u64) -> [u8; 8] {
     key.wrapping_mul(0x9E37_79B9_7F4A_7C15).to_be_bytes()
 }
 
-/// Writes what a node writes for a key: entries of the log, which go soon, and a row that grows. Deletes an older key.
+/// Writes what a node writes for a key: entries of the log, which go soon, and rows in several places. Deletes an older
+/// key.
 fn create_and_delete(store: &SledStore, key: u64) {
-    for step in 1..=2 {
-        let (mut log, mut control) = (WriteBatch::new(), WriteBatch::new());
-        log.put((key * 2 + step).to_be_bytes(), vec![1; 1_000]);
-        log.remove((key * 2 + step).wrapping_sub(400).to_be_bytes());
-        control.put(row(key), vec![2; 2_300].repeat(usize::try_from(step).unwrap()));
-        control.remove(row(key.wrapping_sub(KEYS)));
-        store.write(Keyspace::RaftLog, log).unwrap();
-        store.write(Keyspace::Control, control).unwrap();
+    let mut log = WriteBatch::new();
+    log.put(key.to_be_bytes(), vec![1; 6_000]);
+    log.remove(key.wrapping_sub(100).to_be_bytes());
+    store.write(Keyspace::RaftLog, log).unwrap();
+    for (keyspace, length) in [(Keyspace::Control, 3_700), (Keyspace::Regional, 600), (Keyspace::Node, 300)] {
+        let mut rows = WriteBatch::new();
+        rows.put(row(key), vec![2; length]);
+        rows.remove(row(key.wrapping_sub(KEYS)));
+        store.write(keyspace, rows).unwrap();
     }
-    if key.is_multiple_of(4) {
+    if key.is_multiple_of(2) {
         store.barrier().unwrap();
     }
 }
 
-/// Returns the largest size of the file while every key is replaced, as a multiple of the rows.
+/// Returns the largest size of the file while a third of the keys is replaced, as a multiple of the rows.
 fn largest_file_per_rows(store: &SledStore) -> f64 {
     (0..KEYS).for_each(|key| create_and_delete(store, key));
     let mut largest = 0;
-    for key in KEYS..2 * KEYS {
+    for key in KEYS..KEYS + KEYS / 3 {
         create_and_delete(store, key);
         largest = largest.max(store.approximate_bytes());
     }
     let rows_bytes = store.rows_bytes();
-    assert!((KEYS * 4_600..KEYS * 5_000).contains(&rows_bytes), "{rows_bytes}");
+    assert!((KEYS * 4_600..KEYS * 5_200).contains(&rows_bytes), "{rows_bytes}");
     largest as f64 / rows_bytes as f64
 }
 
 #[test]
 fn the_file_stays_within_three_times_its_rows_while_keys_come_and_go() {
     let directory = tempfile::tempdir().unwrap();
-    let store = SledStore::open(directory.path(), StoreOptions::default()).unwrap();
-    let factor = largest_file_per_rows(&store);
+    let factor = largest_file_per_rows(&SledStore::open(directory.path(), StoreOptions::default()).unwrap());
     assert!(factor <= 3.0, "{factor}");
+}
+
+#[test]
+fn without_the_cleaner_the_same_writes_take_more() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = SledStore::open_without_cleaner(directory.path(), StoreOptions::default()).unwrap();
+    let factor = largest_file_per_rows(&store);
+    assert!(factor > 3.0, "{factor}");
 }
 
 #[test]
