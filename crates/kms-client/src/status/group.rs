@@ -69,7 +69,8 @@ impl Group {
         Self {
             voters,
             leader,
-            is_stalled: leading.is_some_and(is_stalled),
+            // The only voter sends no heartbeats.
+            is_stalled: leading.is_some_and(is_stalled) && voters.is_some_and(|voters| voters.all > 1),
             cut_off: cut_off.collect(),
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
             empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
