@@ -368,5 +368,7 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     }
     cluster.heal();
     cluster.same_state(&[0, 1, 2]).await;
+    // The node compares its new state with the others before it trusts it.
+    eventually("the doubt ends", || cluster.node(2).doubt().is_none().then_some(())).await;
     cluster.node(2).read_barrier(PATIENCE).await.unwrap();
 }

@@ -12,7 +12,7 @@ use kms_core::control::{
 use kms_core::reconcile::{Step, creation, next_step};
 use kms_core::regional::{
     ImportedMaterial, InstallMaterial, KeyRecord, Lifecycle, LocalMaterial, NewMaterial, RegionalBody, RegionalChange,
-    RegionalCommand, RegionalOutcome, RegionalState,
+    RegionalCommand, RegionalOutcome, RegionalState, Stamp,
 };
 use kms_sim::cast;
 use kms_sim::draw::{Draw, Proposer, draw};
@@ -130,7 +130,8 @@ impl Pair {
         match step {
             Step::Destroy => self.local(destroy()),
             Step::CreateResource => {
-                self.local(creation(&set, added_at(), KeptProperties { enabled: true, ..Default::default() }))
+                let kept = KeptProperties { enabled: true, ..Default::default() };
+                self.local(creation(&set, added_at(), kept, Stamp::at(added_at())))
             }
             Step::Install { materials, complete } => {
                 let wrap = |id: KeyMaterialId| NewMaterial { material_id: id, wrapped: Vec::new() };
@@ -190,7 +191,12 @@ fn control(draws: &[Draw]) -> ControlState {
     state
 }
 
-fn check_agreement(pair: &Pair, set: Option<&KeySet>, record: Option<&KeyRecord>) -> Result<(), TestCaseError> {
+/// `first` is the key resource that the Region had before its steps.
+fn check_agreement(
+    pair: &Pair,
+    set: Option<&KeySet>,
+    [first, record]: [Option<&KeyRecord>; 2],
+) -> Result<(), TestCaseError> {
     let Some((set, holder)) = set.and_then(|s| Some((s, s.holders.get(&pair.region)?))) else {
         prop_assert!(record.is_none(), "a key that the Region does not hold");
         return Ok(());
@@ -199,7 +205,10 @@ fn check_agreement(pair: &Pair, set: Option<&KeySet>, record: Option<&KeyRecord>
     prop_assert_eq!(record.created_at, holder.added_at);
     prop_assert!(record.lifecycle != Lifecycle::Creating);
     let known: BTreeSet<_> = record.materials.iter().map(|m| m.material_id).collect();
-    let expected: BTreeSet<_> = set.materials.iter().map(|m| m.material_id).collect();
+    // Imported material that has been in use stays, although the key set lacks it: no caller has deleted it.
+    let own = first.filter(|first| first.created_at == holder.added_at).into_iter().flat_map(|first| &first.materials);
+    let used = own.filter(|m| m.is_present() && !m.is_pending()).map(|m| m.material_id);
+    let expected: BTreeSet<_> = set.materials.iter().map(|m| m.material_id).chain(used).collect();
     prop_assert_eq!(known, expected);
     for version in &set.materials {
         let local = record.material(&version.material_id);
@@ -229,6 +238,7 @@ proptest! {
             if let Some(found) = &found {
                 regional.absorb(&RegionalChange::PutKey(Arc::new(found.record(set, &region))));
             }
+            let first = regional.key(&set.key_id).cloned();
             let mut pair = Pair { region: region.clone(), control: control.clone(), regional, number: 1 << 100 };
             for steps in 0.. {
                 prop_assert!(steps < STEPS_MAX, "steps do not end");
@@ -237,7 +247,7 @@ proptest! {
                 match next_step(&region, now.as_deref(), record.as_deref()) {
                     Some(step) => pair.take(now, set.key_id, step),
                     None => {
-                        check_agreement(&pair, now.as_deref(), record.as_deref())?;
+                        check_agreement(&pair, now.as_deref(), [first.as_deref(), record.as_deref()])?;
                         break;
                     }
                 }
