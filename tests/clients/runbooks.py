@@ -1,6 +1,6 @@
-"""Runs the commands of `docs/operations.md` and `docs/backups.md`, none of which may fail: `python -m runbooks MERIDIAN`.
+"""Runs the commands of `docs/operations.md` and `docs/backups.md`: `python -m runbooks MERIDIAN`. None may fail.
 
-Each section of the first is a runbook of its own and gets a new development cluster, because most of them begin with a failure.
+Each runbook gets a new development cluster, because most of them begin with a failure.
 """
 
 import os
