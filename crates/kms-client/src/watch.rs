@@ -5,7 +5,7 @@ mod polling;
 
 use crate::copies::Copies;
 use crate::status::{RegionStatus, Status};
-use crate::{Client, ClientError, Result, Role};
+use crate::{Client, ClientError, FolderState, Result, Role};
 use counting::Topology;
 use futures::FutureExt as _;
 use kms_proto::cluster::v1::{PollResponse, RegionCensus};
@@ -117,7 +117,7 @@ impl Snapshot {
         self.regions.iter().filter(can_answer).map(|region| region.name.clone()).collect()
     }
 
-    /// Returns a number that changes with the keys of any Region, and when a Region begins or ceases to answer.
+    /// Returns a number that changes with the keys or backups of any Region, and when a Region begins or ceases to answer.
     pub fn revision(&self) -> u64 {
         revision(&self.regions)
     }
@@ -175,6 +175,10 @@ fn revision(regions: &[Watched]) -> u64 {
         // A Region without `Poll` shows a change of its multi-Region keys only in the control log.
         let applied = || region.answer.as_ref().ok().map(|status| status.applied_index);
         region.detail.as_ref().map(|detail| detail.revision).or_else(applied).hash(&mut hasher);
+        // These decide which keys are in no backup.
+        let is_current =
+            |status: &RegionStatus| status.backup_folder.as_ref().map(|it| it.state == FolderState::Current);
+        region.answer.as_ref().ok().map(|status| (status.last_backup_at_ms, is_current(status))).hash(&mut hasher);
     }
     hasher.finish()
 }
