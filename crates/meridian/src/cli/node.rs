@@ -21,7 +21,7 @@ use std::path::PathBuf;
 Examples:
   meridian node --config /etc/meridian/node.toml
   meridian node --config node.toml --check        only check the file and those that it names
-  meridian node --config node.toml --back-up-to F  back up a node that does not run, such as a replaced one
+  meridian node --config node.toml --back-up-to F back up a node that does not run
   kill -HUP PID                                   reload certificates, principals and the log filter
   MERIDIAN__LOG__FILTER=debug meridian node --config node.toml
 
