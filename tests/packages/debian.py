@@ -309,9 +309,9 @@ def a_check_names_a_unit_that_would_not_start() -> None:
 def a_lost_disk_is_restored_from_the_backup_folder() -> None:
     machines.run(hosts[EU], "systemctl stop meridian-node; rm -r /var/lib/meridian; systemctl start meridian-node")
     healthy()
-    holds(secrets[EU].key not in kms(EU, "list-keys"), "the single-Region key is lost")
+    holds(secrets[EU].key in kms(EU, "list-keys"), "the single-Region key is back without a command")
     with from_offline_storage("backup-keys/identity.key"):
-        follow("Keep a backup folder")
+        follow("Restore a Region that lost its disk")
     decrypts(EU, secrets[EU])
 
 
