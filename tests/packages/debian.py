@@ -395,6 +395,7 @@ def a_region_moves_to_another_machine() -> None:
     follow("Replace a node", 0)
     follow("3. Install each machine", 1, 2, 3, regions=[EU])
     follow("Replace a node", 1)
+    holds("no longer waits" in follow("Replace a node", 2), "the Region has waited for the folder of its lost machine")
     healthy()
     decrypts(EU, secrets["all"])
     secrets[EU] = encrypt(EU)
