@@ -63,7 +63,8 @@ fn modified(path: &Path) -> Option<SystemTime> {
 fn build(directory: &Path) {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["build", "--package", "meridian", "--bin", "meridian"]);
+    // With a test among its targets, Cargo selects the features of `cargo test --workspace` and builds no library again.
+    command.args(["build", "--workspace", "--bin", "meridian", "--test", "architecture"]);
     command.arg("--manifest-path").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml"));
     command.arg("--target-dir").arg(directory.parent().expect("the profile's directory has a parent"));
     if directory.ends_with("release") {

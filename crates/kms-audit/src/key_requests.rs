@@ -164,8 +164,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
-
         #[test]
         fn no_text_of_a_caller_changes_what_is_counted(texts in prop::collection::vec(CALLERS_TEXT, 2..12), cut in 0..2_000_usize) {
             let members = Members::new();

@@ -1,5 +1,5 @@
 //! The code that is generated from `proto/`. It is committed, so that a build needs no compiler for `.proto` files.
-//! `cargo test -p kms-proto --test generated_code` rewrites it.
+//! `cargo test -p kms-proto --test suite generated_code` rewrites it.
 #![expect(missing_docs, clippy::all, reason = "generated code; the documentation is in the .proto files")]
 
 /// Encoded `FileDescriptorSet` of all services, for gRPC reflection.

@@ -1,0 +1,147 @@
+//! Samples and random values for the recovery of a Region that lost its disk.
+
+use crate::state_formats::samples::{at, initial, ireland, material, multi, sealed, single, virginia};
+use crate::state_formats::strategies;
+use kms_core::control::{
+    ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus, KeptProperties, RecoveryBody,
+    RegionEntry, RegionRecovery, RegionRole, ResealMaterial, UnconfirmedKeys,
+};
+use proptest::collection::{btree_map, btree_set};
+use proptest::option;
+use proptest::prelude::*;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
+    let (key_id, added_at) = (multi(), at(2));
+    let boxes = BTreeMap::from([(material(1), sealed(1)), (material(2), sealed(2))]);
+    let kept = KeptProperties { properties: initial(), enabled: true, stamps: None };
+    let bodies = vec![
+        ("keep-sealing-key", keep(false)),
+        ("keep-keys-after-loss", keep(true)),
+        ("trust-sealing-key", trust(Vec::new())),
+        ("trust-signing-key", trust(vec![9; 4])),
+        (
+            "report-unopened",
+            RecoveryBody::ReportUnopened { key_id, added_at, materials: BTreeSet::from([material(1), material(2)]) },
+        ),
+        (
+            "reseal-material",
+            RecoveryBody::ResealMaterial(ResealMaterial { key_id, region: ireland(), registered_at: at(3), boxes }),
+        ),
+        ("withdraw-destruction", RecoveryBody::WithdrawDestruction { key_id: single(), reported_at: at(3) }),
+        (
+            "report-fingerprints",
+            RecoveryBody::ReportFingerprints(
+                [(FileKind::RootKey, "file:01".into()), (FileKind::Recipient, String::new())].into(),
+            ),
+        ),
+        ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
+    ];
+    bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
+}
+
+fn keep(store_lost: bool) -> RecoveryBody {
+    RecoveryBody::KeepKeys { sealing_public_key: vec![7; 5], wrapped: vec![8; 6], store_lost }
+}
+
+fn trust(signing_public_key: Vec<u8>) -> RecoveryBody {
+    RecoveryBody::TrustKeys { region: ireland(), sealing_public_key: vec![7; 5], signing_public_key }
+}
+
+/// The entry of a Region with new keys that await confirmation.
+fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChange {
+    let unconfirmed = UnconfirmedKeys { sealing_public_key: vec![6; 5], signing_public_key, since: at(4) };
+    ControlChange::PutRegion(Arc::new(RegionEntry {
+        region: virginia(),
+        sealing_public_key: vec![7; 5],
+        role: RegionRole::Full,
+        registered_at: at(1),
+        signing_public_key: vec![9; 4],
+        former_signing_keys: Vec::new(),
+        recovery: RegionRecovery {
+            wrapped_keys: vec![8; 6],
+            former_wrapped_keys: Vec::new(),
+            unconfirmed: Some(unconfirmed),
+            store_lost_at: Some(at(4)),
+            fingerprints,
+        },
+        left_at: None,
+    }))
+}
+
+pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
+    let mut set = crate::state_formats::samples::key_set();
+    let kept = Some(KeptProperties { properties: initial(), enabled: false, stamps: None });
+    let unopened = BTreeSet::from([material(1), material(2)]);
+    set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
+    vec![
+        ("region-recovery", line(Vec::new(), Fingerprints::default())),
+        ("region-unconfirmed-keys", line(vec![5; 4], Fingerprints::default())),
+        (
+            "region-fingerprints",
+            line(Vec::new(), Fingerprints([(FileKind::Principals, vec!["0a".into(), "0b".into()])].into())),
+        ),
+        ("key-set-recovery", ControlChange::PutKeySet(Arc::new(set))),
+    ]
+}
+
+pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
+    let keep = (strategies::bytes(), strategies::bytes(), any::<bool>()).prop_map(
+        |(sealing_public_key, wrapped, store_lost)| RecoveryBody::KeepKeys { sealing_public_key, wrapped, store_lost },
+    );
+    let trust = (strategies::region(), strategies::bytes(), strategies::bytes()).prop_map(
+        |(region, sealing_public_key, signing_public_key)| RecoveryBody::TrustKeys {
+            region,
+            sealing_public_key,
+            signing_public_key,
+        },
+    );
+    let report = (strategies::key(), strategies::time(), btree_set(strategies::material(), 0..4))
+        .prop_map(|(key_id, added_at, materials)| RecoveryBody::ReportUnopened { key_id, added_at, materials });
+    let boxes = btree_map(strategies::material(), strategies::sealed(), 0..4);
+    let reseal = (strategies::key(), strategies::region(), strategies::time(), boxes).prop_map(
+        |(key_id, region, registered_at, boxes)| {
+            RecoveryBody::ResealMaterial(ResealMaterial { key_id, region, registered_at, boxes })
+        },
+    );
+    let properties = (strategies::key(), strategies::time(), kept())
+        .prop_map(|(key_id, added_at, kept)| RecoveryBody::KeepProperties { key_id, added_at, kept });
+    let files = btree_map(file_kind(), "[a-f0-9]{0,8}", 0..3).prop_map(RecoveryBody::ReportFingerprints);
+    let destructions =
+        btree_map(strategies::key(), strategies::time(), 0..4).prop_map(RecoveryBody::ReportDestructions);
+    prop_oneof![keep, trust, report, reseal, properties, files, destructions].prop_map(ControlBody::Recovery)
+}
+
+pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
+    let unconfirmed = (strategies::bytes(), strategies::bytes(), strategies::time()).prop_map(
+        |(sealing_public_key, signing_public_key, since)| UnconfirmedKeys {
+            sealing_public_key,
+            signing_public_key,
+            since,
+        },
+    );
+    (
+        strategies::bytes(),
+        proptest::collection::vec(strategies::bytes(), 0..3),
+        option::of(unconfirmed),
+        option::of(strategies::time()),
+        btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
+    )
+        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints)| RegionRecovery {
+            wrapped_keys,
+            former_wrapped_keys,
+            unconfirmed,
+            store_lost_at,
+            fingerprints,
+        })
+}
+
+fn file_kind() -> impl Strategy<Value = FileKind> {
+    prop_oneof![Just(FileKind::RootKey), Just(FileKind::Principals), Just(FileKind::Recipient)]
+}
+
+pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {
+    (strategies::initial(), any::<bool>(), option::of(crate::state_formats::stamps::of_key()))
+        .prop_map(|(properties, enabled, stamps)| KeptProperties { properties, enabled, stamps })
+}

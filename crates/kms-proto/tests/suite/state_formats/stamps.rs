@@ -1,0 +1,83 @@
+//! Samples and random values for stamps, tombstones and the revision of the directory.
+
+use crate::state_formats::samples::{at, grant, initial, material, multi, single};
+use crate::state_formats::strategies;
+use kms_core::control::identity::{IdentityChange, Revision};
+use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
+use kms_core::regional::{KeyStamps, Property, RegionalChange, Removal, Stamp};
+use kms_types::{AliasName, GrantId, Timestamp};
+use proptest::collection::btree_map;
+use proptest::prelude::*;
+use proptest::sample::select;
+use std::sync::Arc;
+
+const SINGLE: [Property; 4] = [Property::State, Property::Policy, Property::Description, Property::Rotation];
+
+fn sample() -> KeyStamps {
+    let properties = SINGLE.into_iter().chain([Property::Tag("team".to_owned()), Property::Import(material(1))]);
+    let own = properties.zip(3..).map(|(property, day)| (property, Stamp::at(at(day)).next_step())).collect();
+    KeyStamps { base: Stamp::at(at(2)), listed: Stamp::at(at(1)), own, waits_disabled: true }
+}
+
+pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
+    let kept = KeptProperties { properties: initial(), enabled: true, stamps: Some(sample()) };
+    let keep = RecoveryBody::KeepProperties { key_id: multi(), added_at: at(2), kept };
+    vec![
+        ("keep-stamped-properties", ControlBody::Recovery(keep)),
+        ("report-destructions", ControlBody::Recovery(RecoveryBody::ReportDestructions([(single(), at(3))].into()))),
+    ]
+}
+
+pub(crate) fn control_rows() -> Vec<(&'static str, ControlChange)> {
+    let revision = Revision { group_epoch: 2, at: at(3), inherited: at(1) };
+    vec![("directory-revision", ControlChange::Identity(IdentityChange::PutRevision(revision)))]
+}
+
+pub(crate) fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
+    let (grant, stamp) = (grant(), Stamp::at(at(3)).next_step());
+    let tombstone = |removal| RegionalChange::PutRemoval(removal, stamp);
+    vec![
+        ("stamps", RegionalChange::PutStamps(single(), Arc::new(sample()))),
+        ("tombstone-of-grant", tombstone(Removal::Grant(grant.key_id, grant.grant_id))),
+        ("tombstone-of-alias", tombstone(Removal::Alias(grant.account, AliasName::parse("alias/orders").unwrap()))),
+        ("tombstone-of-key", tombstone(Removal::Key(single()))),
+        ("tombstones-dropped", tombstone(Removal::Tombstones)),
+        ("unstamped-until", RegionalChange::PutUnstampedUntil(stamp)),
+    ]
+}
+
+fn stamp() -> impl Strategy<Value = Stamp> {
+    prop_oneof![Just(Stamp::UNKNOWN), any::<u64>().prop_map(Stamp)]
+}
+
+pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
+    let property = prop_oneof![
+        select(SINGLE.to_vec()),
+        ".{0,4}".prop_map(Property::Tag),
+        strategies::material().prop_map(Property::Import),
+    ];
+    (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>())
+        .prop_map(|(base, listed, own, waits_disabled)| KeyStamps { base, listed, own, waits_disabled })
+}
+
+pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {
+    (any::<u64>(), (1..=u64::MAX).prop_map(Timestamp::from_millis), strategies::time()).prop_map(
+        |(group_epoch, at, inherited)| {
+            ControlChange::Identity(IdentityChange::PutRevision(Revision { group_epoch, at, inherited }))
+        },
+    )
+}
+
+pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
+    let removal = prop_oneof![
+        Just(Removal::Tombstones),
+        (strategies::key(), any::<[u8; 32]>()).prop_map(|(key_id, id)| Removal::Grant(key_id, GrantId::from_bytes(id))),
+        (strategies::account(), strategies::alias()).prop_map(|(account, name)| Removal::Alias(account, name)),
+        strategies::key().prop_map(Removal::Key),
+    ];
+    prop_oneof![
+        (strategies::key(), of_key()).prop_map(|(key_id, stamps)| RegionalChange::PutStamps(key_id, Arc::new(stamps))),
+        (removal, stamp()).prop_map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp)),
+        stamp().prop_map(RegionalChange::PutUnstampedUntil),
+    ]
+}
