@@ -1,7 +1,7 @@
 //! Reads for a backup what this Region has of its keys. Requests continue meanwhile.
 
 use crate::{KeyringError, KmsError, Service};
-use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::backup::KeyBackup;
 use kms_core::control::identity::{IdentityChange, RecipientBoxes};
 use kms_core::control::{ControlChange, RegionEntry};
 use kms_core::regional::{KeyRecord, LocalMaterial, RegionalBody};
@@ -10,18 +10,6 @@ use kms_types::{KeyId, KeyMaterialId};
 use std::sync::Arc;
 
 impl Service {
-    /// Returns the rows of every key of this Region, from one state.
-    #[must_use]
-    pub fn keys_for_backup(&self) -> Vec<KeyBackup> {
-        self.published().read(KeyBackup::all)
-    }
-
-    /// Returns the users, roles and residency rules.
-    #[must_use]
-    pub fn shared_for_backup(&self) -> SharedBackup {
-        self.published().read(|_, control| SharedBackup::of(control))
-    }
-
     /// Returns a shared row as a backup has it: the only box of an access key is sealed to the recipient. An access key
     /// whose secret this Region cannot open has none.
     ///

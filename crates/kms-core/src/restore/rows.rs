@@ -3,6 +3,7 @@
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
 use crate::backup::KeyBackup;
+use crate::control::ControlState;
 use crate::control::identity::{IdentityState, Meant};
 use crate::merge::{Cell, Cells, KeyCells, is_destroyed};
 use crate::regional::{
@@ -10,7 +11,7 @@ use crate::regional::{
     RegionalChange, RegionalState, Removal, Stamp,
 };
 use crate::unstamped;
-use kms_types::{KeyId, Origin};
+use kms_types::{KeyId, KeyMaterialId, Origin};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -116,7 +117,8 @@ impl Restorer {
         if key.part > 0 && grants.after.is_none() || key.more && until.is_none() {
             cell.listed = Stamp::UNKNOWN;
         }
-        let Ok(rows) = regional.merged_rows(&cells, grants) else {
+        let rows = regional.merged_rows(&cells, grants).ok();
+        let Some(rows) = rows.filter(|_| existing.is_none_or(|existing| is_of_one_origin(record, existing))) else {
             report.obstacle = Some(Obstacle::OtherKey);
             return None;
         };
@@ -201,17 +203,25 @@ impl Restorer {
             offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
         {
             let Some(absent) = own.imports.get(id).filter(|absent| absent.stamp > cell.stamp) else { continue };
-            let set = present.control.key_set(&key_id);
-            // An earlier replica had the last copy, and no caller has deleted it from this one.
-            let is_last_copy = saved.created_at < existing.created_at
+            let (control, set) = (present.control, present.control.key_set(&key_id));
+            // An earlier replica had it, and no caller has deleted it from this one. Either that was the last copy, or the
+            // control log has lost that replica, which therefore no caller has deleted.
+            let is_inherited = saved.created_at < existing.created_at
                 && !stamps.own.contains_key(&Property::Import(*id))
-                && set.is_some_and(|set| self.no_other_has(set, id, present.control));
+                && set
+                    .is_some_and(|set| self.no_other_has(set, id, control) || !self.has_given_up(&key_id, id, control));
             if is_named {
                 cell.stamp = absent.stamp.replaced_at(present.now);
-            } else if is_last_copy {
+            } else if is_inherited {
                 cell.stamp = absent.stamp;
             }
         }
+    }
+
+    /// Returns whether the control log has on record that this Region ceased to have a version.
+    fn has_given_up(&self, key_id: &KeyId, id: &KeyMaterialId, control: &ControlState) -> bool {
+        let mut holdings = control.history(key_id).into_iter().flat_map(|history| &history.holdings);
+        holdings.any(|it| it.material_id == *id && it.region == self.region && it.ended.is_some())
     }
 
     /// Returns the latest destruction of a key that the store or the control log has on record.
@@ -237,4 +247,11 @@ impl Restorer {
         };
         is_same.then(|| Arc::new(GrantRecord { names, ..GrantRecord::clone(grant) }))
     }
+}
+
+/// Returns whether a source may add versions to a single-Region key with generated material. Every true source has the key's
+/// first version. A made-up one could otherwise choose the key's next material.
+fn is_of_one_origin(saved: &KeyRecord, existing: &KeyRecord) -> bool {
+    let shares_a_version = saved.materials.iter().any(|version| existing.has_material(&version.material_id));
+    shares_a_version || saved.is_multi_region() || saved.origin == Origin::External
 }

@@ -1,7 +1,7 @@
 //! Backups, and keys that return from them into a Region with an empty store.
 
 use super::support::{ACCOUNT, Cluster, admin, region};
-use kms_core::backup::{BackupOrigin, SharedBackup};
+use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::identity::PrincipalChange;
 use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
@@ -14,7 +14,7 @@ use kms_service::operations::list_aliases::ListAliasesRequest;
 use kms_service::operations::revoke_grant::RevokeGrantRequest;
 use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::operations::update_key_description::UpdateKeyDescriptionRequest;
-use kms_service::{AuditDetails, KmsError, Materials, NewPrincipal, OfferedKey, Progress};
+use kms_service::{AuditDetails, KmsError, Materials, NewPrincipal, OfferedKey, Progress, Service};
 use kms_types::{
     AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId, Timestamp,
 };
@@ -60,7 +60,7 @@ async fn back_up_at(cluster: &Cluster, at: &str) -> Vec<SealedKey> {
     let (service, here) = (cluster.at(at), region(at));
     let cluster_id = ClusterId::parse("test-cluster").unwrap();
     let mut sealed = Vec::new();
-    for mut key in service.keys_for_backup() {
+    for mut key in service.published().read(KeyBackup::all) {
         let materials = service.material_for_backup(&mut key).await.unwrap().unwrap();
         let key_id = key.record.key_id;
         let seal_one = |material: &KeyMaterial| {
@@ -498,6 +498,35 @@ async fn imported_versions_of_another_regions_backup_are_added_to_the_key_set() 
     assert_eq!(after.decrypt(THERE, &new).await.unwrap(), "new");
 }
 
+fn shared(service: &Service) -> SharedBackup {
+    service.published().read(|_, control| SharedBackup::of(control))
+}
+
+#[tokio::test]
+async fn a_replica_that_the_control_log_has_lost_gets_its_import_back_once_it_is_replicated_again() {
+    let before = two_regions(0);
+    let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
+    let import = async |at| {
+        before.door(at, &key_id).await.import(&[1; 32]).await.unwrap();
+        before.settle().await;
+    };
+    import(HERE).await;
+    let without_replica = (in_new_cluster(&before), back_up_at(&before, HERE).await);
+    before.replicate(HERE, &key_id, THERE).await.unwrap();
+    before.settle().await;
+    import(THERE).await;
+    let blob = before.encrypt(THERE, &key_id, "there").await.unwrap();
+    let of_replica = (terms(&before), back_up_at(&before, THERE).await);
+
+    let after = two_regions(1);
+    restore_at(&after, HERE, &without_replica.0, &without_replica.1[0]).await.unwrap();
+    after.settle().await;
+    after.replicate(HERE, &key_id, THERE).await.unwrap();
+    after.settle().await;
+    assert_eq!(restore_at(&after, THERE, &of_replica.0, &of_replica.1[0]).await.unwrap().imports, 1);
+    assert_eq!(after.decrypt(THERE, &blob).await.unwrap(), "there");
+}
+
 fn user(name: &str) -> PrincipalId {
     PrincipalId { account: AccountId::parse(ACCOUNT).unwrap(), name: IamName::parse_principal(name).unwrap() }
 }
@@ -530,7 +559,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     create_user(&before, "bob").await;
     let (revoked, _) = service.create_access_key(user("bob")).await.unwrap();
     before.advance_days(1);
-    let older = (in_new_cluster(&before), service.shared_for_backup());
+    let older = (in_new_cluster(&before), shared(service));
     let key_id = before.key(HERE).await;
     let alice = format!("arn:aws:iam::{ACCOUNT}:user/alice");
     give_grant(&before, &key_id, &alice).await;
@@ -541,7 +570,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     let (kept, _) = service.create_access_key(user("bob")).await.unwrap();
     service.change_principal(user("bob"), PrincipalChange::Enabled(false)).await.unwrap();
     before.advance_days(1);
-    let newer = (in_new_cluster(&before), service.shared_for_backup());
+    let newer = (in_new_cluster(&before), shared(service));
     let backup = back_up(&before).await;
 
     for order in [[&older, &newer], [&newer, &older]] {
@@ -549,7 +578,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
         for backup in order {
             restore_shared(&after, backup).await;
         }
-        let directory = after.at(HERE).shared_for_backup().directory;
+        let directory = shared(after.at(HERE)).directory;
         assert!(directory.principals().eq(newer.1.directory.principals()));
         assert_eq!(directory.access_keys().map(|key| &key.id).collect::<Vec<_>>(), [&kept.id]);
         let key = directory.access_key(&kept.id).unwrap();
