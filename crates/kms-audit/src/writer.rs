@@ -200,6 +200,12 @@ impl AuditLog {
         self.shared.allow_journal();
     }
 
+    /// Allows the second half of the journal, with which no record waits for a sync of the day's file. Version 0.2 reads
+    /// only the first half, so allow it once that version cannot open the log any more.
+    pub fn allow_journal_halves(&self) {
+        self.shared.allow_halves();
+    }
+
     /// Allows the compression of closed days, if the options have it. Versions without compression do not find
     /// compressed days, so allow it once no such version can open the log any more.
     pub fn allow_compression(&self) {

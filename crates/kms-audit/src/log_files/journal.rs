@@ -1,9 +1,9 @@
 //! Reads the journal, in which the writer syncs the newest records before the day's file.
 
 use super::content::Content;
-use super::{LineKind, Lines, LogFiles, journal_file};
+use super::{Line, LineKind, Lines, LogFiles, journal_file};
 use crate::chain::SealedLine;
-use crate::{Chain, Head, LogName, Volume};
+use crate::{Chain, LogName, Volume};
 use std::io;
 
 impl LogFiles {
@@ -13,38 +13,52 @@ impl LogFiles {
     /// # Errors
     /// If the journal cannot be read.
     pub fn last_journaled(&self) -> io::Result<Option<u64>> {
-        let chain = Chain::new(self.log.clone());
-        let mut last = None::<Head>;
+        let mut last = None;
         read(&*self.volume, &self.log, |_, sealed| {
-            // Remains of earlier records may follow the newest one.
-            let is_next = last.is_none_or(|last| last.hash == sealed.previous)
-                && self.days.last() == Some(&sealed.day)
-                && chain.hash_of(sealed) == sealed.hash;
-            if is_next {
-                last = Some(Head { sequence: sealed.sequence, hash: sealed.hash });
-            }
-            is_next
+            last = Some(sealed.sequence).filter(|_| self.days.last() == Some(&sealed.day));
+            true
         })?;
-        Ok(last.map(|last| last.sequence))
+        Ok(last)
     }
 }
 
-/// Reads the records of a journal in their order, and passes each to `next` until that returns `false`.
+/// Reads the records of a journal in their order, and passes each to `next` until that returns `false`. Each half has
+/// an unbroken part of the chain. Records between the two parts can be missing.
 pub(crate) fn read(
     volume: &dyn Volume,
     log: &LogName,
     mut next: impl FnMut(&[u8], &SealedLine<'_>) -> bool,
 ) -> io::Result<()> {
-    let file = match volume.open(&journal_file(log.region())) {
+    let (name, chain) = (journal_file(log.region()), Chain::new(log.clone()));
+    let length = match volume.open(&name) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        opened => opened?,
+        opened => opened?.length()?,
     };
-    let mut lines = Lines::new(Content::Plain(file), 0);
-    while let Some(line) = lines.next_line()? {
-        let sealed = SealedLine::parse(line.bytes).filter(|_| line.kind == LineKind::Whole);
-        if !sealed.is_some_and(|sealed| next(line.bytes, &sealed)) {
-            break;
+    let lines = |start| volume.open(&name).map(|file| Lines::new(Content::Plain(file), start));
+    let mut halves = Vec::new();
+    for start in [0, length / 2] {
+        let first = lines(start)?.next_line()?.and_then(|line| whole(&chain, &line).map(|sealed| sealed.sequence));
+        halves.extend(first.map(|sequence| (sequence, start)));
+    }
+    halves.sort_unstable();
+    let mut passed = 0;
+    for (_, start) in halves {
+        let (mut lines, mut before) = (lines(start)?, None);
+        while let Some(line) = lines.next_line()? {
+            // Remains of earlier records may follow the newest one.
+            let sealed = whole(&chain, &line).filter(|sealed| before.is_none_or(|hash| hash == sealed.previous));
+            let Some(sealed) = sealed else { break };
+            before = Some(sealed.hash);
+            // The first half may extend into the second.
+            if sealed.sequence > passed && !next(line.bytes, &sealed) {
+                return Ok(());
+            }
+            passed = passed.max(sealed.sequence);
         }
     }
     Ok(())
+}
+
+fn whole<'a>(chain: &Chain, line: &Line<'a>) -> Option<SealedLine<'a>> {
+    SealedLine::parse(line.bytes).filter(|sealed| line.kind == LineKind::Whole && chain.hash_of(sealed) == sealed.hash)
 }

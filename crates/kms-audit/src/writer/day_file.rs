@@ -4,11 +4,20 @@ use super::journal::Journal;
 use crate::log_files::day_file;
 use crate::{Day, LogName, Volume, VolumeFile};
 use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread::{self, JoinHandle};
+
+/// A thread that only syncs needs little stack, and a node may lock all its memory.
+const STACK_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
 pub(super) struct DayFile {
     day: Day,
     file: Box<dyn VolumeFile>,
+    /// The same file, for the thread that syncs it.
+    second: Arc<Mutex<Box<dyn VolumeFile>>>,
+    /// That thread, and how many bytes of `journaled` it makes durable.
+    syncing: Option<(JoinHandle<io::Result<()>>, usize)>,
     /// Length that is durable in this file.
     synced: u64,
     /// The bytes after `synced`, which are durable in the journal.
@@ -26,13 +35,14 @@ impl DayFile {
         synced: u64,
         journaled: Vec<u8>,
     ) -> io::Result<Self> {
-        let file = volume.open_or_create(&day_file(log.region(), day))?;
+        let name = day_file(log.region(), day);
+        let (file, second) = (volume.open_or_create(&name)?, Arc::new(Mutex::new(volume.open_or_create(&name)?)));
         // A killed writer may have left bytes that are only in the page cache. They are read like any others, so the file
         // must be synced before the head file names its end.
         let dirty = !journaled.is_empty() || file.length()? > 0 || synced > 0;
         // The file's name must be durable before its content counts as durable.
         volume.sync_names()?;
-        Ok(Self { day, file, synced, journaled, dirty })
+        Ok(Self { day, file, second, syncing: None, synced, journaled, dirty })
     }
 
     pub(super) const fn day(&self) -> Day {
@@ -51,19 +61,62 @@ impl DayFile {
         }
         self.dirty = true;
         self.file.write_at(bytes, self.end())?;
-        if journal.write(bytes, self.journaled.len())? {
+        if journal.append(bytes, self.syncing.is_some())? {
             self.journaled.extend_from_slice(bytes);
         } else {
+            self.await_sync()?;
             self.file.sync()?;
             self.synced = self.end() + length(bytes);
             self.journaled.clear();
+            journal.rewind();
         }
         self.dirty = false;
         Ok(())
     }
 
+    /// Returns whether another thread syncs the file, or has a result that [`Self::await_sync`] has not taken.
+    pub(super) const fn is_syncing(&self) -> bool {
+        self.syncing.is_some()
+    }
+
+    /// Syncs the file to its present end on another thread, which then runs `afterwards`. Does nothing and returns `false`
+    /// if the journal has no half for the records that arrive meanwhile.
+    pub(super) fn begin_sync(
+        &mut self,
+        journal: &mut Journal,
+        afterwards: impl FnOnce() -> io::Result<()> + Send + 'static,
+    ) -> io::Result<bool> {
+        if self.dirty || self.is_syncing() || self.journaled.is_empty() || !journal.turn() {
+            return Ok(false);
+        }
+        let file = Arc::clone(&self.second);
+        let sync = move || file.lock().unwrap_or_else(PoisonError::into_inner).sync().and_then(|()| afterwards());
+        // Without the thread, the next append must not rely on the half that the journal has left.
+        self.dirty = true;
+        let thread = thread::Builder::new().name("audit-sync".into()).stack_size(STACK_BYTES).spawn(sync)?;
+        (self.syncing, self.dirty) = (Some((thread, self.journaled.len())), false);
+        Ok(true)
+    }
+
+    /// Takes the result of the other thread if that has ended.
+    pub(super) fn poll_sync(&mut self) -> io::Result<()> {
+        if self.syncing.as_ref().is_some_and(|(thread, _)| thread.is_finished()) { self.await_sync() } else { Ok(()) }
+    }
+
+    fn await_sync(&mut self) -> io::Result<()> {
+        let Some((thread, bytes)) = self.syncing.take() else { return Ok(()) };
+        let synced = thread.join().unwrap_or_else(|_| Err(io::Error::other("the sync of the day's file panicked")));
+        synced.inspect_err(|_| self.dirty = true)?;
+        self.synced += length(self.journaled.drain(..bytes).as_slice());
+        Ok(())
+    }
+
     /// Makes the file durable to its end without the journal. Removes what a failed write or a crash left after the end.
     pub(super) fn settle(&mut self, journal: &mut Journal) -> io::Result<()> {
+        // A failure of the other thread leaves the file dirty, so its work is repeated here.
+        if let Err(error) = self.await_sync() {
+            tracing::warn!(%error, "the sync of the audit log's file failed and is repeated");
+        }
         if self.dirty {
             // After a failed sync it is unknown which pages are on the disk, and no later sync writes them.
             if !self.journaled.is_empty() {
@@ -81,6 +134,7 @@ impl DayFile {
             }
             self.dirty = false;
         }
+        journal.rewind();
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use super::{AuditError, Pending, Priority, Receipt, Shared, Unrecordable, Writer
 use crate::{Chain, Day, Gap, Head, LogEvent, Record, ServiceEvent, ServiceRecord, Started};
 use std::collections::VecDeque;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Bytes after which the head is stored again. A restart reads the log from the stored head, so this limits the time of
 /// a restart.
@@ -31,7 +31,8 @@ pub(super) struct Engine {
     day: Day,
     /// Whether the file ends within a line, so that an end of line must precede the next record.
     missing_line_end: bool,
-    head_file: HeadFile,
+    head_file: Arc<Mutex<HeadFile>>,
+    /// The note that the head file has, or that another thread is storing.
     noted: Option<HeadNote>,
     reserve: Reserve,
     journal: Journal,
@@ -57,7 +58,7 @@ impl Engine {
             file: opened.file,
             day: opened.day,
             missing_line_end: opened.missing_line_end,
-            head_file: opened.head_file,
+            head_file: Arc::new(Mutex::new(opened.head_file)),
             noted: None,
             reserve,
             journal,
@@ -90,8 +91,8 @@ impl Engine {
         if self.trouble.is_none() {
             self.own_up();
         }
-        if self.bytes_since_note() > NOTE_BYTES {
-            self.note_or_fail(false);
+        if self.bytes_since_note() > NOTE_BYTES || self.shared.allows_halves() && self.journal.is_filling() {
+            self.note_soon();
         }
         self.shared.count_group();
         self.publish();
@@ -234,14 +235,15 @@ impl Engine {
             self.recover();
         } else {
             self.own_up();
-            self.note_or_fail(false);
+            self.note_soon();
         }
         self.publish();
     }
 
     /// Returns whether nothing is left to do until the next record.
     pub(super) fn is_settled(&self) -> bool {
-        self.trouble.is_none() && self.unrecorded.is_none() && self.noted == Some(self.position(false))
+        let is_noted = self.noted == Some(self.position(false)) && !self.file.as_ref().is_some_and(DayFile::is_syncing);
+        self.trouble.is_none() && self.unrecorded.is_none() && is_noted
     }
 
     /// Ends the log normally.
@@ -252,7 +254,7 @@ impl Engine {
         if self.trouble.is_none() {
             let stopped = self.own_record(ServiceEvent::Log(LogEvent::Stopped));
             match self.append(stopped.day().max(self.day), [&stopped]) {
-                Ok(_) => self.note_or_fail(true),
+                Ok(_) => self.note(true).unwrap_or_else(|error| self.fail(&error)),
                 Err(error) => self.fail(&error),
             }
         }
@@ -335,10 +337,21 @@ impl Engine {
         ServiceRecord { event_id, time, event, control_log_index: None }.record(self.chain.log().region())
     }
 
-    fn note_or_fail(&mut self, clean: bool) {
-        if let Err(error) = self.note(clean) {
-            self.fail(&error);
+    /// Stores the head, on another thread if the journal can take the records that arrive meanwhile.
+    fn note_soon(&mut self) {
+        let noted = self.begin_note().and_then(|has_begun| if has_begun { Ok(()) } else { self.note(false) });
+        noted.unwrap_or_else(|error| self.fail(&error));
+    }
+
+    /// Returns whether another thread is storing a head now.
+    fn begin_note(&mut self) -> io::Result<bool> {
+        let (note, head_file) = (self.position(false), Arc::clone(&self.head_file));
+        let Some(file) = self.file.as_mut().filter(|_| self.shared.allows_halves()) else { return Ok(false) };
+        file.poll_sync()?;
+        if file.begin_sync(&mut self.journal, move || write_head(&head_file, &note))? {
+            self.noted = Some(note);
         }
+        Ok(file.is_syncing())
     }
 
     /// Takes the space of the journal, once the node allows it. The log works without one.
@@ -358,7 +371,7 @@ impl Engine {
         }
         let note = self.position(clean);
         if self.noted != Some(note) {
-            self.head_file.write(&note)?;
+            write_head(&self.head_file, &note)?;
             self.noted = Some(note);
         }
         Ok(())
@@ -378,6 +391,10 @@ impl Engine {
     fn publish(&self) {
         self.shared.publish(self.trouble.as_ref(), self.head, self.unrecorded);
     }
+}
+
+fn write_head(file: &Mutex<HeadFile>, note: &HeadNote) -> io::Result<()> {
+    file.lock().unwrap_or_else(PoisonError::into_inner).write(note)
 }
 
 fn is_full(error: &io::Error) -> bool {

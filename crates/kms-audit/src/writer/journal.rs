@@ -1,8 +1,9 @@
 //! The journal: a second copy of the newest records on disk blocks that exist already.
 //!
 //! Each sync of a growing file also commits the file system's own journal, which takes longer than the write. A sync of
-//! this file does not. Records are therefore synced here first. The day's file is synced once a second, and when the
-//! journal is full. After a power cut the log is completed from the journal.
+//! this file does not. Records are therefore synced here first. After a power cut the log is completed from the journal.
+//!
+//! The journal has two halves. One takes the new records while another thread syncs the day's file with those of the other.
 
 use crate::log_files::journal_file;
 use crate::{LogName, Volume, VolumeFile};
@@ -18,6 +19,10 @@ pub(super) struct Journal {
     name: String,
     bytes: u64,
     state: State,
+    /// Where the next record goes.
+    position: u64,
+    /// Where the present half starts.
+    start: u64,
 }
 
 #[derive(Debug)]
@@ -32,7 +37,7 @@ enum State {
 impl Journal {
     /// Creates a journal of this size without taking the space.
     pub(super) fn new(volume: Arc<dyn Volume>, log: &LogName, bytes: u64) -> Self {
-        Self { volume, name: journal_file(log.region()), bytes, state: State::Unused }
+        Self { volume, name: journal_file(log.region()), bytes, state: State::Unused, position: 0, start: 0 }
     }
 
     /// Takes the space, unless the disk needed it since the last call of `reconsider`.
@@ -65,9 +70,12 @@ impl Journal {
             file.write_at(ZEROS.get(..count).unwrap_or_default(), length)?;
             length += u64::try_from(count).unwrap_or_default();
         }
+        // Readers find the second half by the length.
+        if length > self.bytes {
+            file.set_length(self.bytes)?;
+        }
         // Records of a former run are in the day's file by now.
-        file.write_at(&[0], 0)?;
-        file.sync()?;
+        erase(&mut *file)?;
         self.volume.sync_names()?;
         Ok(file)
     }
@@ -96,21 +104,55 @@ impl Journal {
         }
     }
 
-    /// Writes bytes at a position and syncs them. Returns `false` if they do not fit or there is no journal.
-    pub(super) fn write(&mut self, bytes: &[u8], position: usize) -> io::Result<bool> {
+    /// Appends bytes and syncs them. Returns `false` if they do not fit or there is no journal. With `keeps_other_half`,
+    /// they must fit into the present half.
+    pub(super) fn append(&mut self, bytes: &[u8], keeps_other_half: bool) -> io::Result<bool> {
+        let limit = if keeps_other_half { self.start + self.half() } else { self.bytes };
         let State::Used(file) = &mut self.state else { return Ok(false) };
-        let position = u64::try_from(position).unwrap_or(u64::MAX);
-        let end = position.saturating_add(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
-        if end > self.bytes {
+        let end = self.position.saturating_add(u64::try_from(bytes.len()).unwrap_or(u64::MAX));
+        if end > limit {
             return Ok(false);
         }
-        file.write_at(bytes, position)?;
+        file.write_at(bytes, self.position)?;
         file.sync()?;
+        self.position = end;
         Ok(true)
+    }
+
+    /// Returns whether the present half is nearly full.
+    pub(super) const fn is_filling(&self) -> bool {
+        self.position - self.start > self.half() / 4 * 3
+    }
+
+    /// Continues in the other half, whose records must be durable in the day's file. Returns `false` if the present
+    /// records extend into that half.
+    pub(super) fn turn(&mut self) -> bool {
+        let can_turn = self.start > 0 || self.position <= self.half();
+        if can_turn {
+            self.start = self.half() - self.start;
+            self.position = self.start;
+        }
+        can_turn
+    }
+
+    /// Starts again at the beginning. All records must be durable in the day's file.
+    pub(super) const fn rewind(&mut self) {
+        (self.start, self.position) = (0, 0);
     }
 
     /// Makes the content unusable, so that no refused record returns after a crash.
     pub(super) fn erase(&mut self) -> io::Result<()> {
-        self.write(&[0], 0).map(|_| ())
+        if let State::Used(file) = &mut self.state { erase(&mut **file) } else { Ok(()) }
     }
+
+    const fn half(&self) -> u64 {
+        self.bytes / 2
+    }
+}
+
+fn erase(file: &mut dyn VolumeFile) -> io::Result<()> {
+    for start in [0, file.length()? / 2] {
+        file.write_at(&[0], start)?;
+    }
+    file.sync()
 }

@@ -7,7 +7,7 @@ use super::{Damage, OpenError, WriterOptions, WriterPorts};
 use crate::chain::SealedLine;
 use crate::log_files::{LineKind, LogFiles, journal};
 use crate::record::RECORD_BYTES_MAX;
-use crate::{Chain, Day, Head, LogName, RecordHash, Started, Volume};
+use crate::{Chain, Day, Head, LogName, Started, Volume};
 use std::io;
 use std::sync::Arc;
 
@@ -243,15 +243,8 @@ impl Scan<'_> {
     /// Adds the records of the journal that are later than the last one in a damaged log's files. The writer would
     /// overwrite them.
     fn keep_journaled(&self, end: &mut End, mut last_sequence: u64) -> io::Result<()> {
-        let mut before = None::<RecordHash>;
         journal::read(self.volume, self.chain.log(), |line, sealed| {
-            // Remains of earlier records may follow the newest one.
-            let is_next = before.is_none_or(|before| before == sealed.previous);
-            if !is_next || sealed.day != end.day || self.chain.hash_of(sealed) != sealed.hash {
-                return false;
-            }
-            before = Some(sealed.hash);
-            if sealed.sequence > last_sequence {
+            if sealed.day == end.day && sealed.sequence > last_sequence {
                 last_sequence = sealed.sequence;
                 if std::mem::take(&mut end.missing_line_end) {
                     end.journaled.push(b'\n');

@@ -72,6 +72,7 @@ pub(super) struct Shared {
     busy_since: AtomicU64,
     origin: Instant,
     journal_allowed: AtomicBool,
+    halves_allowed: AtomicBool,
     status: Mutex<Inner>,
     pub(super) gathering: Gathering,
     /// Which days are closed.
@@ -103,6 +104,7 @@ impl Shared {
             busy_since: AtomicU64::new(0),
             origin: Instant::now(),
             journal_allowed: AtomicBool::new(false),
+            halves_allowed: AtomicBool::new(false),
             status: Mutex::new(Inner { status, overflow: None }),
             gathering: Gathering::default(),
             closing: Arc::default(),
@@ -150,6 +152,14 @@ impl Shared {
 
     pub(super) fn allows_journal(&self) -> bool {
         self.journal_allowed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn allow_halves(&self) {
+        self.halves_allowed.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn allows_halves(&self) -> bool {
+        self.halves_allowed.load(Ordering::Relaxed)
     }
 
     pub(super) fn count_group(&self) {

@@ -8,6 +8,8 @@ const RECORDS: u64 = 12;
 const SEEDS: u64 = 12;
 /// Holds about four records, so that it becomes full several times.
 const JOURNAL: u64 = 4 * 1024;
+/// Each half holds two or three records. Only this journal uses its halves.
+const HALVES: u64 = 5 * 1024;
 
 fn node(journal_bytes: u64) -> Node {
     let mut node = Node::new();
@@ -24,6 +26,9 @@ fn run(node: &Node) -> Vec<(u64, Head)> {
         Err(other) => panic!("{other}"),
     };
     log.allow_journal();
+    if node.options.journal_bytes == HALVES {
+        log.allow_journal_halves();
+    }
     for number in 0..RECORDS {
         let time = DAY_ONE + DAY * (number / (RECORDS / 2)) + number;
         node.clock.store(time, Ordering::SeqCst);
@@ -68,6 +73,27 @@ fn a_power_cut_at_any_step_loses_no_acknowledged_record() {
             for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain(tears) {
                 let what = format!("step {step}, {cut:?}, journal of {journal} bytes");
                 check(&node.on(node.volume.after(cut)), &acknowledged, &what);
+            }
+        }
+    }
+}
+
+/// The other thread's steps come in any order with the writer's, so a run may have fewer steps than the one before.
+#[test]
+fn a_fault_while_another_thread_syncs_the_days_file_loses_no_acknowledged_record() {
+    let whole = node(HALVES);
+    assert_eq!(run(&whole).len(), 12);
+    let second_half = &whole.volume.read("audit-eu-west-1.journal").unwrap()[usize::try_from(HALVES / 2).unwrap()..];
+    assert_eq!(second_half[0], b'{');
+    for step in 0..whole.volume.steps() {
+        let (cut, failed) = (node(HALVES), node(HALVES));
+        cut.volume.cut_power_at_step(step);
+        failed.volume.fail_at_step(step);
+        for node in [cut, failed] {
+            let acknowledged = run(&node);
+            let tears = (0..SEEDS).map(|seed| PowerCut::Tears(seed + SEEDS * step));
+            for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain(tears) {
+                check(&node.on(node.volume.after(cut)), &acknowledged, &format!("step {step}, {cut:?}"));
             }
         }
     }

@@ -17,6 +17,7 @@ use kms_audit::{
     OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, Unrecordable, Uuid,
     WriterOptions, WriterPorts, WriterStatus, derived_id,
 };
+use kms_core::control::FormatLevel;
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use std::path::{Path, PathBuf};
@@ -154,11 +155,16 @@ impl RegionAudit {
         self.lacks_known_records
     }
 
-    /// Allows the log's journal and the compression of closed days. The first release reads neither, so call this once no
-    /// member can return to it.
-    pub(crate) fn allow_later_files(&self) {
-        self.log.allow_journal();
-        self.log.allow_compression();
+    /// Allows the files that every version reads to which a member can still return. The first release reads neither the
+    /// journal nor compressed days, and 0.2 reads only the first half of the journal.
+    pub(crate) fn allow_files_of(&self, level: FormatLevel) {
+        if level > FormatLevel::FIRST {
+            self.log.allow_journal();
+            self.log.allow_compression();
+        }
+        if level >= FormatLevel::STAMPS {
+            self.log.allow_journal_halves();
+        }
     }
 
     /// Returns the state of the log.

@@ -17,7 +17,7 @@ use kms_audit::{
 };
 use kms_core::control::{
     AuditBreak, AuditBreakReason, AuditCheckpoint, AuditHead, AuditSignature, ControlBody, ControlOutcome,
-    ControlState, CountersignCheckpoint, FormatLevel,
+    ControlState, CountersignCheckpoint,
 };
 use kms_crypto::SigningPublicKey;
 use kms_service::ControlLog as _;
@@ -89,10 +89,7 @@ impl Checkpoints {
         let mut news = self.handles.pending.changes();
         loop {
             news.mark_unchanged();
-            // The first release cannot open the data of this node above the first format level.
-            if self.handles.control.state().format_level() > FormatLevel::FIRST {
-                self.handles.audit.allow_later_files();
-            }
+            self.handles.audit.allow_files_of(self.handles.control.state().format_level());
             self.keep_copy();
             self.countersign_others().await;
             self.own_log.declare_loss(&self.handles).await;
