@@ -269,3 +269,18 @@ tests:
             exp_annotations:
               summary: "us refuses 2 keys that a residency rule forbids there"
               description: "`meridian residency check` lists the keys and the rules."
+  - name: calls of AWS KMS that take longer than it waits
+    interval: 1m
+    input_series:
+      - {series: 'meridian_xks_request_seconds_bucket{job="meridian", instance="us", le="0.25"}', values: "0+750x15"}
+      - {series: 'meridian_xks_request_seconds_count{job="meridian", instance="us"}', values: "0+1000x15"}
+      - {series: 'meridian_xks_request_seconds_bucket{job="meridian", instance="eu", le="0.25"}', values: "0+1000x15"}
+      - {series: 'meridian_xks_request_seconds_count{job="meridian", instance="eu"}', values: "0+1000x15"}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: MeridianXksSlow
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: us}
+            exp_annotations:
+              summary: "25% of the calls of AWS KMS to us take over 250 ms"
+              description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."

@@ -53,6 +53,8 @@ SCRIPTS = {
     "tour": ["MERIDIAN"],
     # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
     "applications": ["MERIDIAN"],
+    # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
+    "xks": ["MERIDIAN"],
     # Compares docs/principals.md with what a node accepts.
     "principals_file": ["MERIDIAN"],
 }

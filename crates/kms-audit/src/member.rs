@@ -21,6 +21,12 @@ impl Member {
     }
 }
 
+/// Members of calls of an external key store.
+impl Member {
+    /// What AWS says about the request that has caused the call.
+    pub const REQUEST_METADATA: Self = Self("requestMetadata");
+}
+
 /// Members of requests to KMS.
 #[expect(missing_docs, reason = "the names are the API model's own")]
 impl Member {

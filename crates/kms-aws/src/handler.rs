@@ -2,7 +2,7 @@
 //! outcome.
 
 mod answer;
-mod claims;
+pub(crate) mod claims;
 mod other_region;
 mod protocol;
 
@@ -34,7 +34,7 @@ use std::time::Instant;
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// The outcome of a request that is dropped before its answer, because its client disconnected or it took too long.
-const UNANSWERED: kms_audit::Outcome<'static> = kms_audit::Outcome::Failure {
+pub(crate) const UNANSWERED: kms_audit::Outcome<'static> = kms_audit::Outcome::Failure {
     code: "DependencyTimeoutException",
     message: "The request ended before it was answered; it may have taken effect.",
 };
@@ -100,6 +100,14 @@ impl Api {
         let calls = Arc::new(CallLog::new(audit, Arc::clone(&clock), service.region().clone()));
         let gate = Gate { principals, clock, verifiers };
         Self { service, gate, request_ids, calls, history, figures }
+    }
+
+    /// Returns the external key store of the same Region.
+    #[must_use]
+    pub fn xks(&self) -> crate::Xks {
+        let Gate { principals, clock, .. } = &self.gate;
+        let (service, calls) = (Arc::clone(&self.service), Arc::clone(&self.calls));
+        crate::Xks::new(service, Arc::clone(principals), Arc::clone(clock), calls)
     }
 
     /// Decides by the head of a request how much of its body must be read.

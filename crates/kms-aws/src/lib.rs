@@ -1,6 +1,7 @@
 //! The AWS protocols: SigV4, JSON 1.1 and the table of error codes.
 //!
-//! STS, IAM, CloudTrail's LookupEvents and CloudWatch's figures of keys are served beside KMS.
+//! STS, IAM, CloudTrail's LookupEvents and CloudWatch's figures of keys are served beside KMS. [`Xks`] answers
+//! AWS KMS itself, as its external key store.
 //!
 //! [`Api::handle`] turns an HTTP request into a call of [`kms_service::Service`] and its answer back into an HTTP
 //! response. Every request is authenticated before its body is parsed. Every failure is an AWS error. This crate opens
@@ -19,6 +20,7 @@ mod principals;
 mod session_cache;
 mod sigv4;
 mod sts;
+mod xks;
 
 pub use cloudtrail::{CloudTrailFault, CloudTrailOperation, EventHistory, HistoryFault};
 pub use cloudwatch::{
@@ -34,3 +36,4 @@ pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
 pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault, Verifier as SignatureVerifier};
 pub use sts::StsOperation;
+pub use xks::{XKS_BODY_BYTES_MAX, XKS_PATH, Xks, XksCall, XksFault, XksOperation, XksOutcome, XksRequest};

@@ -126,7 +126,7 @@ fn whole<T>(request: Authenticated<Option<T>>) -> Result<Authenticated<T>, KmsEr
 }
 
 /// Overwrites a request body, unless there is another reference to it.
-fn wipe(body: Bytes) {
+pub(crate) fn wipe(body: Bytes) {
     if let Ok(mut body) = body.try_into_mut() {
         // `zeroize` writes single bytes, which takes longer than the encryption of the body.
         body.fill(0);

@@ -6,6 +6,7 @@ use crate::sigv4::SigningKeys;
 use arc_swap::ArcSwap;
 use kms_service::{
     DirectoryKey, Identity, SecretAccessKey, SessionFault, Sessions, TokenError, TokenIssuers, WebIdentity,
+    XKS_ACCESS_KEY_PREFIX,
 };
 use kms_types::{AccountId, Timestamp};
 use std::collections::{BTreeSet, HashMap};
@@ -156,6 +157,15 @@ impl Principals {
         if let Some(entry) = self.bootstrap.load().get(access_key) {
             return Ok(Some(Arc::clone(entry)));
         }
+        if access_key.starts_with(XKS_ACCESS_KEY_PREFIX) { Ok(None) } else { self.find_in_directory(access_key) }
+    }
+
+    /// Returns the user of an access key for the external key store.
+    pub(crate) fn find_for_xks(&self, access_key: &str) -> Result<Option<Arc<Entry>>, Unconfirmed> {
+        if access_key.starts_with(XKS_ACCESS_KEY_PREFIX) { self.find_in_directory(access_key) } else { Ok(None) }
+    }
+
+    fn find_in_directory(&self, access_key: &str) -> Result<Option<Arc<Entry>>, Unconfirmed> {
         let Some(identities) = self.sessions().map(Sessions::identities) else { return Ok(None) };
         let Some(key) = identities.access_key(access_key) else { return Ok(None) };
         if !identities.lease().holds() {

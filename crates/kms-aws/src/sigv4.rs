@@ -137,11 +137,13 @@ impl fmt::Display for ScopeFault {
     }
 }
 
-/// The service in the credential scope of requests to KMS. Signing keys are cached only for this service, which has
-/// most requests.
+/// The service in the credential scope of requests to KMS.
 pub(crate) const KMS: &str = "kms";
 /// The service in the credential scope of requests to STS.
 pub(crate) const STS: &str = "sts";
+
+/// The service in the credential scope of the calls of an external key store. Their Region is AWS's, and may be any.
+pub(crate) const XKS: &str = "kms-xks-proxy";
 
 /// How long the requests of a service are valid.
 #[derive(Clone, Copy, Debug)]
@@ -193,7 +195,7 @@ impl Verifier {
     /// Creates a verifier for a service as it is named in the credential scope, such as `kms`.
     #[must_use]
     pub fn new(region: RegionName, service: &'static str) -> Self {
-        Self { region, service, global: None, caches_keys: service == KMS }
+        Self { region, service, global: None, caches_keys: service == KMS || service == XKS }
     }
 
     /// Creates a verifier that also accepts signatures for the global Region of a partition.
@@ -281,14 +283,16 @@ impl Verifier {
         check_signed_headers(parts, presented)?;
         check_date(presented, self.window().skew, now)?;
         self.check_scope(presented)?;
-        signer(principals, presented, now)
+        if self.service == XKS { xks_signer(principals, presented) } else { signer(principals, presented, now) }
     }
 
     fn check_scope(&self, presented: &Presented<'_>) -> Result<(), SignatureFault> {
         let stamp = presented.stamp;
         let [_, date, region, service, terminator] = presented.scope.parts();
         let fault = ScopeFault {
-            region: region != self.region.as_str() && !self.global.is_some_and(|it| it.is_global(region)),
+            region: region != self.region.as_str()
+                && self.service != XKS
+                && !self.global.is_some_and(|it| it.is_global(region)),
             service: (service != self.service).then_some(self.service),
             terminator: terminator != TERMINATOR,
             date: (date != stamp.date()).then(|| (date.to_owned(), stamp)),
@@ -318,6 +322,14 @@ fn signer(principals: &Principals, presented: &Presented<'_>, now: Timestamp) ->
         SessionFault::Expired => SignatureFault::ExpiredToken,
         SessionFault::Unconfirmed => SignatureFault::Unconfirmed,
     })
+}
+
+/// Returns the user of an external key store's access key. The protocol has neither sessions nor presigned requests.
+fn xks_signer(principals: &Principals, presented: &Presented<'_>) -> Result<Arc<Entry>, SignatureFault> {
+    let [access_key, ..] = presented.scope.parts();
+    let is_plain = matches!(presented.session_token, SessionToken::Absent) && presented.expires.is_none();
+    let found = principals.find_for_xks(access_key).map_err(|_old| SignatureFault::Unconfirmed)?;
+    found.filter(|_| is_plain).ok_or(SignatureFault::UnrecognizedClient)
 }
 
 /// Checks that the headers that determine a request are signed: host, date and operation. Like AWS, it accepts an unsigned

@@ -35,13 +35,20 @@ impl Cipher {
         out.extend_from_slice(head);
         out.extend_from_slice(&nonce);
         out.extend_from_slice(plaintext);
-        let buffer = out.get_mut(body..).unwrap_or_default();
-        let tag = self
-            .0
-            .encrypt_inout_detached(&Nonce::from(nonce), associated_data, buffer.into())
-            .map_err(|_too_long| CryptoError::Library("XAES-256-GCM"))?;
+        let tag = self.seal_in_place(nonce, associated_data, out.get_mut(body..).unwrap_or_default())?;
         out.extend_from_slice(&tag);
         Ok(out)
+    }
+
+    /// Encrypts a buffer and returns the tag. The nonce must be new and random.
+    pub(crate) fn seal_in_place(
+        &self,
+        nonce: [u8; NONCE_BYTES],
+        associated_data: &[u8],
+        buffer: &mut [u8],
+    ) -> Result<Tag, CryptoError> {
+        let sealed = self.0.encrypt_inout_detached(&Nonce::from(nonce), associated_data, buffer.into());
+        sealed.map_err(|_too_long| CryptoError::Library("XAES-256-GCM"))
     }
 
     /// Opens `nonce ‖ ciphertext ‖ tag`.

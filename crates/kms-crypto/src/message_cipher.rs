@@ -2,6 +2,7 @@
 
 use crate::aead::Cipher;
 use crate::blob::BlobHeader;
+use crate::external::{ExternalCipher, ExternalCiphertext};
 use crate::kdf::derive;
 use crate::material::IdSeed;
 use crate::{CryptoError, Entropy, KeyMaterial};
@@ -16,6 +17,7 @@ const MESSAGE_LABEL: &str = "meridian/v1/key-material/message";
 /// between threads without a lock.
 pub struct MessageCipher {
     cipher: Cipher,
+    external: ExternalCipher,
     id_seed: IdSeed,
     /// The first key ID and material ID that were found to match. A cipher serves only one key, so one pair is enough.
     known: OnceLock<(KeyId, KeyMaterialId)>,
@@ -32,6 +34,7 @@ impl MessageCipher {
         }
         Ok(Self {
             cipher: Cipher::new(&derive(MESSAGE_LABEL, material.secret(), &[])),
+            external: ExternalCipher::new(material),
             id_seed: material.id_seed(),
             known: OnceLock::new(),
         })
@@ -70,6 +73,35 @@ impl MessageCipher {
             return Err(CryptoError::Refused);
         }
         self.cipher.open(&context.canonical_bytes_after(bytes), sealed)
+    }
+
+    /// Encrypts a message for an external key store of AWS.
+    ///
+    /// # Errors
+    /// As [`Self::encrypt`].
+    pub fn encrypt_external(
+        &self,
+        (key_id, material_id): (&KeyId, &KeyMaterialId),
+        associated_data: &[u8],
+        plaintext: &[u8],
+        entropy: &dyn Entropy,
+    ) -> Result<ExternalCiphertext, CryptoError> {
+        if !self.has_id(key_id, material_id) {
+            return Err(CryptoError::MaterialMismatch);
+        }
+        self.external.encrypt(material_id, associated_data, plaintext, entropy)
+    }
+
+    /// Decrypts the result of [`Self::encrypt_external`].
+    ///
+    /// # Errors
+    /// [`CryptoError::Refused`], whatever the reason.
+    pub fn decrypt_external(
+        &self,
+        associated_data: &[u8],
+        ciphertext: &ExternalCiphertext,
+    ) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
+        self.external.decrypt(associated_data, ciphertext)
     }
 
     fn has_id(&self, key_id: &KeyId, material_id: &KeyMaterialId) -> bool {

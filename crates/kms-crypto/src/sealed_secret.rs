@@ -74,7 +74,19 @@ impl SecretAccessKey {
     /// # Errors
     /// [`CryptoError::Entropy`] when the random source fails.
     pub fn generate(entropy: &dyn Entropy) -> Result<Self, CryptoError> {
-        let mut random = Zeroizing::new([0; ACCESS_SECRET_BYTES]);
+        Self::of_bytes::<ACCESS_SECRET_BYTES>(entropy)
+    }
+
+    /// Generates a secret of 44 characters, because an external key store of AWS needs at least 256 bits.
+    ///
+    /// # Errors
+    /// [`CryptoError::Entropy`] when the random source fails.
+    pub fn generate_for_xks(entropy: &dyn Entropy) -> Result<Self, CryptoError> {
+        Self::of_bytes::<33>(entropy)
+    }
+
+    fn of_bytes<const BYTES: usize>(entropy: &dyn Entropy) -> Result<Self, CryptoError> {
+        let mut random = Zeroizing::new([0; BYTES]);
         entropy.fill(random.as_mut_slice())?;
         Ok(Self(Zeroizing::new(BASE64_STANDARD.encode(random.as_slice()))))
     }

@@ -22,7 +22,7 @@ pub use backup_recipient::read_recipient;
 pub use environment::runtime_directory;
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
-    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, is_otlp_endpoint,
+    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint,
     parse_duration, parse_quota,
 };
 pub use principals::{Principal, load_principals, parse_principals, principals_fingerprint};

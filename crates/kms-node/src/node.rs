@@ -137,6 +137,10 @@ async fn serve(
     let api_socket = kept_socket::KeptSocket::of(&api_listener);
     let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
+    let xks_listener = match &config.xks {
+        Some(xks) => Some((bind("xks.listen", xks.listen).await?, Proxies::new(xks.proxies.clone()))),
+        None => None,
+    };
     let (failed, deaths) = (CancellationToken::new(), Deaths::default());
     deaths.watch_libraries();
     let parts = build(config, commit, started, &failed, Purpose::Serve).await?;
@@ -192,7 +196,11 @@ async fn serve(
     if parts.role == RegionRole::Full {
         tasks.spawn("key metrics", parts.counted.clone().run(stop.clone()));
         tasks.spawn("issuer keys", Arc::clone(&handles.issuers).run(stop.clone()));
-        serve_api(&mut api, config, api_listener, &handles, &parts.api);
+        let of_aws = ((api_listener, api::Serves::Aws), Proxies::new(config.api_proxies.clone()));
+        let of_xks = xks_listener.map(|(listener, proxies)| ((listener, api::Serves::Xks), proxies));
+        for listener in std::iter::once(of_aws).chain(of_xks) {
+            serve_api(&mut api, config, listener, &handles, &parts.api);
+        }
     }
     tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
     let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
@@ -252,19 +260,23 @@ struct Parts {
 fn serve_api(
     tasks: &mut Tasks,
     config: &NodeConfig,
-    listener: TcpListener,
+    (listener, proxies): ((TcpListener, api::Serves), Proxies),
     handles: &Arc<Handles>,
     api: &Arc<api::Front>,
 ) {
     let (handles, api, stop) = (Arc::clone(handles), Arc::clone(api), tasks.stop_token());
-    let (proxies, limits) = (Proxies::new(config.api_proxies.clone()), config.limits);
-    tasks.spawn("AWS API", async move {
+    let limits = config.limits;
+    let (name, tls) = match listener.1 {
+        api::Serves::Aws => ("AWS API", handles.tls.api()),
+        api::Serves::Xks => ("external key store", handles.tls.xks()),
+    };
+    tasks.spawn(name, async move {
         tokio::select! {
             () = handles.caught_up.done() => {}
-            () = turn_away(&listener, limits.api_request_timeout) => return,
+            () = turn_away(&listener.0, limits.api_request_timeout) => return,
             () = stop.cancelled() => return,
         }
-        api::serve(listener, handles.tls.api(), proxies, api, limits, stop).await;
+        api::serve(listener, tls, proxies, api, limits, stop).await;
     });
 }
 

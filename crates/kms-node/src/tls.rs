@@ -12,5 +12,5 @@ mod tests;
 
 pub use handshake::ServerTls;
 pub(crate) use handshake::TlsDoor;
-pub(crate) use in_force::{NodeName, NodeTls};
+pub(crate) use in_force::NodeTls;
 pub use incoming::{Incoming, IncomingSettings, Peer, TlsConnection, incoming};

@@ -12,7 +12,7 @@ mod table;
 pub(crate) use claim::Claim;
 pub(crate) use table::NamedKey;
 
-use crate::action::{ActionSet, ON_ROLES};
+use crate::action::{Action, ActionSet, ON_ROLES};
 use crate::document::DocumentKind;
 use std::borrow::Cow;
 
@@ -35,7 +35,7 @@ pub(crate) enum ConditionKey {
     RecipientAttestation(Box<str>),
     /// A claim of an identity provider's token. Keys of other services have the same form, and never a value.
     Claim(Claim),
-    /// A key of `sts:` or `iam:`, or a key of `aws:` or `kms:` that no request to this service has; in lower case.
+    /// A key of `sts:`, `iam:` or `xks:`, or a key of `aws:` or `kms:` that no request to this service has; in lower case.
     Elsewhere(Box<str>),
     /// A global key that this version does not know, as written.
     Unknown(Box<str>),
@@ -47,6 +47,16 @@ const REQUEST_TAG: &str = "aws:requesttag/";
 const RESOURCE_TAG: &str = "aws:resourcetag/";
 const ROLE_TAG: &str = "iam:resourcetag/";
 const RECIPIENT_ATTESTATION: &str = "kms:recipientattestation:";
+/// The actions as which the calls of an external key store are authorised.
+const WITH_XKS: ActionSet = ActionSet::of(&[Action::Decrypt, Action::DescribeKey, Action::Encrypt]);
+
+/// The members of `requestMetadata` in the calls of an external key store. Each is a condition key after `xks:`.
+pub const XKS_METADATA: [&str; 7] =
+    ["awsPrincipalArn", "awsSourceVpc", "awsSourceVpce", "kmsKeyArn", "kmsOperation", "kmsRequestId", "kmsViaService"];
+
+fn is_of_xks(name: &str) -> bool {
+    name.strip_prefix("xks:").is_some_and(|name| XKS_METADATA.iter().any(|member| member.eq_ignore_ascii_case(name)))
+}
 
 impl ConditionKey {
     /// Parses a name; `None` when no such key exists.
@@ -80,7 +90,7 @@ impl ConditionKey {
             "kms" => rest(RECIPIENT_ATTESTATION).is_some(),
             "aws" if table::AWS_ELSEWHERE.contains(&key) => true,
             "aws" => return (!key.is_empty()).then(|| Self::Unknown(name.into())),
-            "sts" | "iam" => !key.is_empty(),
+            "sts" | "iam" | "xks" => !key.is_empty(),
             _ => return Claim::parse(&lower).map(Self::Claim),
         };
         exists.then(|| Self::Elsewhere(lower.into_boxed_str()))
@@ -102,7 +112,7 @@ impl ConditionKey {
     }
 
     /// Returns whether requests for these actions never have the key although they could: a claim that sessions do not
-    /// keep, a misspelt key of `sts:` or `iam:`, or a key of `sts:` that belongs to other operations.
+    /// keep, a misspelt key of `sts:`, `iam:` or `xks:`, or a key of `sts:` that belongs to other operations.
     pub(crate) fn is_unsupplied(&self, kind: DocumentKind, actions: ActionSet) -> bool {
         match self {
             Self::Claim(claim) if claim.is_of_provider() && !claim.stays_with_session() => {
@@ -112,6 +122,7 @@ impl ConditionKey {
             Self::Elsewhere(name) if &**name == "sts:durationseconds" => actions.meets(ON_ROLES),
             Self::Elsewhere(name) => {
                 let is_unknown = name.strip_prefix("sts:").is_some_and(table::is_unknown_to_sts)
+                    || name.starts_with("xks:") && !is_of_xks(name)
                     || name.strip_prefix("iam:").is_some_and(|name| iam::actions_with(name).is_none());
                 is_unknown && !actions.is_empty()
             }
@@ -148,6 +159,7 @@ impl ConditionKey {
             Self::PrincipalTag(_) | Self::Claim(_) => table::EVERY_ACTION,
             Self::Elsewhere(name) => match name.strip_prefix("iam:") {
                 Some(name) => iam::actions_with(name).unwrap_or_default(),
+                None if name.starts_with("xks:") => WITH_XKS,
                 None => table::EVERY_ACTION,
             },
             Self::RequestTag(_) => table::WITH_TAGS,

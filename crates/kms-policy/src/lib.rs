@@ -28,6 +28,7 @@ mod warning;
 mod test_requests;
 
 pub use action::Action;
+pub use condition_key::XKS_METADATA;
 pub use decision::{
     AccessRequest, Allowed, CallerPolicies, Decision, Denied, KeyResource, NamedPolicy, PolicySource, StatementRef,
     decide_on_account, decide_on_key, decide_on_role, decide_with_grants,

@@ -248,7 +248,7 @@ impl Service {
         change: &Change,
         permit: Permit<'_>,
     ) -> Result<Attempt, IdentityError> {
-        let drawn = matches!(change, Change::CreateAccessKey).then(|| self.draw_access_key()).transpose()?;
+        let drawn = if let Change::CreateAccessKey(kind) = change { Some(self.draw_access_key(*kind)?) } else { None };
         let (new_key, secret) = drawn.map(|(id, boxes, secret)| ((id, boxes), secret)).unzip();
         let random = self.draw_id("", 17)?;
         self.read_account(account, |directory| {

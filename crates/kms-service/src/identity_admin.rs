@@ -73,6 +73,15 @@ pub struct NewPrincipal {
     pub tags: BTreeMap<String, String>,
 }
 
+/// Where an access key works.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessKeyKind {
+    /// On the AWS APIs.
+    Api,
+    /// On the listener of the external key store.
+    Xks,
+}
+
 impl Service {
     /// Creates a user.
     ///
@@ -118,8 +127,14 @@ impl Service {
     pub async fn create_access_key(
         &self,
         user: PrincipalId,
+        kind: AccessKeyKind,
     ) -> Result<(Arc<AccessKeyEntry>, SecretAccessKey), IdentityError> {
-        self.change_user(&user, Change::CreateAccessKey).await?.access_key.ok_or(IdentityError::Internal)
+        let level = self.published().read(|_, control| control.format_level());
+        // Version 0.2 would accept the key on its API.
+        if kind == AccessKeyKind::Xks && level < kms_core::control::FormatLevel::STAMPS {
+            return Err(IdentityError::Starting);
+        }
+        self.change_user(&user, Change::CreateAccessKey(kind)).await?.access_key.ok_or(IdentityError::Internal)
     }
 
     async fn change_user(&self, id: &PrincipalId, change: Change) -> Result<Changed, IdentityError> {
@@ -127,10 +142,17 @@ impl Service {
     }
 
     /// Creates the ID and the secret of an access key, and seals the secret to the Regions that serve requests.
-    pub(crate) fn draw_access_key(&self) -> Result<(AccessKeyId, RecipientBoxes, SecretAccessKey), IdentityError> {
+    pub(crate) fn draw_access_key(
+        &self,
+        kind: AccessKeyKind,
+    ) -> Result<(AccessKeyId, RecipientBoxes, SecretAccessKey), IdentityError> {
         let internal = |_| IdentityError::Internal;
-        let id = AccessKeyId::parse(&self.draw_id("AKIA", 16)?).map_err(|_invalid| IdentityError::Internal)?;
-        let secret = self.keyring().new_secret_access_key().map_err(internal)?;
+        let (prefix, secret) = match kind {
+            AccessKeyKind::Api => ("AKIA", SecretAccessKey::generate(self.entropy())),
+            AccessKeyKind::Xks => (crate::XKS_ACCESS_KEY_PREFIX, SecretAccessKey::generate_for_xks(self.entropy())),
+        };
+        let id = AccessKeyId::parse(&self.draw_id(prefix, 16)?).map_err(|_invalid| IdentityError::Internal)?;
+        let secret = secret.map_err(|_unavailable| IdentityError::Internal)?;
         let regions = self.published().read(|_, control| serving(control));
         let boxes = self.keyring().seal_secret_access_key(&id, &secret, regions.iter().map(AsRef::as_ref));
         Ok((id, boxes.map_err(internal)?, secret))

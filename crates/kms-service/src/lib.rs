@@ -18,6 +18,7 @@ mod confirmation;
 mod entry;
 mod error;
 mod explain;
+mod external;
 mod failover;
 mod iam;
 mod identities;
@@ -56,13 +57,14 @@ pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin
 pub use entry::KeyEntry;
 pub use error::{KeyMisuse, KmsError, Validation};
 pub use explain::{AccessExplanation, AccessQuestion, ExplainedDecision, source_words};
+pub use external::{ExternalCall, ExternalKey, XKS_ACCESS_KEY_PREFIX};
 pub use failover::{PromotedKeys, PromotionsPage};
 pub use iam::{
     AccountDirectory, Change, Changed, Entity, EntityKind, EntityName, IamCall, IamTarget, NewEntity, PolicyUsage,
     Reauthenticate,
 };
 pub use identities::{DirectoryKey, Identities, KnownRole};
-pub use identity_admin::{IdentityError, NewPrincipal, NewRole};
+pub use identity_admin::{AccessKeyKind, IdentityError, NewPrincipal, NewRole};
 pub use key_uses::{KeyUses, UseClass, UsesByClass};
 pub use keyring::{Keks, Keyring, KeyringError, SecretName};
 pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};
@@ -70,8 +72,8 @@ pub use kms_core::StateFault;
 pub use kms_core::control::identity::{
     AccessKeyEntry, ManagedPolicies, PolicyEntry, PolicyRef, PolicyVersion, PrincipalEntry, ProfileEntry, RoleEntry,
 };
-pub use kms_crypto::SecretAccessKey;
-pub use kms_policy::Action;
+pub use kms_crypto::{ExternalCiphertext, SecretAccessKey};
+pub use kms_policy::{Action, XKS_METADATA};
 pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, TokenKey, WebIdentity};
 pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};

@@ -67,7 +67,7 @@ mod grant_tokens;
 mod initial_properties;
 mod key_quota;
 mod key_set_size;
-mod key_use;
+pub(crate) mod key_use;
 mod message;
 mod page;
 mod policy;

@@ -8,6 +8,7 @@ mod channel;
 mod credentials;
 mod dial;
 mod identity;
+mod named_clients;
 mod revocation;
 mod web;
 
@@ -26,6 +27,7 @@ pub use channel::{
 pub use credentials::{Credentials, TlsFiles};
 pub use dial::first_to_answer;
 pub use identity::{IdentityError, PeerIdentity, Presented};
+pub use named_clients::NamedClients;
 pub use revocation::{Revocable, Revocations};
 pub use web::web_client_config;
 
@@ -99,18 +101,24 @@ pub enum TlsError {
     Verifier(#[source] rustls::server::VerifierBuilderError),
 }
 
-/// Creates the configuration of the AWS KMS API's listener. Callers authenticate by signature, so it requests no client
-/// certificate.
+/// Creates the configuration of the AWS KMS API's listener. Callers authenticate by signature, so it requests a client
+/// certificate only with `clients`.
 ///
 /// # Errors
 /// [`TlsError`] names the file that cannot be used.
-pub fn api_server_config(certificate: &Path, key: &Path) -> Result<Arc<ServerConfig>, TlsError> {
+pub fn api_server_config(
+    certificate: &Path,
+    key: &Path,
+    clients: Option<&NamedClients>,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let clients =
+        clients.map_or_else(|| Ok(rustls::server::WebPkiClientVerifier::no_client_auth()), NamedClients::verifier)?;
     let chain = certificates(certificate)?;
     let key = own_key(key, &chain, certificate)?;
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(API_VERSIONS)
         .map_err(TlsError::Unusable)?
-        .with_no_client_auth()
+        .with_client_cert_verifier(clients)
         .with_single_cert(chain, key)
         .map_err(TlsError::Unusable)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];

@@ -14,6 +14,7 @@ pub mod proxy_header;
 pub mod regional_log;
 pub mod sigv4_header;
 pub mod sigv4_query;
+pub mod xks_request;
 
 mod audit_log;
 mod signed_request;

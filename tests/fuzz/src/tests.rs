@@ -25,7 +25,8 @@ const TARGETS: &[Target] = &targets![
     proxy_header,
     regional_log,
     sigv4_header,
-    sigv4_query
+    sigv4_query,
+    xks_request
 ];
 
 /// Also writes the seeds for libFuzzer, into a directory for each target below `MERIDIAN_FUZZ_CORPUS`.

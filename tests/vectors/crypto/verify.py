@@ -205,6 +205,14 @@ def blobs():
     assert xaes_open(key, empty[:53] + bytes(4), empty[53:]) == b""
 
 
+def external():
+    v = load("external-v1.txt")
+    key = derive(b"meridian/v1/key-material/external-key-store", unhex(v["material"]))
+    aad, metadata = unhex(v["associated_data"]), unhex(v["metadata"])
+    bound = struct.pack(">H", len(aad)) + aad + bytes([len(metadata)]) + metadata
+    assert xaes_open(key, bound, metadata[8:] + unhex(v["iv"] + v["ciphertext"] + v["tag"])).hex() == v["plaintext"]
+
+
 # The numbers of the key specs in stored formats.
 SPECS = {
     "symmetric_default": 1, "hmac_224": 2, "hmac_256": 3, "hmac_384": 4, "hmac_512": 5,
@@ -356,7 +364,7 @@ def operations():
 
 CHECKS = (
     root_key, material_ids, rows, kept_keys, sealed_box, sealed_secret, backup, blobs, keys, boxes, tokens,
-    session_tokens, operations,
+    session_tokens, operations, external,
 )
 for check in CHECKS:
     check()

@@ -20,7 +20,7 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
 }
 
 /// Stores user agent, referer and host of a request.
-pub(super) fn note_client(record: &mut CallRecord, parts: &Parts) {
+pub(crate) fn note_client(record: &mut CallRecord, parts: &Parts) {
     let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     record.origin.user_agent = user_agent.map(Arc::from);
     record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
@@ -32,7 +32,7 @@ pub(super) fn note_client(record: &mut CallRecord, parts: &Parts) {
 }
 
 /// Returns the access key that an unauthenticated request names, if it is ordinary text.
-pub(super) fn access_key(parts: &Parts) -> Option<String> {
+pub(crate) fn access_key(parts: &Parts) -> Option<String> {
     let (authorization, query) = (text(parts, &AUTHORIZATION), parts.uri.query().unwrap_or_default());
     let named = [("Credential=", authorization), ("X-Amz-Credential=", query)];
     let named = named.into_iter().find_map(|(label, text)| text.split_once(label).map(|(_, rest)| plain(rest)));

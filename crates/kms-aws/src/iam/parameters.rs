@@ -122,7 +122,7 @@ impl Parameters<'_> {
             Write::Rename => {
                 Change::Rename(self.optional("NewUserName", &PRINCIPAL_NAME)?, self.optional("NewPath", &PATH)?)
             }
-            Write::CreateAccessKey => Change::CreateAccessKey,
+            Write::CreateAccessKey => Change::CreateAccessKey(kms_service::AccessKeyKind::Api),
             Write::EnableAccessKey => Change::EnableAccessKey(access_key()?, self.required("Status", &STATUS)?),
             Write::DeleteAccessKey => Change::DeleteAccessKey(access_key()?),
             Write::UpdateRole => Change::UpdateRole(

@@ -105,9 +105,8 @@ impl Restorer {
                 cell.take_properties(&own);
             }
             self.settle_imports(cell, &own, (record, existing), present);
-            if existing.lifecycle == Lifecycle::Creating
-                && cell.state.stamp > regional.stamps(existing).of(&Property::State)
-            {
+            let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
+            if existing.lifecycle == Lifecycle::Creating && is_later {
                 return Some(Step(Draft::Reconcile));
             }
         }
@@ -117,8 +116,8 @@ impl Restorer {
         if key.part > 0 && grants.after.is_none() || key.more && until.is_none() {
             cell.listed = Stamp::UNKNOWN;
         }
-        let rows = regional.merged_rows(&cells, grants).ok();
-        let Some(rows) = rows.filter(|_| existing.is_none_or(|existing| is_of_one_origin(record, existing))) else {
+        let Some(rows) = regional.merged_rows(&cells, grants).ok().filter(|_| is_of_one_origin(record, existing))
+        else {
             report.obstacle = Some(Obstacle::OtherKey);
             return None;
         };
@@ -251,7 +250,8 @@ impl Restorer {
 
 /// Returns whether a source may add versions to a single-Region key with generated material. Every true source has the key's
 /// first version. A made-up one could otherwise choose the key's next material.
-fn is_of_one_origin(saved: &KeyRecord, existing: &KeyRecord) -> bool {
+fn is_of_one_origin(saved: &KeyRecord, existing: Option<&Arc<KeyRecord>>) -> bool {
+    let Some(existing) = existing else { return true };
     let shares_a_version = saved.materials.iter().any(|version| existing.has_material(&version.material_id));
     shares_a_version || saved.is_multi_region() || saved.origin == Origin::External
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a fixture that cannot be created fails the test")]
 
 mod backups;
+mod external;
 mod failures;
 mod fixture;
 mod frozen;

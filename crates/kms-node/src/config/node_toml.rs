@@ -17,6 +17,7 @@ mod root_key;
 mod sts;
 mod telemetry;
 mod tls;
+mod xks;
 
 use super::environment::cache_directory;
 use super::{ConfigError, OidcIssuer, Problem, Settings, Variables};
@@ -44,6 +45,7 @@ pub use quotas::parse_quota;
 pub use raft::RaftConfig;
 pub use root_key::{RootKeyProvider, TokenKey};
 pub use telemetry::{TelemetryConfig, is_otlp_endpoint};
+pub use xks::XksConfig;
 
 /// Everything a node needs to know before it starts.
 #[derive(Clone, Debug)]
@@ -68,6 +70,8 @@ pub struct NodeConfig {
     pub api_forward: Forward,
     /// The URL under which clients reach the API, if it is configured.
     pub api_url: Option<String>,
+    /// The external key store for AWS KMS; none unless configured.
+    pub xks: Option<XksConfig>,
     /// Address of the gRPC services (mutual TLS).
     pub grpc_listen: SocketAddr,
     /// Address of `/metrics`, `/healthz` and `/readyz`.
@@ -140,6 +144,7 @@ pub(super) struct RawConfig {
     sts: sts::RawSts,
     principals_file: Option<String>,
     api: Option<api::RawApi>,
+    xks: Option<xks::RawXks>,
     grpc: Option<RawListen>,
     ops: Option<RawListen>,
     tls: Option<tls::RawTls>,
@@ -249,6 +254,7 @@ impl Checker {
         let api_forward = self.forward(raw.api.as_mut().and_then(|api| api.forward.take()));
         let api_url = self.api_url(raw.api.as_mut().and_then(|api| api.url.take()));
         let api = self.api(raw.api);
+        let xks = raw.xks.and_then(|xks| self.xks(xks, api.as_ref().and_then(|(_, tls)| tls.as_ref())));
         let grpc_listen = self.address("grpc.listen", raw.grpc.and_then(|grpc| grpc.listen));
         let ops_listen = self.address("ops.listen", raw.ops.and_then(|ops| ops.listen));
         let tls = self.tls(raw.tls);
@@ -285,6 +291,7 @@ impl Checker {
             api_tls,
             api_forward,
             api_url,
+            xks,
             grpc_listen: grpc_listen?,
             ops_listen: ops_listen?,
             peers: peers?,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 /// Sections and keys that belong to one node. Every other key is passed on to new nodes.
-const OWN: [&str; 20] = [
+const OWN: [&str; 21] = [
     "region",
     "partition",
     "cluster_id",
@@ -24,6 +24,7 @@ const OWN: [&str; 20] = [
     "api.cert",
     "api.key",
     "api.url",
+    "xks",
     "grpc",
     "ops",
     "tls",

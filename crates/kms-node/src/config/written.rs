@@ -9,9 +9,19 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The sections and keys that a reload applies. The control log decides who is a member, so `peer` only has addresses.
-const RELOADED: [&str; 7] = ["root_key", "previous_root_key", "tls", "principals_file", "sts", "peer", "log.filter"];
+const RELOADED: [&str; 9] = [
+    "root_key",
+    "previous_root_key",
+    "tls",
+    "xks.client_ca",
+    "xks.client_names",
+    "principals_file",
+    "sts",
+    "peer",
+    "log.filter",
+];
 /// A reload applies new values of these keys, but cannot turn TLS on or off.
-const API_FILES: [&str; 2] = ["api.cert", "api.key"];
+const API_FILES: [&str; 4] = ["api.cert", "api.key", "xks.cert", "xks.key"];
 
 /// The text of a `node.toml`, and the variables that take precedence over it.
 #[derive(Debug)]

@@ -49,6 +49,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
             "EnableUser",
             "DeleteUser",
             "CreateAccessKey",
+            "CreateXksAccessKey",
             "EnableAccessKey",
             "DeleteAccessKey",
             "PutPolicy",

@@ -1,7 +1,8 @@
-//! The AWS KMS API's listener: HTTP/1.1 and HTTP/2, with TLS or on loopback.
+//! The listeners of the AWS KMS API and of the external key store: HTTP/1.1 and HTTP/2, with TLS or on loopback.
 
 mod body;
 mod other_region;
+mod xks;
 
 use super::forwarding::Forwarder;
 use super::metrics::CallMetrics;
@@ -33,6 +34,8 @@ use tokio_util::sync::CancellationToken;
 pub(crate) struct Front {
     pub(crate) api: Api,
     pub(crate) metrics: CallMetrics,
+    xks: kms_aws::Xks,
+    xks_metrics: CallMetrics,
     /// Absent when traces are off.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) admission: Arc<Admission>,
@@ -44,7 +47,17 @@ impl Front {
     /// Creates the front of an API. A process can create one.
     pub(crate) fn new(config: &NodeConfig, api: Api, forwarder: Forwarder, traces: Option<Arc<Traces>>) -> Self {
         let admission = Arc::new(Admission::new(config.limits.requests_max));
-        Self { api, metrics: CallMetrics::of_api(), traces, admission, stopping: Arc::default(), forwarder }
+        let (xks, xks_metrics) = (api.xks(), CallMetrics::of_xks());
+        Self {
+            api,
+            metrics: CallMetrics::of_api(),
+            xks,
+            xks_metrics,
+            traces,
+            admission,
+            stopping: Arc::default(),
+            forwarder,
+        }
     }
 
     /// Begins the span of a request, if traces are on.
@@ -54,9 +67,16 @@ impl Front {
     }
 }
 
-/// Serves the API on `listener` until shutdown, then lets requests in progress finish within the grace period.
+/// What a listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Serves {
+    Aws,
+    Xks,
+}
+
+/// Serves a protocol on `listener` until shutdown, then lets requests in progress finish within the grace period.
 pub(crate) async fn serve(
-    listener: TcpListener,
+    (listener, serves): (TcpListener, Serves),
     tls: Option<Arc<ServerTls>>,
     proxies: Proxies,
     api: Arc<Front>,
@@ -64,15 +84,18 @@ pub(crate) async fn serve(
     shutdown: CancellationToken,
 ) {
     let graceful = GracefulShutdown::new();
-    let tls = tls.map(|config| Arc::new(TlsDoor::new("api", config)));
+    let (name, body_bytes_max) = match serves {
+        Serves::Aws => ("api", limits.api_body_bytes_max),
+        Serves::Xks => ("xks", kms_aws::XKS_BODY_BYTES_MAX),
+    };
+    let tls = tls.map(|config| Arc::new(TlsDoor::new(name, config)));
     let (names, proxies) = (HeaderNames::of_aws().await, Arc::new(proxies));
-    let bodies = Bodies::new(limits.api_bodies_bytes_max, limits.api_body_bytes_max);
+    let bodies = Bodies::new(limits.api_bodies_bytes_max, body_bytes_max);
     let patience = Patience { first: limits.api_first_request_timeout, idle: limits.api_idle_timeout };
-    let door =
-        Door { name: "api", places: limits.api_connections_max, strangers: limits.api_connections_max, patience };
+    let door = Door { name, places: limits.api_connections_max, strangers: limits.api_connections_max, patience };
     let connections = listen::accept(listener, door, &shutdown, |socket, peer, usage| {
         let (api, room, names) = (Arc::clone(&api), bodies.connection(), names.clone());
-        let client = Client { api, limits, usage, room, names, origin: Origin::default() };
+        let client = Client { serves, api, limits, usage, room, names, origin: Origin::default() };
         let (tls, proxies, watcher) = (tls.clone(), Arc::clone(&proxies), graceful.watcher());
         async move {
             if let Err(error) = connection(socket, peer, tls, &proxies, client, watcher).await {
@@ -93,6 +116,7 @@ pub(crate) async fn serve(
 
 /// What the requests of one connection share.
 struct Client {
+    serves: Serves,
     api: Arc<Front>,
     limits: Limits,
     usage: Arc<Usage>,
@@ -148,7 +172,9 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     usage.resumed().await;
     let (head, body) = request.into_parts();
     let (kind, is_http_1) = (RequestKind::of(&head), head.version < Version::HTTP_2);
-    let mut response = if let Some(link) = api.api.other_region(&head).and_then(|region| api.forwarder.link(&region)) {
+    let mut response = if client.serves == Serves::Xks {
+        Box::pin(xks::answer(&client, &head, body)).await
+    } else if let Some(link) = api.api.other_region(&head).and_then(|region| api.forwarder.link(&region)) {
         Box::pin(other_region::forward(&client, &link, kind, head, body)).await
     } else {
         // Changes wait for disks and other Regions, in queues of their own.

@@ -6,7 +6,7 @@ use super::region_keys::{self, RootKeyCheck};
 use super::{audit, issuers, removal};
 use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider, load_principals};
 use crate::error::NodeError;
-use crate::tls::{NodeName, NodeTls};
+use crate::tls::NodeTls;
 use kms_types::with_causes;
 use rustix::fs::{Access, access};
 use std::collections::BTreeSet;
@@ -30,8 +30,7 @@ pub struct Checked {
 pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
     let (mut checked, mut mistakes) = (Checked { warnings: Vec::new(), unchecked: None }, Vec::new());
     mistakes.extend(ConfiguredFiles::read(config).err().into_iter().flatten());
-    let name = NodeName { cluster_id: config.cluster_id.clone(), region: config.region.clone() };
-    if let Ok(tls) = NodeTls::load(&config.tls, config.api_tls.as_ref(), name) {
+    if let Ok(tls) = NodeTls::of(config) {
         mistakes.extend(tls.faults());
         checked.warnings.extend(tls.warning().map(str::to_owned));
     }
@@ -107,8 +106,9 @@ fn unwritable(data_dir: &Path) -> Option<String> {
 fn unusable_addresses(config: &NodeConfig) -> Vec<String> {
     let listeners =
         [("api.listen", config.api_listen), ("grpc.listen", config.grpc_listen), ("ops.listen", config.ops_listen)];
+    let listeners = listeners.into_iter().chain(config.xks.as_ref().map(|xks| ("xks.listen", xks.listen)));
     let mut mistakes = Vec::new();
-    for (place, (key, address)) in listeners.into_iter().enumerate() {
+    for (place, (key, address)) in listeners.clone().enumerate() {
         let mut any_port = address;
         any_port.set_port(0);
         if let Err(error) = TcpListener::bind(any_port)
@@ -119,7 +119,7 @@ fn unusable_addresses(config: &NodeConfig) -> Vec<String> {
         let covers =
             |a: SocketAddr, b: SocketAddr| a.ip() == b.ip() || a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4());
         let overlaps = |other| address.port() != 0 && (covers(address, other) || covers(other, address));
-        let mut earlier = listeners.into_iter().take(place).filter(|(_, other)| other.port() == address.port());
+        let mut earlier = listeners.clone().take(place).filter(|(_, other)| other.port() == address.port());
         if let Some((other, _)) = earlier.find(|(_, other)| overlaps(*other)) {
             mistakes.push(format!("{key} {address} has the port of {other}"));
         }

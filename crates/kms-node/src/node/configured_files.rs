@@ -4,7 +4,7 @@ use super::issuers::Issuers;
 use super::reload::in_one_line;
 use crate::config::{NodeConfig, Principal, load_attestation_roots, load_principals, read_recipient};
 use crate::error::NodeError;
-use crate::tls::{NodeName, NodeTls};
+use crate::tls::NodeTls;
 use kms_crypto::BackupRecipient;
 use kms_service::TrustRoots;
 use kms_types::with_causes;
@@ -37,8 +37,7 @@ impl ConfiguredFiles {
     /// # Errors
     /// A text for each file that cannot be used.
     pub(super) fn read(config: &NodeConfig) -> Result<Self, Vec<String>> {
-        let name = NodeName { cluster_id: config.cluster_id.clone(), region: config.region.clone() };
-        let tls = NodeTls::load(&config.tls, config.api_tls.as_ref(), name);
+        let tls = NodeTls::of(config);
         let principals = load_principals(&config.principals_file, Some(config.partition));
         let attestation_roots = load_attestation_roots(&config.attestation_roots);
         // While a root key is changed, either key may be the one that opens the store.

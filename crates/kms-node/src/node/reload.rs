@@ -91,9 +91,9 @@ fn read_again(
                 Ok(()) => node.root_key_change.request(),
                 Err(error) => faults.push(error),
             }
-            let NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, .. } = read;
+            let NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, log, peers, settings, .. } = read;
             let settings = former.settings.reloaded(settings);
-            NodeConfig { tls, api_tls, principals_file, oidc_issuers, log, peers, settings, ..former }
+            NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, log, peers, settings, ..former }
         }
         Err(error) => {
             faults.push(error.into());
@@ -111,6 +111,7 @@ fn read_again(
         log.set(&config.log.filter),
         node.tls.reload_cluster(&config.tls).map_err(anyhow::Error::from),
         config.api_tls.as_ref().map_or(Ok(()), |files| node.tls.reload_api(files)).map_err(anyhow::Error::from),
+        config.xks.as_ref().map_or(Ok(()), |xks| node.tls.reload_xks(xks)).map_err(anyhow::Error::from),
         principals.and_then(|principals| Ok(node.identity.replace_file(&principals)?)),
     ];
     faults.extend(results.into_iter().filter_map(Result::err));

@@ -4,13 +4,13 @@
 use super::ServerTls;
 use super::clients::Clients;
 use super::review::Review;
-use crate::config::ApiTls;
+use crate::config::{ApiTls, NodeConfig, XksConfig};
 use arc_swap::ArcSwap;
 use kms_core::control::Operators;
 use kms_proto::cluster::v1::DescribeCertificatesResponse;
 use kms_tls::TlsFiles;
 use kms_tls::pki::server_name;
-use kms_tls::{ClientTls, Credentials, Revocations, TlsError, api_server_config, certificates};
+use kms_tls::{ClientTls, Credentials, NamedClients, Revocations, TlsError, api_server_config, certificates};
 use kms_types::{ClusterId, RegionName};
 use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
@@ -27,7 +27,7 @@ pub(crate) struct NodeName {
 /// The end of a certificate in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CertificateEnd {
-    /// `api`: of the AWS KMS API; `cluster`: the node's own, for the gRPC listener and for peers; `authority`: the one
+    /// `api`: of the AWS KMS API; `xks`: of the external key store; `cluster`: the node's own, for the gRPC listener and for peers; `authority`: the one
     /// that has issued the node's own.
     pub(crate) certificate: &'static str,
     /// Seconds since the Unix epoch.
@@ -45,22 +45,51 @@ pub(crate) struct NodeTls {
     client: Arc<ClientTls>,
     review: ArcSwap<Review>,
     api: Option<ApiCertificate>,
+    xks: Option<ApiCertificate>,
 }
 
-/// The certificate of the AWS KMS API.
+/// The certificate of the AWS KMS API, or of the external key store.
 #[derive(Debug)]
 struct ApiCertificate {
     server: Arc<ServerTls>,
     review: ArcSwap<Review>,
 }
 
+impl ApiCertificate {
+    fn load(files: &ApiTls, clients: Option<&NamedClients>) -> Result<Self, TlsError> {
+        let (server, review) = load_api(files, clients)?;
+        Ok(Self { server: Arc::new(ServerTls::new(server)), review: ArcSwap::from_pointee(review) })
+    }
+
+    fn reload(&self, files: &ApiTls, clients: Option<&NamedClients>) -> Result<(), TlsError> {
+        let (server, review) = load_api(files, clients)?;
+        self.server.store(server);
+        self.review.store(logged(review));
+        Ok(())
+    }
+}
+
 impl NodeTls {
+    /// Reads the certificates of all listeners.
+    ///
+    /// # Errors
+    /// A [`TlsError`] for each file that cannot be used.
+    pub(crate) fn of(config: &NodeConfig) -> Result<Self, Vec<TlsError>> {
+        let name = NodeName { cluster_id: config.cluster_id.clone(), region: config.region.clone() };
+        let xks =
+            config.xks.as_ref().and_then(|xks| Some(ApiCertificate::load(xks.tls.as_ref()?, xks.clients.as_ref())));
+        match (Self::load(&config.tls, config.api_tls.as_ref(), name), xks.transpose()) {
+            (Ok(tls), Ok(xks)) => Ok(Self { xks, ..tls }),
+            (tls, xks) => Err(tls.err().into_iter().flatten().chain(xks.err()).collect()),
+        }
+    }
+
     /// Reads the files of the cluster's certificates, and those of the AWS KMS API's when it serves with TLS.
     ///
     /// # Errors
     /// A [`TlsError`] for each file that cannot be used.
     pub(crate) fn load(files: &TlsFiles, api: Option<&ApiTls>, name: NodeName) -> Result<Self, Vec<TlsError>> {
-        match (load_cluster(files, &name), api.map(load_api).transpose()) {
+        match (load_cluster(files, &name), api.map(|files| ApiCertificate::load(files, None)).transpose()) {
             (Ok((credentials, server, client)), Ok(api)) => Ok(Self {
                 server: Arc::new(ServerTls::new(server)),
                 client: Arc::new(ClientTls::new(client)),
@@ -69,10 +98,8 @@ impl NodeTls {
                 revocations: Revocations::trusting(credentials.authority_chain),
                 clients: Arc::default(),
                 generation: Arc::default(),
-                api: api.map(|(server, review)| ApiCertificate {
-                    server: Arc::new(ServerTls::new(server)),
-                    review: ArcSwap::from_pointee(review),
-                }),
+                api,
+                xks: None,
             }),
             (cluster, api) => Err(cluster.err().into_iter().chain(api.err()).collect()),
         }
@@ -104,12 +131,16 @@ impl NodeTls {
     /// # Errors
     /// [`TlsError`] names the file that cannot be used; the former certificate stays in force.
     pub(crate) fn reload_api(&self, files: &ApiTls) -> Result<(), TlsError> {
-        if let Some(api) = &self.api {
-            let (server, review) = load_api(files)?;
-            api.server.store(server);
-            api.review.store(logged(review));
-        }
-        Ok(())
+        self.api.as_ref().map_or(Ok(()), |api| api.reload(files, None))
+    }
+
+    /// Reads the certificate of the external key store and the authorities of its clients again, for later connections.
+    ///
+    /// # Errors
+    /// [`TlsError`] names the file that cannot be used; the former ones stay in force.
+    pub(crate) fn reload_xks(&self, config: &XksConfig) -> Result<(), TlsError> {
+        let both = self.xks.as_ref().zip(config.tls.as_ref());
+        both.map_or(Ok(()), |(xks, files)| xks.reload(files, config.clients.as_ref()))
     }
 
     /// Returns the revocations in force.
@@ -161,12 +192,20 @@ impl NodeTls {
         self.api.as_ref().map(|api| Arc::clone(&api.server))
     }
 
+    /// Returns the configuration of the external key store's listener; `None` if it serves without TLS.
+    pub(crate) fn xks(&self) -> Option<Arc<ServerTls>> {
+        self.xks.as_ref().map(|xks| Arc::clone(&xks.server))
+    }
+
     /// Returns why others refuse the certificates in force or can steal their keys, as found when they were read.
     pub(crate) fn faults(&self) -> Vec<String> {
         let mut faults = self.review.load().faults.clone();
-        let of_api = self.api.iter().flat_map(|api| api.review.load().faults.clone());
-        // The API and the cluster may use the same key.
-        faults.extend(of_api.filter(|fault| !faults.contains(fault)).collect::<Vec<_>>());
+        for fault in self.api.iter().chain(&self.xks).flat_map(|api| api.review.load().faults.clone()) {
+            // The listeners may use the same key.
+            if !faults.contains(&fault) {
+                faults.push(fault);
+            }
+        }
         faults
     }
 
@@ -182,7 +221,8 @@ impl NodeTls {
     /// Returns when each kind of certificate in force expires. Omits one that cannot be parsed; TLS refuses it.
     pub(crate) fn certificate_ends(&self) -> Vec<CertificateEnd> {
         let (cluster, api) = (self.review.load(), self.api.as_ref().and_then(|api| api.review.load().ends_at));
-        let ends = [("api", api), ("cluster", cluster.ends_at), ("authority", cluster.authority_ends_at)];
+        let xks = self.xks.as_ref().and_then(|xks| xks.review.load().ends_at);
+        let ends = [("api", api), ("xks", xks), ("cluster", cluster.ends_at), ("authority", cluster.authority_ends_at)];
         ends.into_iter().filter_map(|(certificate, end)| Some(CertificateEnd { certificate, ends_at: end? })).collect()
     }
 }
@@ -202,6 +242,6 @@ fn load_cluster(files: &TlsFiles, name: &NodeName) -> Result<ClusterTls, TlsErro
     Ok((credentials, server, client))
 }
 
-fn load_api(files: &ApiTls) -> Result<(Arc<ServerConfig>, Review), TlsError> {
-    Ok((api_server_config(&files.cert, &files.key)?, Review::of_api(files, &certificates(&files.cert)?)))
+fn load_api(files: &ApiTls, clients: Option<&NamedClients>) -> Result<(Arc<ServerConfig>, Review), TlsError> {
+    Ok((api_server_config(&files.cert, &files.key, clients)?, Review::of_api(files, &certificates(&files.cert)?)))
 }

@@ -1,5 +1,6 @@
 //! Claims about certificates and mutual TLS, with real sockets.
 
+use super::in_force::NodeName;
 use super::incoming::Incoming;
 use super::*;
 use crate::config::ApiTls;

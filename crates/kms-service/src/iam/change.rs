@@ -59,7 +59,7 @@ pub enum Change {
     /// Gives a user a new name, a new path, or both.
     Rename(Option<IamName>, Option<IamPath>),
     /// Creates an access key of a user.
-    CreateAccessKey,
+    CreateAccessKey(crate::AccessKeyKind),
     /// Enables or disables an access key of a user.
     EnableAccessKey(AccessKeyId, bool),
     /// Deletes an access key of a user.
@@ -116,7 +116,7 @@ impl Change {
                 let shown = with(with(shown, member, document), Member::PERMISSIONS_BOUNDARY, boundary);
                 of_role(with(shown, Member::CERTIFICATE, certificate), description, max_session_seconds)
             }
-            Self::Delete { .. } | Self::CreateAccessKey => shown,
+            Self::Delete { .. } | Self::CreateAccessKey(_) => shown,
             Self::Enable(enabled) => shown.flag(Member::ENABLED, enabled),
             Self::BoundaryDocument(document) => shown.text(Member::PERMISSIONS_BOUNDARY, document),
             Self::AddRole(role) | Self::RemoveRole(role) => shown.text(Member::ROLE_NAME, role.to_string()),

@@ -44,7 +44,7 @@ pub(super) fn of(change: &Change, before: Option<&Entity>, edit: &DirectoryEdit)
             let RoleEntry { id, unique_id, path, trust, max_session_seconds, tags, .. } = Arc::unwrap_or_clone(role);
             IdentityBody::CreateRole(Box::new(CreateRole { id, unique_id, path, trust, max_session_seconds, tags }))
         }
-        (Change::CreateAccessKey, DirectoryEdit::Put(PutAccessKey(key))) => {
+        (Change::CreateAccessKey(_), DirectoryEdit::Put(PutAccessKey(key))) => {
             let AccessKeyEntry { id, user, boxes, .. } = Arc::unwrap_or_clone(key);
             IdentityBody::CreateAccessKey { id, user, boxes }
         }

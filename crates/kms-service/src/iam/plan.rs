@@ -41,7 +41,7 @@ impl Planner<'_> {
                 Ok(put(Entity::User(Arc::new(PrincipalEntry { enabled: *enabled, ..PrincipalEntry::clone(user) }))))
             }
             (Change::Rename(to, path), Entity::User(user)) => self.rename(user, to.as_ref(), path.as_ref()),
-            (Change::CreateAccessKey, Entity::User(user)) => {
+            (Change::CreateAccessKey(_), Entity::User(user)) => {
                 check_room(
                     &entity,
                     self.directory.access_keys(&entity).len(),

@@ -6,6 +6,7 @@ use crate::authorise::{Access, Resource, UNKNOWN_CIPHERTEXT};
 use crate::resolve::Accept;
 use crate::{Authenticated, ControlLogError, Delivered, KeyEntry, KmsError, Recipient, Service};
 use kms_audit::Member;
+use kms_core::control::KeySet;
 use kms_crypto::{BlobHeader, MessageCipher, parse_header};
 use kms_policy::Action;
 use kms_types::{EncryptionAlgorithm, EncryptionContext, KeyMaterialId, KeyRef, KeyUsage, KmsOperation};
@@ -188,38 +189,39 @@ impl Service {
     async fn cipher_for(&self, entry: &KeyEntry, header: &BlobHeader) -> Result<Arc<MessageCipher>, KmsError> {
         let (key_id, material_id) = (&header.key_id, &header.material_id);
         if !entry.record.has_material(material_id) {
-            self.learn_material(entry, material_id).await?;
+            self.learn_material(entry, |id| id == material_id).await?;
         }
         Ok(self.keyring().cipher(key_id, material_id)?)
     }
 
     /// Catches up with the control log, because unknown material may be new. Only then the ciphertext is invalid. A
     /// Region that cannot reach a majority returns an error that the caller can retry.
-    async fn learn_material(&self, entry: &KeyEntry, material_id: &KeyMaterialId) -> Result<(), KmsError> {
+    pub(crate) async fn learn_material(
+        &self,
+        entry: &KeyEntry,
+        is_named: impl Fn(&KeyMaterialId) -> bool,
+    ) -> Result<KeyMaterialId, KmsError> {
         if !entry.record.is_multi_region() {
             return Err(self.missing(KmsError::InvalidCiphertext));
         }
         let key_id = &entry.record.key_id;
         let deadline = self.config().catch_up_deadline;
         let known = || {
-            self.published()
-                .read(|_, control| control.key_set(key_id).is_some_and(|s| s.material(material_id).is_some()))
+            let versions = |set: &KeySet| set.materials.iter().map(|version| version.material_id).find(&is_named);
+            self.published().read(|_, control| control.key_set(key_id).and_then(|set| versions(set)))
         };
-        if !known() {
-            match self.catch_up().await {
-                Ok(()) if known() => {}
-                Ok(()) => return Err(KmsError::InvalidCiphertext),
+        let material_id = match known() {
+            Some(id) => id,
+            None => match self.catch_up().await {
+                Ok(()) => known().ok_or(KmsError::InvalidCiphertext)?,
                 Err(ControlLogError::NoMajority { .. } | ControlLogError::EarlierVersions) => {
                     return Err(KmsError::KeyUnavailable);
                 }
                 Err(ControlLogError::Stopped) => return Err(KmsError::Internal),
-            }
-        }
-        if self.regional().await_material(key_id, material_id, deadline).await {
-            Ok(())
-        } else {
-            Err(KmsError::KeyUnavailable)
-        }
+            },
+        };
+        let is_installed = self.regional().await_material(key_id, &material_id, deadline).await;
+        is_installed.then_some(material_id).ok_or(KmsError::KeyUnavailable)
     }
 }
 

@@ -291,8 +291,8 @@ async fn credentials_follow_single_changes_and_whole_states() {
         })
     };
     update(IdentityChange::PutPrincipal(create(zoe()).await.unwrap()));
-    let (first, _) = us.create_access_key(zoe()).await.unwrap();
-    let (second, _) = us.create_access_key(zoe()).await.unwrap();
+    let (first, _) = us.create_access_key(zoe(), kms_service::AccessKeyKind::Api).await.unwrap();
+    let (second, _) = us.create_access_key(zoe(), kms_service::AccessKeyKind::Api).await.unwrap();
     let accepted = || [&first, &second].map(|key| identities.access_key(key.id.as_str()).is_some());
     update(IdentityChange::PutAccessKey(Arc::clone(&second)));
     assert_eq!((accepted(), &*identities.by_certificate(URI).unwrap().arn), ([true, true], ZOE));

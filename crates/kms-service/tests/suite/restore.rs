@@ -557,7 +557,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     let service = before.at(HERE);
     create_user(&before, "alice").await;
     create_user(&before, "bob").await;
-    let (revoked, _) = service.create_access_key(user("bob")).await.unwrap();
+    let (revoked, _) = service.create_access_key(user("bob"), kms_service::AccessKeyKind::Api).await.unwrap();
     before.advance_days(1);
     let older = (in_new_cluster(&before), shared(service));
     let key_id = before.key(HERE).await;
@@ -567,7 +567,7 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
     create_user(&before, "alice").await;
     give_grant(&before, &key_id, &alice).await;
     service.delete_access_key(revoked.id.clone()).await.unwrap();
-    let (kept, _) = service.create_access_key(user("bob")).await.unwrap();
+    let (kept, _) = service.create_access_key(user("bob"), kms_service::AccessKeyKind::Api).await.unwrap();
     service.change_principal(user("bob"), PrincipalChange::Enabled(false)).await.unwrap();
     before.advance_days(1);
     let newer = (in_new_cluster(&before), shared(service));

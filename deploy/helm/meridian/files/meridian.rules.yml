@@ -145,6 +145,15 @@ groups:
         annotations:
           summary: "the p99 latency of data requests to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Cryptography itself takes microseconds. Check the disk of the audit log and the load."
+      - alert: MeridianXksSlow
+        expr: |
+          1 - sum by (instance) (rate(meridian_xks_request_seconds_bucket{job="meridian", le="0.25"}[5m]))
+            / sum by (instance) (rate(meridian_xks_request_seconds_count{job="meridian"}[5m])) > 0.001
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls of AWS KMS to {{ $labels.instance }} take over 250 ms"
+          description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."
       - alert: MeridianManyDenials
         expr: |
           sum by (instance) (rate(meridian_requests_total{job="meridian", outcome="AccessDeniedException"}[5m])) > 5

@@ -13,6 +13,7 @@ use kms_core::control::ControlState;
 use kms_core::control::identity::{AccessKeyEntry, PrincipalChange, PrincipalEntry};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::identity_server::Identity;
+use kms_service::AccessKeyKind;
 use kms_service::NewPrincipal;
 use kms_types::{AccessKeyId, Partition, PrincipalId};
 use std::sync::Arc;
@@ -59,9 +60,24 @@ impl IdentityService {
         self.describe(&id)
     }
 
-    async fn create_key(&self, user: pb::UserName) -> Result<pb::CreateAccessKeyResponse, Status> {
+    async fn call_for_key(
+        &self,
+        name: &'static str,
+        kind: AccessKeyKind,
+        request: Request<pb::UserName>,
+    ) -> Result<Response<pb::CreateAccessKeyResponse>, Status> {
+        let call = Call::change(name, of_user(Some(request.get_ref())));
+        // The ID alone: there is no member that could hold the secret.
+        let answered = |answer: &pb::CreateAccessKeyResponse| {
+            let created = answer.access_key.as_ref();
+            created.map_or_else(Elements::new, |created| of_key(&created.access_key_id))
+        };
+        call.make_and_show(&self.handles, request, |user, _| self.create_key(user, kind), answered).await
+    }
+
+    async fn create_key(&self, user: pb::UserName, kind: AccessKeyKind) -> Result<pb::CreateAccessKeyResponse, Status> {
         let id = user_id(Some(user))?;
-        let created = self.handles.service.create_access_key(id).await;
+        let created = self.handles.service.create_access_key(id, kind).await;
         let (entry, secret) = created.map_err(|error| from_identity(&error))?;
         let described = self.handles.service.published().read(|_, control| access_key(&entry, control));
         Ok(pb::CreateAccessKeyResponse { access_key: Some(described), secret_access_key: secret.expose().to_owned() })
@@ -122,13 +138,14 @@ impl Identity for IdentityService {
         &self,
         request: Request<pb::UserName>,
     ) -> Result<Response<pb::CreateAccessKeyResponse>, Status> {
-        let call = Call::change("CreateAccessKey", of_user(Some(request.get_ref())));
-        // The ID alone: there is no member that could hold the secret.
-        let answered = |answer: &pb::CreateAccessKeyResponse| {
-            let created = answer.access_key.as_ref();
-            created.map_or_else(Elements::new, |created| of_key(&created.access_key_id))
-        };
-        call.make_and_show(&self.handles, request, |user, _| self.create_key(user), answered).await
+        self.call_for_key("CreateAccessKey", AccessKeyKind::Api, request).await
+    }
+
+    async fn create_xks_access_key(
+        &self,
+        request: Request<pb::UserName>,
+    ) -> Result<Response<pb::CreateAccessKeyResponse>, Status> {
+        self.call_for_key("CreateXksAccessKey", AccessKeyKind::Xks, request).await
     }
 
     async fn enable_access_key(

@@ -39,6 +39,22 @@ impl CallMetrics {
         )
     }
 
+    pub(crate) fn of_xks() -> Self {
+        Self::new(
+            metric::counters(
+                "meridian_xks_requests_total",
+                "Calls of the external key store by operation and outcome code",
+                &["operation", "outcome"],
+            ),
+            metric::latencies(
+                "meridian_xks_request_seconds",
+                "Time from the head of a call of the external key store to its answer",
+                &["operation"],
+            ),
+            kms_aws::XksOperation::ALL.map(kms_aws::XksOperation::name),
+        )
+    }
+
     pub(crate) fn of_grpc() -> Self {
         Self::new(
             metric::counters(

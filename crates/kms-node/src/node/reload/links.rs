@@ -14,8 +14,9 @@ pub(super) struct Links(BTreeMap<PathBuf, Option<PathBuf>>);
 impl Links {
     /// Returns the links of `node_toml` and of the files that it names. Known paths keep their recorded targets.
     pub(super) fn of(&self, node_toml: Option<&Path>, config: &NodeConfig) -> Self {
-        let NodeConfig { tls, api_tls, principals_file, oidc_issuers, .. } = config;
-        let of_api = api_tls.iter().flat_map(|api| [&api.cert, &api.key]);
+        let NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, .. } = config;
+        let of_api = api_tls.iter().chain(xks.iter().flat_map(|xks| &xks.tls)).flat_map(|api| [&api.cert, &api.key]);
+        let of_api = of_api.chain(xks.iter().flat_map(|xks| &xks.clients).map(|clients| &clients.authorities));
         let of_issuers = oidc_issuers.iter().flat_map(|issuer| issuer.keys.iter());
         let authorities = oidc_issuers.iter().flat_map(|issuer| issuer.fetch.iter().map(|fetch| &fetch.authorities));
         let named = [&tls.ca, &tls.cert, &tls.key, principals_file].into_iter().chain(of_api);

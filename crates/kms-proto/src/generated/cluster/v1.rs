@@ -1369,6 +1369,12 @@ pub mod identity_client {
         ) -> rpc::Reply<'_, super::CreateAccessKeyResponse> {
             self.0.unary("/meridian.cluster.v1.Identity/CreateAccessKey", request)
         }
+        pub fn create_xks_access_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UserName>,
+        ) -> rpc::Reply<'_, super::CreateAccessKeyResponse> {
+            self.0.unary("/meridian.cluster.v1.Identity/CreateXksAccessKey", request)
+        }
         pub fn enable_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::EnableAccessKeyRequest>,
@@ -1465,6 +1471,10 @@ pub mod identity_server {
             &self,
             request: tonic::Request<super::UserName>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::CreateAccessKeyResponse>>> + Send;
+        fn create_xks_access_key(
+            &self,
+            request: tonic::Request<super::UserName>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::CreateAccessKeyResponse>>> + Send;
         fn enable_access_key(
             &self,
             request: tonic::Request<super::EnableAccessKeyRequest>,
@@ -1531,6 +1541,9 @@ pub mod identity_server {
                 }
                 "/meridian.cluster.v1.Identity/CreateAccessKey" => {
                     call.unary(it, |it, request| Box::pin(it.create_access_key(request)))
+                }
+                "/meridian.cluster.v1.Identity/CreateXksAccessKey" => {
+                    call.unary(it, |it, request| Box::pin(it.create_xks_access_key(request)))
                 }
                 "/meridian.cluster.v1.Identity/EnableAccessKey" => {
                     call.unary(it, |it, request| Box::pin(it.enable_access_key(request)))

@@ -79,7 +79,7 @@ impl Work {
         let tls = config
             .api_tls
             .as_ref()
-            .map(|api| kms_tls::api_server_config(&api.cert, &api.key))
+            .map(|api| kms_tls::api_server_config(&api.cert, &api.key, None))
             .transpose()?
             .map(TlsAcceptor::from);
         let accept = async move {

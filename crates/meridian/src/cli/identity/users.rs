@@ -68,6 +68,9 @@ pub(super) enum AccessKeyCommand {
     Create {
         /// Name of the user.
         user: String,
+        /// For an external key store of AWS KMS: print the file that AWS's console reads. The key works nowhere else.
+        #[arg(long)]
+        xks: bool,
     },
     /// List a user's access keys.
     List {
@@ -142,7 +145,15 @@ impl Target {
 
     pub(super) async fn access_key(self, command: AccessKeyCommand) -> anyhow::Result<()> {
         match command {
-            AccessKeyCommand::Create { user } => {
+            AccessKeyCommand::Create { user, xks: true } => {
+                let created = self.changed(self.users.clone().create_xks_access_key(self.user_name(user))).await?;
+                let id = created.access_key.unwrap_or_default().access_key_id;
+                let credential = json!({ "AccessKeyId": id, "RawSecretAccessKey": created.secret_access_key });
+                output::json(
+                    &json!({ "XksProxyUriPath": kms_aws::XKS_PATH, "XksProxyAuthenticationCredential": credential }),
+                )
+            }
+            AccessKeyCommand::Create { user, xks: false } => {
                 let created = self.changed(self.users.clone().create_access_key(self.user_name(user))).await?;
                 let key = created.access_key.unwrap_or_default();
                 let secret = created.secret_access_key;
