@@ -59,6 +59,8 @@ def follow(page: Page, binary: Path) -> None:
         kms = cluster.kms(EU)
         states = [kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"]["KeyState"] for key in kms.list_keys()["Keys"]]
         equal(states, ["PendingDeletion"], "no key was replaced, and none is left")
+        # The harness has reset the variable for its own clients.
+        os.environ["AWS_CONFIG_FILE"] = str(cluster.directory / "aws.config")
         for section in ("Imported material", "An existing access key"):
             page.follow(section)
     page.check_complete()
