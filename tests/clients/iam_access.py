@@ -1,4 +1,4 @@
-"""Who can widen access through IAM and STS: `python -m iam_access MERIDIAN`.
+"""Who can widen access through IAM and STS, operators' rights and residency: `python -m iam_access MERIDIAN`.
 
 The script runs a cluster from `meridian init`, in a network of its own.
 """
@@ -7,6 +7,7 @@ import functools
 import json
 import re
 import signal
+import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -17,10 +18,11 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from harness.alone import alone
-from harness.checks import about, claim, equal, eventually, holds, run
+from harness.checks import about, claim, equal, eventually, holds, refused, run
+from harness.cluster import COMMAND_SECONDS, die_with_parent, output_of
 from harness.importing import import_material, new_material
 from harness.installed import API_PORT, Installed
-from harness.regions import ACCOUNT, AP, EU, US, replicate, session
+from harness.regions import ACCOUNT, AP, EU, US, arn, create, primary, replicate, session, state
 
 IAM = f"arn:aws:iam::{ACCOUNT}"
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
@@ -107,6 +109,12 @@ def kms_key(*statements: dict[str, Any]) -> str:
 
 def encrypts(key: Key, key_id: str) -> str | None:
     return code(client("kms", key).encrypt, KeyId=key_id, Plaintext=b"x")
+
+
+def attempt(*arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs an operator's command, whatever its exit code."""
+    command = [CLUSTER.binary, *arguments, "--cluster", CLUSTER.file]
+    return subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_SECONDS)
 
 
 def identity(*arguments: str) -> Any:
@@ -347,13 +355,98 @@ def managed_session_policies_limit_a_session_by_their_version_in_force() -> None
 
 @claim
 def material_is_imported_into_a_replica_through_the_endpoint_of_another_region() -> None:
-    primary, material = client("kms"), new_material("SYMMETRIC_DEFAULT")
-    key_id = primary.create_key(MultiRegion=True, Origin="EXTERNAL")["KeyMetadata"]["KeyId"]
-    import_material(primary, key_id, "SYMMETRIC_DEFAULT", material)
-    replicate(primary, client("kms", at=AP), key_id, wanted="PendingImport")
+    first, material = client("kms"), new_material("SYMMETRIC_DEFAULT")
+    key_id = first.create_key(MultiRegion=True, Origin="EXTERNAL")["KeyMetadata"]["KeyId"]
+    import_material(first, key_id, "SYMMETRIC_DEFAULT", material)
+    replicate(first, client("kms", at=AP), key_id, wanted="PendingImport")
     import_material(client("kms", at=EU, signed_for=AP), key_id, "SYMMETRIC_DEFAULT", material)
-    blob = primary.encrypt(KeyId=key_id, Plaintext=b"x")["CiphertextBlob"]
+    blob = first.encrypt(KeyId=key_id, Plaintext=b"x")["CiphertextBlob"]
     equal(client("kms", at=AP).decrypt(CiphertextBlob=blob)["Plaintext"], b"x")
+
+
+@claim
+def an_operator_with_the_right_failover_drills_the_loss_of_a_region_under_its_own_name() -> None:
+    work = Path(CLUSTER.work.name)
+    output_of(CLUSTER.binary, "certificates", "principal", str(CLUSTER.directory), "drills")
+    identity("user", "create", "drills", "--certificate", "spiffe://clients/principal/drills")
+    give("drills", allow(["kms:Encrypt", "kms:Decrypt", "kms:RotateKeyOnDemand"]))
+    CLUSTER.run("operator", "create", "on-call", "--rights", "failover", "--out", str(work / "on-call"))
+    # The replicas follow user and operator in the control log, so every Region knows both when they are enabled.
+    key_id = create(client("kms", at=AP), MultiRegion=True)
+    for region in (US, EU):
+        replicate(client("kms", at=AP), client("kms", at=region), key_id)
+
+    on_call, report = ["--cluster", str(work / "on-call")], str(work / "report")
+    command = [CLUSTER.binary, "drill", "region-loss", "--key", key_id, "--from", AP, "--to", EU, "--yes", *on_call]
+    command += ["--principal", str(CLUSTER.directory / "principal-drills.pem"), "--report", report]
+    command += ["--measure", "1s", "--callers", "1", "--within", "5m", "--patience", "2m"]
+    printed = ""
+    options = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True, "preexec_fn": die_with_parent}
+    with subprocess.Popen(command, **options) as drill:
+        for line in drill.stdout:
+            printed += line
+            if line.startswith(f"Cut {AP} off now"):
+                CLUSTER.stop(AP, signal.SIGKILL)
+            elif line.startswith(f"Bring {AP} back now"):
+                CLUSTER.start(AP)
+    equal(drill.returncode, 0, printed)
+    equal(primary(client("kms"), key_id), EU)
+
+    verified = output_of(CLUSTER.binary, "drill", "verify", report, *on_call)
+    holds("for the operator `on-call`" in verified, f"the signature names the operator: {verified}")
+    records = json.loads(CLUSTER.run("audit", "search", "--principal", "on-call", "--output", "json"))
+    named = {record["eventName"] for record in records if record["userIdentity"]["principalId"] == "on-call"}
+    equal({"Promote", "ActivateRotation", "SignDrillReport"} - named, set(), "records that do not name the operator")
+
+
+@claim
+def a_rule_that_matches_a_tag_in_one_region_keeps_imports_rotations_and_promotions_from_another() -> None:
+    eu, us, ap = (client("kms", at=region) for region in (EU, US, AP))
+    secret = new_material("SYMMETRIC_DEFAULT")
+    generated, imported = create(eu, MultiRegion=True), create(eu, MultiRegion=True, Origin="EXTERNAL")
+    import_material(eu, imported, "SYMMETRIC_DEFAULT", secret)
+    states = {generated: "Enabled", imported: "PendingImport"}
+    for key_id, wanted in states.items():
+        replicate(eu, us, key_id, wanted)
+    rules = Path(CLUSTER.work.name) / "rules.toml"
+    rules.write_text(f'[[rule]]\nname = "west"\ntag = {{ key = "data", value = "west" }}\nallow = ["{US}", "{EU}"]\n')
+    CLUSTER.run("residency", "put", str(rules), "--yes")
+
+    # Only a Region that does not know of the forbidden replica accepts the tag.
+    CLUSTER.stop(US)
+    eventually("the others have a leader", lambda: client().tag_user(UserName="tagged", Tags=tags(a="0")))
+    for key_id, wanted in states.items():
+        replicate(eu, ap, key_id, wanted)
+    for region in (EU, AP):
+        CLUSTER.stop(region)
+    CLUSTER.start(US)
+    for key_id in states:
+        us.tag_resource(KeyId=key_id, Tags=[{"TagKey": "data", "TagValue": "west"}])
+    CLUSTER.start(EU, AP)
+
+    obstacle = f"the residency rule west does not allow the key in {AP}"
+    for key_id in states:
+        plan = ("promote", key_id, "--to", AP, "--plan")
+        eventually("the tag is in the control log", lambda plan=plan: obstacle in attempt(*plan).stdout)
+    # A Region that has made a change has applied all earlier ones.
+    for region in (EU, AP):
+        client(at=region).tag_user(UserName="tagged", Tags=tags(a=region))
+    found = json.loads(attempt("residency", "check", "--output", "json").stdout)["violations"]
+    equal({(it["key_id"], it["region"]) for it in found}, {(key_id, AP) for key_id in states})
+
+    def forbidden(region: str, key_id: str) -> str:
+        return f"{arn(region, key_id)} may not be in Region {AP}, with an explicit deny in the residency rule west"
+
+    importing = {"key_id": imported, "spec": "SYMMETRIC_DEFAULT", "material": secret}
+    refused(DENIED, forbidden(AP, imported), import_material, kms=ap, **importing)
+    import_material(us, **importing)
+    equal([state(ap, imported), state(us, imported)], ["PendingImport", "Enabled"])
+    refused(DENIED, forbidden(EU, generated), eu.rotate_key_on_demand, KeyId=generated)
+    refused(DENIED, forbidden(EU, generated), eu.update_primary_region, KeyId=generated, PrimaryRegion=AP)
+    promotion = attempt("promote", generated, "--to", AP, "--yes")
+    equal((promotion.returncode, promotion.stderr), (1, f"meridian: cannot promote: {obstacle}\n"))
+    described = json.loads(CLUSTER.run("keys", "describe", generated, "--output", "json"))
+    equal((described["key"]["primary_region"], len(described["materials"])), (EU, 1))
 
 
 @claim
