@@ -55,6 +55,8 @@ SCRIPTS = {
     "applications": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
     "xks": ["MERIDIAN"],
+    # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.
+    "migration": ["MERIDIAN"],
     # Compares docs/principals.md with what a node accepts.
     "principals_file": ["MERIDIAN"],
 }
