@@ -35,7 +35,7 @@ def ask(connection: Connection, operation: str, body: dict[str, Any], *refusals:
     except (OSError, http.client.HTTPException) as error:
         raise NoAnswer(f"{operation} {body}: {error!r}") from error
     if answer.status != 200 and answer.code not in refusals:
-        raise NoAnswer(f"{operation} {body}: {answer}")
+        raise NoAnswer(f"{operation}: {answer}; asked with {body}")
     return answer
 
 

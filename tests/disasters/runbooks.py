@@ -8,7 +8,7 @@ from typing import Any
 from harness.checks import fail
 
 from .ledger import ABSENT, ALIAS, MATERIAL, Cell
-from .reading import ask
+from .reading import NoAnswer, ask
 from .run import Run
 from .site import REGIONS
 from .traffic import ALIASES, Key, first_cells, policy
@@ -89,7 +89,11 @@ def restore_all_folders(run: Run, since: float) -> None:
 def describe(run: Run, region: str, key: Key) -> dict[str, Any] | None:
     connection = run.traffic.keys[region].connection
     connection.http.close()
-    return ask(connection, "DescribeKey", {"KeyId": key.id}, "NotFoundException").json.get("KeyMetadata")
+    answer = ask(connection, "DescribeKey", {"KeyId": key.id}, "NotFoundException", "DependencyTimeoutException")
+    # A Region says this of an unknown key while its folder has a replica that must be replicated again.
+    if answer.code == "DependencyTimeoutException" and "not restored all changes" not in answer.message:
+        raise NoAnswer(f"DescribeKey {key.id}: {answer}")
+    return answer.json.get("KeyMetadata")
 
 
 def is_dropped(run: Run, region: str, key: Key, since: float) -> bool:
