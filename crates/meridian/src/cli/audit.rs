@@ -70,6 +70,8 @@ const LIMIT_DEFAULT: usize = 1_000;
 #[derive(Debug, Subcommand)]
 enum AuditCommand {
     /// Show the last records.
+    #[command(after_help = "Examples:
+  meridian audit tail --follow --outcome denied --cluster prod")]
     Tail {
         /// Most records of each Region.
         #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
@@ -81,6 +83,9 @@ enum AuditCommand {
         filter: records::FilterArgs,
     },
     /// Show records by key, caller, operation, time and outcome, oldest first.
+    #[command(after_help = "Examples:
+  meridian audit search --principal orders --from 2026-11-28T09:00:00Z --cluster prod
+  meridian audit search --operation ScheduleKeyDeletion --cluster prod")]
     Search {
         /// Most records of each Region. Default 1000, with --cloudtrail all.
         #[arg(long, value_name = "COUNT")]
@@ -92,6 +97,9 @@ enum AuditCommand {
         filter: records::FilterArgs,
     },
     /// Verify the chain of each log, and list every record that was edited, removed, moved or inserted.
+    #[command(after_help = "Examples:
+  meridian audit verify --cluster prod
+  meridian audit verify --data-dir /var/lib/meridian")]
     Verify {
         /// Files of one Region's log, in one directory; default: the logs of all Regions.
         #[arg(value_name = "FILE", conflicts_with_all = ["data_dir", "from", "to"])]
@@ -103,6 +111,8 @@ enum AuditCommand {
         days: places::DaysArgs,
     },
     /// Compare the logs of all Regions with each other, with countersigned checkpoints and with the shared changes.
+    #[command(after_help = "Examples:
+  meridian audit reconcile --from 2026-11-28 --cluster prod")]
     Reconcile {
         /// Also list every use of this key (key ID or ARN).
         #[arg(long, value_name = "KEY")]
@@ -115,6 +125,8 @@ enum AuditCommand {
         days: places::DaysArgs,
     },
     /// Move closed days to another folder, with a note that the Region signs.
+    #[command(after_help = "Examples:
+  meridian audit archive --to /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod")]
     Archive(archive::ArchiveArgs),
 }
 

@@ -42,6 +42,8 @@ pub(crate) struct CertificatesArgs {
 #[derive(Debug, Subcommand)]
 enum CertificatesCommand {
     /// Replace the certificates and keys of nodes in DIR; without a Region, those of all nodes and of operators.
+    #[command(after_help = "Examples:
+  meridian certificates renew prod eu-west-1")]
     Renew {
         /// Directory that `meridian init` wrote.
         #[arg(value_name = "DIR")]
@@ -52,6 +54,8 @@ enum CertificatesCommand {
     },
     /// Issue a client certificate for a principal. The principal's `certificate` in principals.toml, or `meridian
     /// identity user`, names its URI.
+    #[command(after_help = "Examples:
+  meridian certificates principal prod orders")]
     Principal {
         /// Directory that `meridian init` wrote.
         #[arg(value_name = "DIR")]
@@ -61,6 +65,8 @@ enum CertificatesCommand {
         name: String,
     },
     /// Make every Region refuse a certificate of a Region or a principal. Give its holder a new one first.
+    #[command(after_help = "Examples:
+  meridian certificates revoke old-node.pem --cluster prod")]
     Revoke {
         /// The certificate's PEM file, or its serial number in hexadecimal digits.
         #[arg(value_name = "FILE|SERIAL")]

@@ -30,12 +30,16 @@ pub(crate) struct KeysArgs {
 #[derive(Debug, Subcommand)]
 enum KeysCommand {
     /// List the keys of a Region.
+    #[command(after_help = "Examples:
+  meridian keys list --region eu-west-1 --cluster prod")]
     List {
         /// Only multi-Region keys.
         #[arg(long)]
         multi_region: bool,
     },
     /// Show one key.
+    #[command(after_help = "Examples:
+  meridian keys describe alias/orders --cluster prod")]
     Describe {
         /// Key ID, key ARN, alias name or alias ARN.
         key: String,

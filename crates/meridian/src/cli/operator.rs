@@ -41,6 +41,8 @@ pub(crate) struct OperatorArgs {
 enum OperatorCommand {
     /// Write a directory with a certificate and a cluster.toml. To renew the certificate, repeat the command
     /// with a new directory.
+    #[command(after_help = "Examples:
+  meridian operator create on-call --rights failover --out on-call --cluster prod")]
     Create {
         /// Name in certificates and audit records: a-z, 0-9, `.`, `_` and `-`.
         #[arg(value_parser = OperatorName::parse)]
@@ -56,12 +58,16 @@ enum OperatorCommand {
         authority: Option<PathBuf>,
     },
     /// List the operators, and the revoked certificates.
+    #[command(after_help = "Examples:
+  meridian operator list --cluster prod")]
     List {
         /// Output format.
         #[arg(long, value_enum, default_value_t)]
         output: Format,
     },
     /// Refuse every certificate of an operator from now on. The name cannot be used again.
+    #[command(after_help = "Examples:
+  meridian operator revoke on-call --cluster prod")]
     Revoke {
         /// The operator.
         #[arg(value_parser = OperatorName::parse)]

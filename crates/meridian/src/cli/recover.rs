@@ -33,8 +33,12 @@ pub(crate) struct RecoverArgs {
 #[derive(Debug, Subcommand)]
 enum RecoverCommand {
     /// Show what each surviving Region has and what may be lost. Changes nothing.
+    #[command(after_help = "Examples:
+  meridian recover plan --cluster prod")]
     Plan,
     /// Give up the lost Regions and form a new group of the surviving ones.
+    #[command(after_help = "Examples:
+  meridian recover apply --plan 6d1f0c2ab3e49587 --cluster prod")]
     Apply {
         /// Hash that `recover plan` has printed. If the Regions have changed since, nothing is done.
         #[arg(long, value_name = "HASH")]

@@ -66,17 +66,32 @@ pub(crate) struct RegionArgs {
 #[derive(Debug, Subcommand)]
 enum RegionCommand {
     /// List the members of the cluster: where they are, how far, and what they hold.
+    #[command(after_help = "Examples:
+  meridian region list --cluster prod")]
     List,
+    #[command(after_help = "Examples:
+  meridian region add sa-east-1=kms-sae1.example.net --systemd --no-wait --cluster prod
+  meridian region add eu-north-1=kms-eun1.example.net --witness --cluster prod")]
     Add(add::AddArgs),
+    #[command(after_help = "Examples:
+  meridian region replace eu-west-1 --plan --cluster prod
+  meridian region replace eu-west-1=kms-euw1b.example.net --systemd --no-wait --cluster prod")]
     Replace(replace::ReplaceArgs),
+    #[command(after_help = "Examples:
+  meridian region remove sa-east-1 --plan --cluster prod
+  meridian region remove sa-east-1 --to eu-west-1 --cluster prod")]
     Remove(remove::RemoveArgs),
     /// Show the epochs of the Region KEK.
+    #[command(after_help = "Examples:
+  meridian region keks eu-west-1 --cluster prod")]
     Keks {
         /// Region [default: all Regions].
         region: Option<String>,
     },
     /// Show the fingerprint of a Region's sealing and signing key, of new ones that wait for confirmation, and when the
     /// Region last lost its store.
+    #[command(after_help = "Examples:
+  meridian region sealing-key eu-west-1 --cluster prod")]
     SealingKey {
         /// Region.
         region: String,
@@ -86,6 +101,8 @@ enum RegionCommand {
     /// Until then nothing is sealed to the Region, and its signatures under the audit log are invalid: a stolen
     /// certificate would otherwise be enough to collect every key, and to forge the log.
     /// Compare the fingerprint with the one in the log of the Region's own node.
+    #[command(after_help = "Examples:
+  meridian region trust eu-west-1 --cluster prod")]
     Trust {
         /// Region.
         region: String,
@@ -102,6 +119,8 @@ enum RegionCommand {
     /// was restored, there is no leader until this command. All changes after the copies are lost, such as changes of
     /// keys and the disabling of users. Older data can overwrite newer data of another Region, so first start every
     /// Region that was not restored.
+    #[command(after_help = "Examples:
+  meridian region accept-restored --cluster prod")]
     AcceptRestored {
         /// Regions [default: all that are in doubt].
         regions: Vec<String>,
@@ -109,11 +128,23 @@ enum RegionCommand {
         #[arg(long)]
         yes: bool,
     },
+    #[command(after_help = "Examples:
+  meridian region extend-lease eu-west-1 --for 8h --cluster prod")]
     ExtendLease(extend_lease::ExtendLeaseArgs),
+    #[command(after_help = "Examples:
+  meridian region held-dates eu-west-1 --cluster prod
+  meridian region held-dates eu-west-1 --discard --cluster prod")]
     HeldDates(held_dates::HeldDatesArgs),
+    #[command(after_help = "Examples:
+  meridian region set-aside eu-west-1 --cluster prod
+  meridian region set-aside eu-west-1 --return --cluster prod")]
     SetAside(set_aside::SetAsideArgs),
+    #[command(after_help = "Examples:
+  meridian region stop-waiting eu-west-1 --cluster prod")]
     StopWaiting(stop_waiting::StopWaitingArgs),
     /// Begin a new epoch of the Region KEK and wait until everything is re-wrapped.
+    #[command(after_help = "Examples:
+  meridian region rotate-kek eu-west-1 --destroy-old --cluster prod")]
     RotateKek {
         /// Region.
         region: String,

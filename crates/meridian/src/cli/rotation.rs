@@ -30,6 +30,9 @@ pub(crate) struct RotationArgs {
 #[derive(Debug, Subcommand)]
 enum RotationCommand {
     /// Encrypt with the staged material from now on, without waiting for some Regions.
+    #[command(after_help = "Examples:
+  meridian rotation activate alias/orders --without us-east-1 --cluster prod
+  meridian rotation activate --all --without us-east-1 --cluster prod")]
     Activate {
         /// Key ID, key ARN, alias name or alias ARN.
         #[arg(required_unless_present = "all")]

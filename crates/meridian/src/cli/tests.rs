@@ -40,6 +40,49 @@ fn command_line_is_consistent_and_every_command_has_examples() {
     }
 }
 
+/// Commands that an operator needs during an incident. A group means each of its subcommands.
+const INCIDENT_COMMANDS: &[&str] = &[
+    "audit",
+    "certificates",
+    "identity access-key create",
+    "identity access-key disable",
+    "identity access-key list",
+    "identity iam-api disable",
+    "identity role disable",
+    "identity session-key rotate",
+    "identity user disable",
+    "keys",
+    "operator",
+    "recover",
+    "region",
+    "rotation",
+    "upgrade",
+];
+
+#[test]
+fn every_subcommand_for_incidents_has_valid_examples_of_itself() {
+    let root = Arguments::command();
+    let find = |path: &str| path.split(' ').fold(&root, |command, name| command.find_subcommand(name).unwrap());
+    let mut paths: Vec<String> = INCIDENT_COMMANDS.iter().map(ToString::to_string).collect();
+    while let Some(path) = paths.pop() {
+        let command = find(&path);
+        if command.has_subcommands() {
+            paths.extend(command.get_subcommands().map(|sub| format!("{path} {}", sub.get_name())));
+            continue;
+        }
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let own = format!("  meridian {path} ");
+        let examples: Vec<_> = help.lines().filter(|line| line.starts_with(&own)).collect();
+        assert!(!examples.is_empty(), "`meridian {path} --help` has no example");
+        for example in examples {
+            assert!(example.chars().count() <= output::COLUMNS, "{example}");
+            // Two spaces separate an example from its explanation.
+            let line = example.trim_start().split("  ").next().unwrap();
+            parse(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+}
+
 #[test]
 fn good_lines_are_accepted_and_bad_ones_refused() {
     for good in [

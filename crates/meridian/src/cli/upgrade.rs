@@ -32,11 +32,16 @@ pub(crate) struct UpgradeArgs {
 #[derive(Debug, Subcommand)]
 enum UpgradeCommand {
     /// Show each Region's version, the format level in force, and what the next levels switch on.
+    #[command(after_help = "Examples:
+  meridian upgrade status --cluster prod")]
     Status,
     /// Switch on the latest format. Afterwards no Region can return to an earlier version.
     ///
     /// Shows what is switched on, and asks. Every Region must run a version that reads the new format. Repeating the
     /// command changes nothing.
+    #[command(after_help = "Examples:
+  meridian upgrade finish --cluster prod
+  meridian upgrade finish --without eu-west-1 --cluster prod")]
     Finish {
         /// Region that does not have to answer. It stops when it returns with an earlier version; install the new one
         /// there before.

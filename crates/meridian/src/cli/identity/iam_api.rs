@@ -17,6 +17,8 @@ pub(super) enum IamApiCommand {
         yes: bool,
     },
     /// Refuse all calls of the IAM API. Users, roles and policies stay in force.
+    #[command(after_help = "Examples:
+  meridian identity iam-api disable --cluster prod")]
     Disable,
 }
 

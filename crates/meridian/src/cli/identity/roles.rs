@@ -43,6 +43,8 @@ pub(super) enum RoleCommand {
         name: String,
     },
     /// Disable a role. Its sessions are refused too.
+    #[command(after_help = "Examples:
+  meridian identity role disable Reader --cluster prod")]
     Disable {
         /// Name.
         name: String,
@@ -84,6 +86,8 @@ pub(super) enum RoleCommand {
 #[derive(Debug, Subcommand)]
 pub(super) enum SessionKeyCommand {
     /// Create a new key now.
+    #[command(after_help = "Examples:
+  meridian identity session-key rotate --end-sessions --cluster prod")]
     Rotate {
         /// Also delete the older keys, which ends all existing sessions of all roles.
         #[arg(long)]

@@ -34,6 +34,8 @@ pub(super) enum UserCommand {
         name: String,
     },
     /// Disable a user. Its access keys and certificate are refused.
+    #[command(after_help = "Examples:
+  meridian identity user disable orders --cluster prod")]
     Disable {
         /// Name.
         name: String,
@@ -65,6 +67,8 @@ pub(super) enum UserCommand {
 #[derive(Debug, Subcommand)]
 pub(super) enum AccessKeyCommand {
     /// Create an access key, at most two for each user. The secret is shown only this time.
+    #[command(after_help = "Examples:
+  meridian identity access-key create orders --cluster prod")]
     Create {
         /// Name of the user.
         user: String,
@@ -73,11 +77,15 @@ pub(super) enum AccessKeyCommand {
         xks: bool,
     },
     /// List a user's access keys.
+    #[command(after_help = "Examples:
+  meridian identity access-key list orders --cluster prod")]
     List {
         /// Name of the user.
         user: String,
     },
     /// Disable an access key.
+    #[command(after_help = "Examples:
+  meridian identity access-key disable AKIAIOSFODNN7EXAMPLE --cluster prod")]
     Disable {
         /// Access key ID.
         id: String,
