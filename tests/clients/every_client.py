@@ -41,7 +41,7 @@ SCRIPTS = {
     "attested_calls": ["MERIDIAN"],
     # Runs the commands of docs/s3.md with SeaweedFS and rclone.
     "encrypted_buckets": ["MERIDIAN"],
-    # Runs the commands of docs/operations.md, each section with a cluster of its own.
+    # Runs the README's tour, docs/accounts.md and the runbooks, each with a cluster of its own.
     "runbooks": ["MERIDIAN"],
     # Checks the dashboard and alert rules in deploy/ with promtool.
     "operations_files": ["MERIDIAN"],
@@ -49,7 +49,7 @@ SCRIPTS = {
     "alerts": ["MERIDIAN"],
     # Runs the examples of docs/proxies.md with HAProxy and nginx.
     "proxies": ["MERIDIAN"],
-    # Runs the tour of the README against one endpoint of an installed cluster.
+    # Runs docs/tour.md against one endpoint of an installed cluster.
     "tour": ["MERIDIAN"],
     # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
     "applications": ["MERIDIAN"],

@@ -1,6 +1,6 @@
-"""Runs the commands of `docs/operations.md` and `docs/backups.md`: `python -m runbooks MERIDIAN`. None may fail.
+"""Runs the pages that are written for a development cluster: `python -m runbooks MERIDIAN`.
 
-Each runbook gets a new development cluster, because most of them begin with a failure.
+Each page gets a new cluster, because most of them begin with a failure.
 """
 
 import os
@@ -10,25 +10,49 @@ from pathlib import Path
 from harness.alone import alone
 from harness.checks import claim, run
 from harness.cluster import Cluster
-from harness.page import follow, sections
+from harness.page import follow
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-OPERATIONS, BACKUPS = DOCS / "operations.md", DOCS / "backups.md"
-# The default of the commands on the page.
+ROOT = Path(__file__).resolve().parents[2]
+RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md")
+# The default of the commands on the pages.
 PORT = 8700
-# Far more than the commands of a section need, also on a busy machine.
-SECTION_SECONDS = 300
+# Far more than the commands of a page need, also on a busy machine.
+PAGE_SECONDS = 300
+# A script can kill the primary Region before the replica is ready. A reader takes longer, so the README does not wait.
+AWAIT_REPLICA = """
+meridian() {
+  if [ "$1 $2" = "chaos kill" ]; then
+    until command meridian keys describe "$KEY" | grep -q 'eu-west-1.*READY'; do sleep 0.2; done
+  fi
+  command meridian "$@"
+}
+"""
+
+
+def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str = "") -> None:
+    print(f"   {page.name}", flush=True)
+    with Cluster(BINARY, base=PORT) as cluster:
+        tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
+        work = cluster.work.name
+        Path(work, "prelude.sh").write_text(prelude)
+        environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work, "BASH_ENV": "prelude.sh"}
+        follow(page, work, environment, PAGE_SECONDS, section, talkative=True)
 
 
 @claim
-def the_commands_of_each_runbook_print_what_it_shows():
-    for page, section in [*((OPERATIONS, section) for section in sections(OPERATIONS)), (BACKUPS, None)]:
-        print(f"   {section or page.name}", flush=True)
-        with Cluster(BINARY, base=PORT) as cluster:
-            tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
-            work = cluster.work.name
-            environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work}
-            follow(page, work, environment, SECTION_SECONDS, section, talkative=True)
+def the_tour_of_the_readme_prints_what_it_shows() -> None:
+    follow_on_new_cluster(ROOT / "README.md", "Tour", AWAIT_REPLICA)
+
+
+@claim
+def accounts_are_separate_until_a_key_is_shared() -> None:
+    follow_on_new_cluster(ROOT / "docs/accounts.md")
+
+
+@claim
+def no_command_of_a_runbook_fails() -> None:
+    for name in RUNBOOKS:
+        follow_on_new_cluster(ROOT / "docs" / name)
 
 
 if __name__ == "__main__":

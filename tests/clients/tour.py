@@ -1,4 +1,4 @@
-"""Runs the README's tour against one endpoint of a cluster from `meridian init`: `python -m tour MERIDIAN`.
+"""Runs `docs/tour.md` against one endpoint of a cluster from `meridian init`: `python -m tour MERIDIAN`.
 
 The endpoint belongs to a Region that the tour does not kill, and forwards everything.
 """

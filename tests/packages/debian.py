@@ -24,7 +24,8 @@ from harness.regions import AP, EU, US
 from .machines import CONFIRM, Machines, Reactions
 from .tools import ROOT, call
 
-PAGES = ("install.md", "operations.md", "backups.md", "root-key.md", "security.md")
+RUNBOOKS = ("members.md", "older-copies.md", "outages.md", "drills.md", "upgrades.md", "backups.md")
+PAGES = ("install.md", *RUNBOOKS, "root-key.md", "security.md")
 ADMIN = "admin"
 SA = "sa-east-1"
 PLUGIN = "meridian-kubernetes-plugin"

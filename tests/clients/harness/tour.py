@@ -1,4 +1,4 @@
-"""Runs the README's tour against a cluster that is not a development cluster."""
+"""Runs `docs/tour.md` against a cluster that is not a development cluster."""
 
 import re
 import shlex
@@ -8,14 +8,14 @@ from pathlib import Path
 from .checks import about, equal, holds
 from .page import FAILED, SEPARATOR, steps
 
-PAGE = Path(__file__).resolve().parents[3] / "README.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/tour.md"
 # Far more than the commands need, also on a busy machine.
 TOUR_SECONDS = 600
 
 
 def follow_tour(prelude: str, directory: str | Path, environment: dict[str, str]) -> None:
     """Runs the tour after `prelude`. IDs and times differ from the page, so it compares exit codes and plaintexts."""
-    tour = [step for step in steps(PAGE, "Tour") if not step.is_block]
+    tour = [step for step in steps(PAGE) if not step.is_block]
     script = prelude + "".join(f"{step.script()}[ $? = 0 ] || printf {shlex.quote(FAILED)}\n" for step in tour)
     options = {"cwd": directory, "env": environment, "timeout": TOUR_SECONDS, "text": True, "stdin": subprocess.DEVNULL}
     printed = subprocess.run(["bash", "-c", script], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options)
