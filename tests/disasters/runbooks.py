@@ -110,6 +110,9 @@ def replicate_again(run: Run, region: str, key: Key) -> None:
     if described is None:
         fail(f"no Region has {key.id}")
     owner = run.traffic.keys[described["MultiRegionConfiguration"]["PrimaryKey"]["Region"]]
+    if key.material and run.ledger.last(owner.cell(key, MATERIAL)) == ABSENT:
+        # As at AWS, a primary key that waits for its import cannot be replicated.
+        owner.change_import(key)
     owner.set_state(key, "CancelKeyDeletion")
     owner.set_state(key, "EnableKey")
     name, sent = owner.unique() + "-again", run.site.now()
