@@ -125,6 +125,7 @@ pub(crate) async fn fault(visit: Visit, Form(form): Form<BTreeMap<String, String
         "isolate" => (Fault::Isolate, format!("Isolate {region}")),
         "heal" => (Fault::Heal, "Heal all links".to_owned()),
         "restart" => (Fault::Restart, format!("Restart {region}")),
+        "destroy-disk" => (Fault::DestroyDisk, format!("Destroy the disk of {region}")),
         _ => return visit.problem(StatusCode::BAD_REQUEST, "There is no such fault."),
     };
     answer(&visit, visit.app.activities.start(title, false, |_| visit.app.host.cause(fault, region)), "./")

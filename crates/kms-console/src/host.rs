@@ -32,6 +32,8 @@ pub enum Fault {
     Heal,
     /// Starts a Region's process again.
     Restart,
+    /// Deletes a Region's data directory, and starts its process again.
+    DestroyDisk,
 }
 
 /// The report of a drill whose signature is valid.

@@ -9,6 +9,7 @@ mod cluster;
 mod completions;
 mod confirm;
 mod console;
+mod demo;
 mod describe;
 mod dev;
 mod drill;
@@ -57,7 +58,7 @@ struct Arguments {
 
 const HELP: &str = "\
 Try it (three Regions on this machine, until you press Ctrl-C):
-  meridian dev
+  meridian dev --demo
   eval \"$(meridian dev env)\" && aws kms create-key --multi-region
 
 Exit codes:

@@ -11,6 +11,7 @@ mod configurations;
 mod data_dir;
 mod front_door;
 mod links;
+mod lost_disk;
 mod marker;
 mod members;
 pub(crate) mod ports;
@@ -29,6 +30,7 @@ use chaos_socket::{Call, ChaosReply, ChaosRequest};
 use configurations::Configurations;
 use data_dir::DataDir;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use kms_console::Console;
 use kms_node::config::OidcIssuer;
 use kms_types::RegionName;
@@ -87,6 +89,16 @@ pub(crate) struct Commands {
     pub(crate) accept_copy: Command<bool>,
     /// Creates the cluster's console.
     pub(crate) console: Command<Console>,
+    /// Fills the cluster with a demonstration, if one is wanted.
+    pub(crate) demo: Option<Command<Demo>>,
+}
+
+/// A demonstration whose keys exist.
+pub(crate) struct Demo {
+    /// What it has, for the banner.
+    pub(crate) summary: String,
+    /// Calls the Regions until it is dropped.
+    pub(crate) traffic: BoxFuture<'static, ()>,
 }
 
 /// A command for the cluster with this base port.
@@ -176,9 +188,22 @@ impl Cluster<'_> {
         if !self.all_ready().await? {
             return Ok(());
         }
+        let (mut traffic, mut summary) = (JoinSet::new(), None);
+        if let Some(prepare) = self.commands.demo {
+            let Some(demo) = self.shutdown.run_until_cancelled(prepare(self.base_port)).await.transpose()? else {
+                return Ok(());
+            };
+            traffic.spawn(demo.traffic);
+            summary = Some(demo.summary);
+        }
         // Only now, so that its free port is none that a Region is about to take.
         let console = (self.commands.console)(self.base_port).await?;
-        banner::print(&self.configurations.describe(self.data)?, &console.link(), started.elapsed())?;
+        banner::print(
+            &self.configurations.describe(self.data)?,
+            &console.link(),
+            summary.as_deref(),
+            started.elapsed(),
+        )?;
         let mut serving = JoinSet::new();
         serving.spawn(console.serve().boxed());
         let mut restarts = JoinSet::new();
@@ -251,18 +276,23 @@ impl Cluster<'_> {
     }
 
     async fn answer(&mut self, call: Call, restarts: &mut JoinSet<()>) {
-        if let ChaosRequest::Restart { region } = &call.request {
-            match self.supervisor.restart(region, self.data).await {
-                Ok(operations) => {
-                    let routes = self.supervisor.watch();
-                    restarts.spawn(report_restart(region.clone(), operations, routes, call.reply));
-                }
-                Err(error) => reply(call.reply, refused(&error)),
+        let (region, started, done) = match call.request {
+            ChaosRequest::Restart { region } => {
+                let started = self.supervisor.restart(&region, self.data).await;
+                (region, started, "is ready")
             }
-            return;
+            ChaosRequest::DestroyDisk { region } => {
+                let started = self.destroy_disk(&region).await;
+                (region, started, "has lost its disk and restored itself")
+            }
+            request => return reply(call.reply, self.act(request).await.unwrap_or_else(|error| refused(&error))),
+        };
+        match started {
+            Ok(operations) => {
+                restarts.spawn(report_restart(region, done, operations, self.supervisor.watch(), call.reply));
+            }
+            Err(error) => reply(call.reply, refused(&error)),
         }
-        let answer = self.act(call.request).await.unwrap_or_else(|error| refused(&error));
-        reply(call.reply, answer);
     }
 
     async fn act(&mut self, request: ChaosRequest) -> anyhow::Result<ChaosReply> {
@@ -279,7 +309,9 @@ impl Cluster<'_> {
                 self.supervisor.resume(&region)?;
                 format!("Region {region} runs again (SIGCONT).")
             }
-            ChaosRequest::Restart { region } => format!("Region {region} is not restarted here."),
+            ChaosRequest::Restart { region } | ChaosRequest::DestroyDisk { region } => {
+                format!("Region {region} is not restarted here.")
+            }
             ChaosRequest::Isolate { region } => {
                 self.links.isolate(&region)?;
                 format!("Region {region} is cut off from all other Regions.")
@@ -334,6 +366,7 @@ async fn accept_copied(accept_copy: Command<bool>, base_port: u16) {
 
 async fn report_restart(
     region: String,
+    done: &'static str,
     operations: SocketAddr,
     mut routes: watch::Receiver<Vec<Route>>,
     answer: oneshot::Sender<ChaosReply>,
@@ -346,7 +379,7 @@ async fn report_restart(
         _ended = routes.wait_for(|routes| routes.iter().any(has_ended)) => Some("has ended again"),
     };
     let message = match problem {
-        None => ChaosReply::Done { message: format!("Region {region} is ready.") },
+        None => ChaosReply::Done { message: format!("Region {region} {done}.") },
         Some(problem) => ChaosReply::Refused { message: format!("Region {region} {problem}; see its node.log") },
     };
     reply(answer, message);

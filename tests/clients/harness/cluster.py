@@ -21,7 +21,7 @@ OFFSETS = (0, 11, 12, 13, 21, 22, 23, 31, 32, 33)
 class Cluster:
     """Three Regions, started with additional arguments for `meridian dev`."""
 
-    def __init__(self, binary, *arguments, principals=None, base=None):
+    def __init__(self, binary, *arguments, principals=None, base=None, data=None):
         self.binary = binary
         self.ready_milliseconds = None
         self.base = base or _free_base()
@@ -30,7 +30,7 @@ class Cluster:
         self.log = Path(self.work.name) / "log"
         if principals is not None:
             arguments = [*arguments, "--principals", self._principals_file(principals)]
-        command = [binary, "dev", "--port", str(self.base), "--data-dir", f"{self.work.name}/data", *arguments]
+        command = [binary, "dev", "--port", str(self.base), "--data-dir", data or f"{self.work.name}/data", *arguments]
         with open(self.log, "w") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
 

@@ -1,12 +1,12 @@
 //! `meridian bench`: measures a running node beside servers that do less, in alternating rounds.
 
 mod baseline;
-mod client;
+pub(super) mod client;
 mod floor;
 mod load;
 pub(super) mod node;
 mod report;
-mod signature;
+pub(super) mod signature;
 
 use super::cluster::{length_of_time, none_running, principal_files};
 use super::signals;

@@ -1,6 +1,7 @@
 //! `meridian chaos`: faults in a running development cluster.
 
 use super::cluster;
+use super::confirm::confirm;
 use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest};
 use crate::dev::ports::DEFAULT_BASE;
 use crate::dev::runtime_file;
@@ -9,12 +10,13 @@ use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 
-/// Inject faults into a running development cluster: killed and paused processes, broken and slow links.
+/// Inject faults into a running development cluster: killed and paused processes, lost disks, broken and slow links.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   meridian chaos kill us-east-1                     end the process, like kill -9
   meridian chaos restart us-east-1                  start it again
+  meridian chaos destroy-disk us-east-1             it starts empty and restores itself
   meridian chaos isolate eu-west-1                  disconnect it from all other Regions
   meridian chaos partition 'us-east-1,eu-west-1|ap-southeast-1'
   meridian chaos latency 80                         every answer between Regions takes 160 ms more
@@ -56,6 +58,14 @@ enum ChaosCommand {
     Restart {
         /// Region.
         region: String,
+    },
+    /// Kill a Region, delete its data and its audit log, and wait until it has restored itself.
+    DestroyDisk {
+        /// Region. All others must be ready.
+        region: String,
+        /// Do not ask for confirmation.
+        #[arg(long)]
+        yes: bool,
     },
     /// Disconnect a Region from all others.
     Isolate {
@@ -136,6 +146,10 @@ fn request(command: ChaosCommand) -> anyhow::Result<ChaosRequest> {
         ChaosCommand::Pause { region } => ChaosRequest::Pause { region },
         ChaosCommand::Resume { region } => ChaosRequest::Resume { region },
         ChaosCommand::Restart { region } => ChaosRequest::Restart { region },
+        ChaosCommand::DestroyDisk { region, yes } => {
+            confirm(&format!("Delete the data directory of {region}, with its audit log?"), yes)?;
+            ChaosRequest::DestroyDisk { region }
+        }
         ChaosCommand::Isolate { region } => ChaosRequest::Isolate { region },
         ChaosCommand::Partition { groups } => {
             let groups = groups.split('|').map(|group| {

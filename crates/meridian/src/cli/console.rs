@@ -105,6 +105,7 @@ impl Host for Finder {
         let request = match fault {
             Fault::Kill => ChaosRequest::Kill { region },
             Fault::Isolate => ChaosRequest::Isolate { region },
+            Fault::DestroyDisk => ChaosRequest::DestroyDisk { region },
             Fault::Heal => ChaosRequest::Heal,
             Fault::Restart => ChaosRequest::Restart { region },
         };

@@ -1,7 +1,7 @@
 //! `meridian dev`: a development cluster on this machine, and its environment for AWS tools.
 
 use super::region::accept_copied_cluster;
-use super::{console, signals};
+use super::{console, demo, signals};
 use crate::dev::ports::{DEFAULT_BASE, REGIONS_MAX};
 use crate::dev::{self, Commands, DevOptions, Requests, runtime_file};
 use crate::exit::Failure;
@@ -23,6 +23,7 @@ use tokio::time::Instant;
     after_help = "\
 Examples:
   meridian dev                                      three Regions, until Ctrl-C
+  meridian dev --demo                               with keys and traffic, to try the console
   meridian dev --data-dir ./cluster                 kept, and used again by the next start
   meridian dev --regions us-east-1,eu-west-1,ap-southeast-1,sa-east-1,eu-north-1
   meridian dev --latency 50 --day-length 1s         distant Regions; a year takes six minutes
@@ -34,6 +35,9 @@ BASE+10+i, gRPC on BASE+20+i, metrics and health on BASE+30+i."
 pub(crate) struct DevArgs {
     #[command(subcommand)]
     command: Option<DevCommand>,
+    /// Create example keys, a role and a residency rule, and call the keys a few times per second.
+    #[arg(long, conflicts_with_all = ["regions", "principals"])]
+    demo: bool,
     /// Keep the cluster here [default: a temporary directory, removed at the end].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -116,6 +120,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         let commands = Commands {
             accept_copy: |port| Box::pin(accept_copied_cluster(port)),
             console: |port| Box::pin(console::for_development(port)),
+            demo: args.demo.then_some(|port| Box::pin(demo::prepare(port))),
         };
         dev::run(options, commands, requests, started).await
     })

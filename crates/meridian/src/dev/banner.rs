@@ -5,11 +5,11 @@ use crate::output;
 use kms_node::config::load_principals;
 use std::time::Duration;
 
-/// Prints endpoints, credentials, the link to the console, and what to try.
+/// Prints endpoints, credentials, the link to the console, and what to try. `demo` describes the demonstration.
 ///
 /// # Errors
 /// Fails when the principals file has become unreadable.
-pub(super) fn print(cluster: &RuntimeFile, console: &str, took: Duration) -> anyhow::Result<()> {
+pub(super) fn print(cluster: &RuntimeFile, console: &str, demo: Option<&str>, took: Duration) -> anyhow::Result<()> {
     let rows = cluster.regions.iter().map(|region| {
         vec![
             region.region.clone(),
@@ -31,14 +31,28 @@ pub(super) fn print(cluster: &RuntimeFile, console: &str, took: Duration) -> any
     output::line(format_args!("All Regions  {}\n", cluster.front_door));
     output::line(output::table(&["REGION", "KMS API", "GRPC", "OPERATIONS"], rows));
     output::line(credentials(cluster)?);
+    if let Some(demo) = demo {
+        output::line(format_args!("\n{demo}"));
+    }
     output::line(format_args!(
         "\nConsole      {console}\n             works once; `meridian console --allow-changes{port}` prints another link"
     ));
-    output::line(format_args!(
-        "\nTry\n  eval \"$(meridian dev env{port})\"\n  aws kms create-key --multi-region --region {first}\n  \
-         meridian chaos kill {first}{port} && meridian status{port}\n  \
-         meridian promote KEY --to {last}{port}\n"
-    ));
+    if demo.is_some() {
+        output::line(format_args!(
+            "\nOpen the console, and try\n  \
+             1. Kill {first}. Its calls go to the other Regions, and only its single-Region key stops.\n  \
+             2. Move its keys away.\n  \
+             3. Restart it. It returns as a replica.\n  \
+             4. Destroy its disk. It restores itself, with its single-Region key.\n"
+        ));
+    } else {
+        output::line(format_args!(
+            "\nTry\n  eval \"$(meridian dev env{port})\"\n  aws kms create-key --multi-region --region {first}\n  \
+             aws kms replicate-key --key-id KEY --replica-region {last} --region {first}\n  \
+             meridian chaos kill {first}{port} && meridian status{port}\n  \
+             meridian promote KEY --to {last}{port}\n"
+        ));
+    }
     output::line(format_args!("Ready in {} ms. Ctrl-C ends all Regions.", took.as_millis()));
     Ok(())
 }

@@ -32,6 +32,10 @@ pub(crate) enum ChaosRequest {
     Restart {
         region: String,
     },
+    /// Kill a Region's process, remove its data directory, start it again and wait until it is ready.
+    DestroyDisk {
+        region: String,
+    },
     /// Block all links of a Region.
     Isolate {
         region: String,

@@ -21,7 +21,8 @@ pub(super) async fn wait_ready(operations: SocketAddr, deadline: Duration) -> bo
     tokio::time::timeout(deadline, asking).await.is_ok()
 }
 
-async fn is_ready(operations: SocketAddr) -> bool {
+/// Asks `/readyz` once.
+pub(super) async fn is_ready(operations: SocketAddr) -> bool {
     matches!(tokio::time::timeout(ANSWER_TIMEOUT, ask(operations)).await, Ok(Ok(true)))
 }
 

@@ -221,6 +221,15 @@ impl Supervisor {
         self.reaped(index, KILL_TIMEOUT).await
     }
 
+    /// Ends a Region's process at once if it has one.
+    ///
+    /// # Errors
+    /// Fails for an unknown Region, and when the process does not end.
+    pub(super) async fn ensure_killed(&mut self, region: &str) -> anyhow::Result<()> {
+        let index = self.index(region)?;
+        if self.nodes.get(index).is_some_and(|node| node.process.is_some()) { self.kill(region).await } else { Ok(()) }
+    }
+
     /// Stops a Region's process from running, as a machine that hangs.
     ///
     /// # Errors

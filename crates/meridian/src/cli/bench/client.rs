@@ -48,7 +48,7 @@ impl Operation {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Protocol {
+pub(in crate::cli) enum Protocol {
     Http1,
     Http2,
     Grpc,
@@ -210,13 +210,13 @@ impl AwsClient {
     }
 }
 
-pub(super) enum Http {
+pub(in crate::cli) enum Http {
     One(http1::SendRequest<Full<Bytes>>),
     Two(http2::SendRequest<Full<Bytes>>),
 }
 
 impl Http {
-    pub(super) async fn connect(
+    pub(in crate::cli) async fn connect(
         address: SocketAddr,
         tls: Option<(ClientConfig, ServerName<'static>)>,
         protocol: Protocol,
@@ -244,7 +244,7 @@ impl Http {
         Ok(http)
     }
 
-    pub(super) async fn send(&mut self, request: Request<Bytes>) -> hyper::Result<Response<Bytes>> {
+    pub(in crate::cli) async fn send(&mut self, request: Request<Bytes>) -> hyper::Result<Response<Bytes>> {
         let response = match self {
             Self::One(sender) => {
                 sender.ready().await?;

@@ -1,4 +1,4 @@
-//! AWS Signature Version 4 for the one form of request that the benchmark sends.
+//! AWS Signature Version 4 for `POST /`, the one form of request that the benchmark and the demonstration send.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign};
@@ -11,49 +11,62 @@ const SIGNED_HEADERS: &str = "content-type;host;x-amz-date;x-amz-target";
 const DATE_BYTES: usize = 8;
 
 /// Returns a time in the form of `X-Amz-Date`.
-pub(super) fn amz_date(time: jiff::Timestamp) -> String {
+pub(in crate::cli) fn amz_date(time: jiff::Timestamp) -> String {
     time.strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
 /// Signs for one principal and Region.
 #[derive(Clone)]
-pub(super) struct Signer {
+pub(in crate::cli) struct Signer {
     access_key: String,
     region: RegionName,
+    service: &'static str,
+    signed_headers: &'static str,
     secret: Key,
     /// The credential scope of the last request, and its signing key.
     today: Option<(String, Key)>,
 }
 
 impl Signer {
-    pub(super) fn new(access_key: &str, secret_key: &str, region: &RegionName) -> Self {
+    pub(in crate::cli) fn new(access_key: &str, secret_key: &str, region: &RegionName) -> Self {
         let secret = Key::new(HMAC_SHA256, Zeroizing::new(["AWS4", secret_key].concat()).as_bytes());
-        Self { access_key: access_key.to_owned(), region: region.clone(), secret, today: None }
+        let (access_key, region) = (access_key.to_owned(), region.clone());
+        Self { access_key, region, service: "kms", signed_headers: SIGNED_HEADERS, secret, today: None }
+    }
+
+    /// Returns a signer for another service or other headers. Their names are sorted and separated by semicolons.
+    pub(in crate::cli) fn for_service(self, service: &'static str, signed_headers: &'static str) -> Self {
+        Self { service, signed_headers, today: None, ..self }
     }
 
     /// Returns the `Authorization` header of `POST /`, or `None` if a header to sign is missing.
-    pub(super) fn authorization(&mut self, headers: &HeaderMap, body: &[u8]) -> Option<String> {
+    pub(in crate::cli) fn authorization(&mut self, headers: &HeaderMap, body: &[u8]) -> Option<String> {
         let time = headers.get("x-amz-date")?.to_str().ok()?;
         let date = time.get(..DATE_BYTES)?;
         self.today.take_if(|(scope, _)| !scope.starts_with(date));
         let (scope, key) = self.today.get_or_insert_with(|| {
-            let parts = [date, self.region.as_str(), "kms", "aws4_request"];
+            let parts = [date, self.region.as_str(), self.service, "aws4_request"];
             let derive = |key: Key, part: &&str| Key::new(HMAC_SHA256, sign(&key, part.as_bytes()).as_ref());
             (parts.join("/"), parts.iter().fold(self.secret.clone(), derive))
         });
         let (mut text, mut digits) = (String::with_capacity(512), [0; 64]);
         text.push_str("POST\n/\n\n");
-        for name in SIGNED_HEADERS.split(';') {
+        for name in self.signed_headers.split(';') {
             text.extend([name, ":", headers.get(name)?.to_str().ok()?, "\n"]);
         }
-        text.extend(["\n", SIGNED_HEADERS, "\n", in_hex(digest(&SHA256, body).as_ref(), &mut digits)?]);
+        text.extend(["\n", self.signed_headers, "\n", in_hex(digest(&SHA256, body).as_ref(), &mut digits)?]);
         let hash = digest(&SHA256, text.as_bytes());
         text.clear();
         text.extend(["AWS4-HMAC-SHA256\n", time, "\n", scope, "\n", in_hex(hash.as_ref(), &mut digits)?]);
         let signature = sign(key, text.as_bytes());
         text.clear();
         text.extend(["AWS4-HMAC-SHA256 Credential=", &self.access_key, "/", scope]);
-        text.extend([", SignedHeaders=", SIGNED_HEADERS, ", Signature=", in_hex(signature.as_ref(), &mut digits)?]);
+        text.extend([
+            ", SignedHeaders=",
+            self.signed_headers,
+            ", Signature=",
+            in_hex(signature.as_ref(), &mut digits)?,
+        ]);
         Some(text)
     }
 }
