@@ -92,16 +92,17 @@ services:
       setup: {condition: service_completed_successfully}
 
   # Runs one command of `meridian` as the cluster's operator.
-  operator:
+  operator: &operator
     <<: *tools
     profiles: [operator]
-    # It reads the Regions' volumes, and files of whichever user calls it.
+    # It becomes the owner of the caller's directory, and still reads the Regions' volumes.
     user: "0:0"
-    cap_add: [DAC_OVERRIDE]
+    cap_add: [DAC_OVERRIDE, SETUID, SETGID]
     entrypoint: [sh, /operator]
     networks: [us-east-1, eu-west-1, ap-southeast-1]
     volumes:
       - ./compose/operator:/operator:ro,z
+      - ./compose/console.cfg:/console.cfg:ro,z
       - cluster:/cluster
       - us-east-1-data:/data/us-east-1:ro
       - eu-west-1-data:/data/eu-west-1:ro
@@ -109,6 +110,14 @@ services:
       - us-east-1-backups:/backups/us-east-1:ro
       - eu-west-1-backups:/backups/eu-west-1:ro
       - ap-southeast-1-backups:/backups/ap-southeast-1:ro
+
+  # Runs `meridian console`, for a browser on this machine.
+  console:
+    <<: *operator
+    environment:
+      CONSOLE_PORT: ${CONSOLE_PORT:-8750}
+    ports: ["127.0.0.1:${CONSOLE_PORT:-8750}:8710"]
+    networks: [default, us-east-1, eu-west-1, ap-southeast-1]
 
   prometheus:
     <<: *hardened

@@ -1,4 +1,4 @@
-"""The cluster of deploy/compose.yaml: the README's tour, and the commands of docs/containers.md as they are printed.
+"""The cluster of deploy/compose.yaml: the tour, the console, and the commands of docs/containers.md as printed.
 
 No registry is needed, so Prometheus is Debian's, and Grafana is not started.
 """
@@ -6,19 +6,23 @@ No registry is needed, so Prometheus is Debian's, and Grafana is not started.
 import json
 import os
 import re
+import signal
+import subprocess
 import sys
 import tempfile
 import urllib.request
 from pathlib import Path
 
+from console.scene import Console
+
 from harness import page
 from harness.checks import claim, equal, eventually, holds, run
-from harness.regions import AP, EU, US
+from harness.regions import ACCOUNT, AP, EU, US
 from harness.tour import follow_tour
 
 from . import bases
 from .sources import BUILD_SECONDS, BUILDER, CLONE, base_images
-from .tools import PORT, PREFIX, ROOT, attempt, call, from_conda
+from .tools import COMMAND_SECONDS, PORT, PREFIX, ROOT, attempt, call, from_conda
 
 PROJECT = f"{PREFIX}-compose"
 COMPOSE = ["docker", "compose", "--file", CLONE / "deploy/compose.yaml"]
@@ -26,19 +30,11 @@ COMPOSE = ["docker", "compose", "--file", CLONE / "deploy/compose.yaml"]
 PROMETHEUS = """RUN install -d -o nobody /prometheus
 USER nobody
 CMD ["prometheus", "--config.file=/etc/prometheus/prometheus.yml", "--storage.tsdb.path=/prometheus"]"""
-# Takes the place of the commands that only a development cluster has.
-PRELUDE = f"""
-set -o pipefail
-meridian() {{
-  case "$1 $2" in
-    "dev env") {CLONE}/deploy/compose/env | grep -v '^function' ;;
-    "chaos kill") docker kill {PROJECT}-$3 ;;
-    "chaos restart") docker start {PROJECT}-$3 && until meridian status >/dev/null 2>&1; do sleep 1; done ;;
-    *) {CLONE}/deploy/compose/meridian "$@" ;;
-  esac
-}}
-eval "$(meridian dev env)"
-"""
+PRELUDE = f'set -o pipefail\neval "$({CLONE}/deploy/compose/env)"\n'
+MERIDIAN = CLONE / "deploy/compose/meridian"
+CONSOLE_PORT = PORT + 2
+# A user and a group that no container has.
+OWNER = (4321, 4322)
 
 home = tempfile.TemporaryDirectory()
 environment = {
@@ -50,11 +46,18 @@ environment = {
     "COMPOSE_BAKE": "false",
     "ENDPOINT_PORT": str(PORT),
     "PROMETHEUS_PORT": str(PORT + 1),
+    "CONSOLE_PORT": str(CONSOLE_PORT),
 }
 
 
 def compose(*arguments: str) -> str:
     return call(*COMPOSE, *arguments, env=environment, seconds=BUILD_SECONDS)
+
+
+def published() -> list[str]:
+    """Returns the host's addresses that lead to containers of the cluster."""
+    ports = call("docker", "ps", f"--filter=label=com.docker.compose.project={PROJECT}", "--format={{.Ports}}")
+    return sorted(re.findall(r"\S+(?=->)", ports))
 
 
 def prometheus(path: str) -> dict:
@@ -72,13 +75,57 @@ def the_cluster_starts_with_one_port_on_loopback() -> None:
     (plugins / "docker-compose").symlink_to(from_conda("docker-compose=2.40.1") / "docker-compose")
     environment.update(base_images())
     compose("up", "--build", "--detach", "--wait")
-    published = re.findall(r"\S+(?=->)", compose("ps", "--format", "{{.Ports}}"))
-    equal(published, [f"127.0.0.1:{PORT}"])
+    equal(published(), [f"127.0.0.1:{PORT}"])
 
 
 @claim
 def the_tour_works() -> None:
     follow_tour(PRELUDE, home.name, environment)
+
+
+@claim
+def dev_env_makes_the_shell_the_administrator_again() -> None:
+    script = """export AWS_ACCESS_KEY_ID=other AWS_SESSION_TOKEN=other
+        eval "$(meridian dev env)"
+        aws sts get-caller-identity --query Arn --output text"""
+    equal(call("bash", "-c", PRELUDE + script, env=environment), f"arn:aws:iam::{ACCOUNT}:user/meridian")
+    refused = attempt(MERIDIAN, "chaos", "isolate", US, env=environment)
+    holds(refused.returncode == 2 and "Compose has only" in refused.stderr, f"other faults are refused: {refused}")
+
+
+@claim
+def the_console_answers_on_the_loopback_of_the_host_until_ctrl_c() -> None:
+    (block,) = page.blocks(ROOT / "docs/containers.md", "bash")
+    output = Path(home.name, "console.out")
+    options = {"cwd": home.name, "env": environment, "stdin": subprocess.DEVNULL, "start_new_session": True}
+    with output.open("w") as file, subprocess.Popen(["bash", "-c", PRELUDE + block], stdout=file, **options) as shell:
+        try:
+            link = eventually("the link", lambda: re.search(r"^http://.*\n", output.read_text(), re.M), COMMAND_SECONDS)
+            equal(published(), sorted(f"127.0.0.1:{port}" for port in (PORT, CONSOLE_PORT)))
+            console = Console(link[0].strip())
+            equal(console.origin, f"http://127.0.0.1:{CONSOLE_PORT}")
+            equal(console.request("").status, 401, "before the sign-in")
+            console.cookie = (
+                console.request(console.link.removeprefix(console.base)).headers["Set-Cookie"].split(";")[0]
+            )
+            eventually("the console reaches every Region", lambda: console.request("").text.count("card good") == 3)
+            equal(console.request("", Host=f"example.net:{CONSOLE_PORT}").status, 421, "with another host name")
+            equal(console.request("apply", {"plan": "0"}).status, 409, "a form passes the checks of origin and mode")
+        finally:
+            os.killpg(shell.pid, signal.SIGINT)
+            shell.wait(COMMAND_SECONDS)
+    eventually("the port is closed", lambda: published() == [f"127.0.0.1:{PORT}"])
+
+
+@claim
+def new_files_belong_to_the_owner_of_the_directory() -> None:
+    with tempfile.TemporaryDirectory() as work:
+        os.chown(work, *OWNER)
+        options = {"cwd": work, "env": environment}
+        call(MERIDIAN, "operator", "create", "auditor", "--rights=read", "--out=auditor", **options)
+        equal({(file.stat().st_uid, file.stat().st_gid) for file in Path(work).rglob("*")}, {OWNER})
+        call(MERIDIAN, "status", "--cluster", "auditor", **options)
+        call(MERIDIAN, "audit", "verify", **options)
 
 
 @claim
