@@ -32,8 +32,8 @@ pub use log_store::LogStore;
 pub use marker::is_new_copy;
 pub use node::inventory::NoAnswer;
 pub use node::{
-    ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, LogPosition, MemberPart, MemberStatus,
-    PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
+    ControlNode, ControlPorts, ControlRole, ControlStatus, Doubt, GiveUpError, Hold, LogPosition, MemberPart,
+    MemberStatus, PeerClocks, PeerProbe, StateFault, Survey, SurveyedMember,
 };
 pub use owner::StoreOwner;
 pub use ports::{

@@ -11,6 +11,7 @@ mod format_level;
 mod former;
 mod founding;
 mod handover;
+mod hold;
 mod introduction;
 pub(crate) mod inventory;
 mod joining;
@@ -69,6 +70,7 @@ use tokio_util::task::TaskTracker;
 pub use agreement::StateFault;
 pub use clocks::PeerClocks;
 pub(crate) use follow::LocalRefusal;
+pub use hold::Hold;
 pub use member_status::{MemberPart, MemberStatus};
 pub use recover::{GiveUpError, LogPosition, Survey, SurveyedMember};
 pub use standing::Doubt;
@@ -142,6 +144,7 @@ pub(crate) struct Inner {
     agreement: Mutex<Agreement>,
     probes: probes::ProbeBoard,
     permits: Semaphore,
+    holds: Hold,
     tasks: TaskTracker,
     /// Ends the streams of leaders, which otherwise stay open.
     pub(crate) leaving: CancellationToken,
@@ -195,6 +198,7 @@ impl ControlNode {
             sightings: Sightings::load(&log)?,
             agreement: Mutex::default(),
             permits: Semaphore::new(PROPOSALS_MAX as usize),
+            holds: Hold::default(),
             tasks: TaskTracker::new(),
             leaving: CancellationToken::new(),
             stop,

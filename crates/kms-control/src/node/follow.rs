@@ -26,6 +26,9 @@ pub(crate) enum LocalRefusal {
 impl Inner {
     /// Commits and applies a command if this node leads. Returns the encoded outcome and the index.
     pub(crate) async fn propose_here(&self, command: Vec<u8>) -> Result<(Vec<u8>, u64), LocalRefusal> {
+        if self.holds_back(&command) {
+            return Err(LocalRefusal::NotLeader(None));
+        }
         let until = Instant::now() + self.config.call_deadline();
         let written = loop {
             let (reply, outcome) = oneshot::channel();

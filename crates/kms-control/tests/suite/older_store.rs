@@ -370,3 +370,18 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     eventually("the doubt ends", || cluster.node(2).doubt().is_none().then_some(())).await;
     cluster.node(2).read_barrier(PATIENCE).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_hold_commits_only_the_record_of_going_back() {
+    let cluster = start_with_markers().await;
+    let holds = [0, 1, 2].map(|index| cluster.node(index).hold_proposals());
+    let held = cluster.node(1).propose(crate::harness::register(9));
+    tokio::pin!(held);
+    assert!(tokio::time::timeout(ELECTION_MAX, &mut held).await.is_err());
+    let raise = kms_core::control::ControlBody::RaiseFormat(kms_core::control::FormatLevel::LATEST);
+    drop(holds);
+    held.await.unwrap();
+    cluster.node(1).propose(raise).await.unwrap();
+    let _holds = [0, 1, 2].map(|index| cluster.node(index).hold_proposals());
+    cluster.node(1).propose(kms_core::control::identity::Revision::default().end_epoch()).await.unwrap();
+}
