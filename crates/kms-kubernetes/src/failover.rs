@@ -26,9 +26,9 @@ pub(crate) async fn first_success<T>(attempts: Vec<Attempt<'_, T>>, head_start: 
 }
 
 /// Runs all attempts at once, and returns a success if there is one. After a success it waits for the others until
-/// `patience` has passed since the start.
-pub(crate) async fn any_success<T>(attempts: Vec<Attempt<'_, T>>, patience: Duration) -> Result<T, Status> {
-    let enough = Instant::now() + patience;
+/// `longest` has passed since the start.
+pub(crate) async fn any_success<T>(attempts: Vec<Attempt<'_, T>>, longest: Duration) -> Result<T, Status> {
+    let enough = Instant::now() + longest;
     let (mut running, mut errors) = (attempts.into_iter().collect::<FuturesUnordered<_>>(), Vec::new());
     while let Some(outcome) = running.next().await {
         match outcome {

@@ -32,18 +32,18 @@ pub(crate) async fn serve(listener: Option<TcpListener>, plugin: &Plugin, certif
     let Some(listener) = listener else { return std::future::pending().await };
     let mut server = kms_http::http_server(CONNECTION_TIMEOUT);
     server.http1().keep_alive(false);
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let Ok((socket, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
         };
-        let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
+        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else { continue };
         let (plugin, expires_at) = (plugin.clone(), certificate.expires_at().unwrap_or_default());
         let connection = kms_http::serve_http(&server, Box::new(socket), None, move |request| {
             std::future::ready(answer(request.uri().path(), &plugin, expires_at)).boxed()
         });
-        drop(tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, connection).map(|_ended| drop(place)).boxed()));
+        drop(tokio::spawn(tokio::time::timeout(CONNECTION_TIMEOUT, connection).map(|_ended| drop(permit)).boxed()));
     }
 }
 

@@ -46,7 +46,7 @@ struct Shared {
     state: StateFile,
     /// Held while the state file is written.
     writing: Arc<tokio::sync::Mutex<()>>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     metrics: Metrics,
 }
 
@@ -54,7 +54,7 @@ struct Shared {
 #[derive(Clone)]
 struct Call {
     deadline: Instant,
-    _place: Arc<OwnedSemaphorePermit>,
+    _permit: Arc<OwnedSemaphorePermit>,
 }
 
 impl Plugin {
@@ -65,7 +65,7 @@ impl Plugin {
             state,
             regions,
             writing: Arc::default(),
-            places: Arc::new(Semaphore::new(CALLS_MAX)),
+            permits: Arc::new(Semaphore::new(CALLS_MAX)),
             metrics: Metrics::new(),
         }))
     }
@@ -96,10 +96,10 @@ impl Plugin {
     }
 
     fn admit(&self) -> Result<Call, Status> {
-        let place = Arc::clone(&self.0.places).try_acquire_owned().map_err(|_full| {
+        let permit = Arc::clone(&self.0.permits).try_acquire_owned().map_err(|_full| {
             Status::resource_exhausted(format!("the plugin has {CALLS_MAX} calls in progress, which is its limit"))
         })?;
-        Ok(Call { deadline: Instant::now() + self.0.config.timeout, _place: Arc::new(place) })
+        Ok(Call { deadline: Instant::now() + self.0.config.timeout, _permit: Arc::new(permit) })
     }
 
     /// Returns the time after which the next Region is asked too. The last Region gets at least twice as much.

@@ -4,22 +4,22 @@
 //! connection replaces the one that has been without a request for longest.
 
 mod admission;
+mod connections;
 mod descriptors;
 mod guarded;
-mod places;
 mod proxies;
 mod stopping;
 mod usage;
 
 pub(crate) use admission::Admission;
+pub(crate) use connections::turn_away;
+pub use connections::{Connections, ListenerLimits, accept};
 pub(crate) use descriptors::OPERATIONS_CONNECTIONS_MAX;
 pub use descriptors::fit;
 pub use guarded::Guarded;
-pub(crate) use places::turn_away;
-pub use places::{Connections, Door, accept};
 pub(crate) use proxies::Proxies;
 pub(crate) use stopping::Stopping;
-pub use usage::{InUse, Patience, Usage};
+pub use usage::{InUse, Timeouts, Usage};
 
 #[cfg(test)]
 mod tests;

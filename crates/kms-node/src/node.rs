@@ -189,8 +189,8 @@ async fn serve(
         tasks.spawn("identity lease", Arc::clone(&handles.lease).confirm(handles.control.clone(), stop.clone()));
         tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
     }
-    let patience = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
-    tasks.spawn_finite("catching up", catch_up::run(Arc::clone(&handles), signed, patience, stop.clone()));
+    let timeout = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
+    tasks.spawn_finite("catching up", catch_up::run(Arc::clone(&handles), signed, timeout, stop.clone()));
     tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {

@@ -11,6 +11,6 @@ mod review;
 mod tests;
 
 pub use handshake::ServerTls;
-pub(crate) use handshake::TlsDoor;
+pub(crate) use handshake::TlsListener;
 pub(crate) use in_force::NodeTls;
 pub use incoming::{Incoming, IncomingSettings, Peer, TlsConnection, incoming};

@@ -201,9 +201,9 @@ fn nothing_is_moved_onto_itself_or_over_another_file() {
     assert!(matches!(refused, ArchiveError::Io { .. }), "{refused}");
     place.set_capacity(None);
     let calls = std::cell::Cell::new(0);
-    for patience in 0..8 {
+    for calls_max in 0..8 {
         calls.set(0);
-        let continues = || calls.replace(calls.get() + 1) < patience;
+        let continues = || calls.replace(calls.get() + 1) < calls_max;
         let stopped =
             log.archive(Archive { to: &place, place: PLACE, before: day(2), continues: &continues, copied: &|_| () });
         assert!(matches!(stopped, Err(ArchiveError::Stopped)), "{stopped:?}");

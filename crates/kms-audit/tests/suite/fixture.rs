@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 pub(crate) const DAY_ONE: u64 = 1_795_305_600_000;
 pub(crate) const DAY: u64 = 86_400_000;
 /// Longest wait for periodic work of the writer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) fn region(name: &str) -> RegionName {
     RegionName::parse(name).unwrap()
@@ -138,7 +138,7 @@ impl Node {
         let options = WriterOptions {
             reserve_bytes: 0,
             interval: Duration::from_secs(3600),
-            deadline: PATIENCE,
+            deadline: TIMEOUT,
             compress_closed_days: false,
             ..WriterOptions::default()
         };
@@ -246,7 +246,7 @@ pub(crate) fn append(log: &AuditLog, record: Record) -> Head {
 
 /// Waits until periodic work of the writer has a result.
 pub(crate) fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !holds() {
         assert!(Instant::now() < end, "not within the deadline: {what}");
         std::thread::yield_now();

@@ -57,13 +57,13 @@ impl Client {
     /// a start may take.
     pub(crate) async fn statuses_once_started(&self, enough: &[RegionName]) -> Result<Vec<StatusAnswer>> {
         let began = Instant::now();
-        let (patience, start) = (self.change_timeout(), self.remaining().unwrap_or(START_TIMEOUT));
+        let (timeout, start) = (self.change_timeout(), self.remaining().unwrap_or(START_TIMEOUT));
         loop {
             let reason = match any_answered(self.statuses_until(enough).await?) {
                 Err(reason) if reason.is_unavailable() => reason,
                 settled => return settled,
             };
-            if began.elapsed() >= patience.min(start) {
+            if began.elapsed() >= timeout.min(start) {
                 return Err(ClientError::unavailable(format!("no Region of the cluster answers: {reason}")));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -73,12 +73,12 @@ impl Client {
     /// Returns [`Self::statuses`], but waits no longer once one of the Regions in `enough` has answered.
     pub(crate) async fn statuses_until(&self, enough: &[RegionName]) -> Result<Vec<StatusAnswer>> {
         let began = Instant::now();
-        let patience = self.change_timeout();
+        let timeout = self.change_timeout();
         let mut asking = FuturesUnordered::new();
         for region in self.regions() {
             asking.push(ask_status(region.clone(), self.operator(region)?));
         }
-        let (mut answers, mut give_up, mut notice) = (Vec::new(), began + patience, Some(began + NOTICE_AFTER));
+        let (mut answers, mut give_up, mut notice) = (Vec::new(), began + timeout, Some(began + NOTICE_AFTER));
         loop {
             let wake = notice.map_or(give_up, |notice| notice.min(give_up));
             match tokio::time::timeout_at(wake, asking.next()).await {
@@ -89,7 +89,7 @@ impl Client {
                         break;
                     }
                     if is_ok {
-                        give_up = began + wait_for_silent(began.elapsed(), patience);
+                        give_up = began + wait_for_silent(began.elapsed(), timeout);
                     }
                 }
                 Ok(None) => break,
@@ -114,10 +114,10 @@ impl Client {
     }
 }
 
-/// Returns how long silent Regions are waited for, if the slowest answer took `answered`. A short `patience` keeps a
+/// Returns how long silent Regions are waited for, if the slowest answer took `answered`. A short `timeout` keeps a
 /// quarter for the calls that follow, whose failure would blame a Region that answers.
-fn wait_for_silent(answered: Duration, patience: Duration) -> Duration {
-    (answered * SILENT_MULTIPLE).max(SILENT_TIMEOUT.min(patience * 3 / 4)).min(patience)
+fn wait_for_silent(answered: Duration, timeout: Duration) -> Duration {
+    (answered * SILENT_MULTIPLE).max(SILENT_TIMEOUT.min(timeout * 3 / 4)).min(timeout)
 }
 
 /// Asks a Region for its status again and again while it is too busy to take the connection.
@@ -152,8 +152,8 @@ mod tests {
 
     #[test]
     fn a_silent_region_does_not_use_up_a_short_timeout() {
-        let wait = |answered, patience| {
-            wait_for_silent(Duration::from_millis(answered), Duration::from_millis(patience)).as_millis()
+        let wait = |answered, timeout| {
+            wait_for_silent(Duration::from_millis(answered), Duration::from_millis(timeout)).as_millis()
         };
         assert_eq!([wait(10, 30_000), wait(2_000, 30_000)], [3_000, 8_000]);
         assert_eq!([wait(10, 2_000), wait(900, 2_000)], [1_500, 2_000]);

@@ -26,7 +26,7 @@ pub enum Supervision {
 #[derive(Debug)]
 pub(crate) struct Progress {
     /// Longest time without a change.
-    patience: Duration,
+    timeout: Duration,
     text: String,
     changed_at: Instant,
     reported_at: Option<Instant>,
@@ -34,11 +34,11 @@ pub(crate) struct Progress {
 
 impl Progress {
     pub(crate) fn new(supervision: Supervision) -> Self {
-        let patience = match supervision {
+        let timeout = match supervision {
             Supervision::Automatic => Duration::from_secs(60),
             Supervision::Manual => Duration::from_secs(60 * 60),
         };
-        Self { patience, text: String::new(), changed_at: Instant::now(), reported_at: None }
+        Self { timeout, text: String::new(), changed_at: Instant::now(), reported_at: None }
     }
 
     /// Reports `text` if it is new, and pauses until the next poll.
@@ -55,7 +55,7 @@ impl Progress {
             }
             self.text = text;
         }
-        if client.is_out_of_time() || self.changed_at.elapsed() > self.patience {
+        if client.is_out_of_time() || self.changed_at.elapsed() > self.timeout {
             let text = format!("still not done: {}. Repeat the command to continue", self.text);
             return Err(ClientError::unavailable(text));
         }

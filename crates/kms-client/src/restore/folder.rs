@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// Most signatures or files in one call.
 const ITEMS_PER_CALL: usize = 500;
 /// Longest wait for a Region that has just started to write its first full backup.
-const OPENING_PATIENCE: Duration = Duration::from_secs(120);
+const OPENING_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_PAUSE: Duration = Duration::from_millis(100);
 
 /// What was read from a folder.
@@ -47,7 +47,7 @@ pub async fn folder_status(client: &Client, region: &RegionName) -> Result<pb::B
         if is_faulty || matches!(status.state.as_str(), "" | "current") {
             return Ok(status);
         }
-        if began.elapsed() > OPENING_PATIENCE || client.is_out_of_time() {
+        if began.elapsed() > OPENING_TIMEOUT || client.is_out_of_time() {
             let text = format!("{region} is still writing a full backup to its folder; repeat the command later");
             return Err(ClientError::unavailable(text));
         }

@@ -57,8 +57,8 @@ pub(super) async fn send(
     tokio::pin!(call);
     let mut seen = offset;
     let outcome = loop {
-        let patience = if seen >= total { INSTALL + INSTALL_PER_CHUNK.saturating_mul(chunks) } else { STALL };
-        match within(patience, &mut call).await {
+        let timeout = if seen >= total { INSTALL + INSTALL_PER_CHUNK.saturating_mul(chunks) } else { STALL };
+        match within(timeout, &mut call).await {
             Err(CallError::Deadline(_)) if taken.load(Ordering::Relaxed) > seen => seen = taken.load(Ordering::Relaxed),
             outcome => break outcome,
         }

@@ -34,16 +34,16 @@ impl ControlNode {
     /// Has no deadline while a leader fills this node: a large snapshot over a slow link takes hours.
     ///
     /// # Errors
-    /// `NoMajority` when no majority answers within `patience`, or when the leader then sends nothing for a
+    /// `NoMajority` when no majority answers within `timeout`, or when the leader then sends nothing for a
     /// minute. `Stopped` when the control log has stopped.
-    pub async fn catch_up(&self, patience: Duration) -> Result<u64, ControlLogError> {
+    pub async fn catch_up(&self, timeout: Duration) -> Result<u64, ControlLogError> {
         let inner = &self.inner;
-        // Not `patience`: on a slow link, one message with entries takes longer than several elections.
+        // Not `timeout`: on a slow link, one message with entries takes longer than several elections.
         let silence = || inner.filled.silence(Instant::now(), PIECE_DEADLINE);
         let no_majority = Err(ControlLogError::NoMajority { sent: false });
         loop {
             let attempt = async {
-                let index = inner.committed_at_start(patience).await?;
+                let index = inner.committed_at_start(timeout).await?;
                 tokio::select! {
                     applied = inner.applied(index) => applied.map(|()| index),
                     () = silence() => no_majority.clone(),
@@ -64,9 +64,9 @@ impl ControlNode {
 
 impl Inner {
     /// Asks the leader what is committed. Asks again while a snapshot arrives, which may delay the answer.
-    async fn committed_at_start(&self, patience: Duration) -> Result<u64, ControlLogError> {
+    async fn committed_at_start(&self, timeout: Duration) -> Result<u64, ControlLogError> {
         loop {
-            match self.committed_index(Instant::now() + patience).await {
+            match self.committed_index(Instant::now() + timeout).await {
                 Err(ControlLogError::NoMajority { .. }) if self.transfers.is_under_way() => {}
                 answered => return answered,
             }

@@ -65,7 +65,7 @@ impl Confirmed {
 
 /// Hands over when another member has had more connections for as long as an election may take.
 pub(super) async fn to_better_connected(inner: Arc<Inner>) {
-    let patience = Duration::from_millis(inner.config.election_max_ms);
+    let timeout = Duration::from_millis(inner.config.election_max_ms);
     let mut candidate: Option<(u64, Instant)> = None;
     loop {
         inner.probes.updated.notified().await;
@@ -76,7 +76,7 @@ pub(super) async fn to_better_connected(inner: Arc<Inner>) {
         };
         let since = candidate.filter(|(node_id, _)| *node_id == to).map_or_else(Instant::now, |(_, since)| since);
         candidate = Some((to, since));
-        if since.elapsed() < patience {
+        if since.elapsed() < timeout {
             continue;
         }
         let region = inner.region_of(to);

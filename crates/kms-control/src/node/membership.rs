@@ -158,12 +158,12 @@ impl Others for Seen<'_> {
     }
 
     fn answers(&self, node_id: u64) -> bool {
-        let patience = Duration::from_millis(self.inner.config.election_max_ms);
+        let timeout = Duration::from_millis(self.inner.config.election_max_ms);
         let metrics = self.inner.raft.data_metrics();
         let now = metrics.borrow_watched();
         // Former members are not probed any more, but get heartbeats while they vote.
         let answered = now.heartbeat.as_ref().and_then(|all| all.get(&node_id)?.as_ref());
-        answered.is_some_and(|at| at.elapsed() <= patience)
+        answered.is_some_and(|at| at.elapsed() <= timeout)
     }
 }
 

@@ -32,8 +32,8 @@ impl ControlNode {
                 }
                 Some(())
             };
-            let patience = Duration::from_millis(inner.config.election_max_ms) * ELECTIONS_MAX;
-            match tokio::time::timeout(patience, handed_over).await {
+            let timeout = Duration::from_millis(inner.config.election_max_ms) * ELECTIONS_MAX;
+            match tokio::time::timeout(timeout, handed_over).await {
                 Ok(Some(())) => tracing::info!(to = %next.region, "leadership was handed over"),
                 Ok(None) | Err(_) => tracing::info!(to = %next.region, "leadership was not taken over in time"),
             }

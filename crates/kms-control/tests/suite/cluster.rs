@@ -1,7 +1,7 @@
 //! Three control nodes in one process, while nodes and links fail.
 
 use crate::harness::{
-    Cluster, ELECTION_MAX, PATIENCE, access, create_key, eventually, late_key, material_of, proposal_id, region,
+    Cluster, ELECTION_MAX, TIMEOUT, access, create_key, eventually, late_key, material_of, proposal_id, region,
     registered,
 };
 use kms_control::ControlRole;
@@ -168,7 +168,7 @@ async fn a_node_without_a_link_to_the_leader_proposes_and_reads_while_a_third_re
         cluster.register(follower, 2).await;
         let state = cluster.node(follower).state();
         assert_eq!(registered(&state, follower), 2, "it sees its own change");
-        cluster.node(follower).read_barrier(PATIENCE).await.unwrap();
+        cluster.node(follower).read_barrier(TIMEOUT).await.unwrap();
         // The former leader follows the third one too.
         assert_eq!(cluster.leader_among(&[0, 1, 2]).await, third);
         cluster.register(leader, 3).await;
@@ -262,7 +262,7 @@ async fn read_barrier_needs_a_majority_and_sees_everything_committed() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
     for index in [0, 1, 2] {
-        let barrier = cluster.node(index).read_barrier(PATIENCE).await.unwrap();
+        let barrier = cluster.node(index).read_barrier(TIMEOUT).await.unwrap();
         assert!(cluster.node(index).applied_index() >= barrier);
         assert!(cluster.node(index).state().region(&region(0)).is_some());
     }
@@ -273,7 +273,7 @@ async fn read_barrier_needs_a_majority_and_sees_everything_committed() {
     // Without the others there is nothing to catch up with, so a start does not wait for them.
     let started = Instant::now();
     assert_eq!(cluster.node(0).catch_up(ELECTION_MAX).await, Err(ControlLogError::NoMajority { sent: false }));
-    assert!(started.elapsed() < PATIENCE);
+    assert!(started.elapsed() < TIMEOUT);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -491,7 +491,7 @@ async fn everything_acknowledged_survives_a_power_cut_everywhere() {
     }
     cluster.leader_among(&[0, 1, 2]).await;
     for index in [0, 1, 2] {
-        cluster.node(index).read_barrier(PATIENCE).await.unwrap();
+        cluster.node(index).read_barrier(TIMEOUT).await.unwrap();
         let state = cluster.node(index).state();
         let keys = [0, 1, 2].map(|of| registered(&state, of));
         assert_eq!(keys, [18, 19, 20]);
@@ -518,13 +518,13 @@ async fn replica_reports_come_from_the_region_asked() {
     let key_id = KeyId::multi_region([1; 16]);
     for asked in [0, 1, 2] {
         cluster.register(asked, 1).await;
-        let report = cluster.node(0).replica_report(&region(asked), &key_id, PATIENCE).await.unwrap();
+        let report = cluster.node(0).replica_report(&region(asked), &key_id, TIMEOUT).await.unwrap();
         assert_eq!(report.materials, [material_of(&region(asked))]);
         assert_eq!(report.access, Some(access()));
         assert!(report.applied_index > 0, "the control log fills in how far the Region has applied it");
     }
     let stranger = RegionName::parse("sa-east-1").unwrap();
-    let unknown = cluster.node(0).replica_report(&stranger, &key_id, PATIENCE).await;
+    let unknown = cluster.node(0).replica_report(&stranger, &key_id, TIMEOUT).await;
     assert_eq!(unknown, Err(PeerError::Unknown(stranger)));
     cluster.kill(2).await;
     let dead = cluster.node(0).replica_report(&region(2), &key_id, Duration::from_secs(1)).await;
@@ -535,13 +535,13 @@ async fn replica_reports_come_from_the_region_asked() {
 async fn a_replica_is_awaited_until_its_region_has_it_and_not_where_the_region_is_away() {
     let mut cluster = Cluster::start().await;
     let node = cluster.node(0);
-    node.await_replica(&region(1), &late_key(), PATIENCE).await;
-    let report = node.replica_report(&region(1), &late_key(), PATIENCE).await.unwrap();
+    node.await_replica(&region(1), &late_key(), TIMEOUT).await;
+    let report = node.replica_report(&region(1), &late_key(), TIMEOUT).await.unwrap();
     assert_eq!(report.state, Some(KeyState::Enabled));
     cluster.kill(2).await;
     // Far longer than the test may take.
     let deadline = Duration::from_secs(3_600);
-    tokio::time::timeout(PATIENCE, cluster.node(0).await_replica(&region(2), &late_key(), deadline)).await.unwrap();
+    tokio::time::timeout(TIMEOUT, cluster.node(0).await_replica(&region(2), &late_key(), deadline)).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -607,6 +607,6 @@ async fn a_member_that_lacks_a_committed_entry_is_not_confirmed_by_a_majority_wi
     assert_eq!(registered(&cluster.node(behind).state(), leader), 1);
 
     cluster.heal();
-    cluster.node(behind).confirm_current(PATIENCE).await.unwrap();
+    cluster.node(behind).confirm_current(TIMEOUT).await.unwrap();
     assert_eq!(registered(&cluster.node(behind).state(), leader), 2);
 }

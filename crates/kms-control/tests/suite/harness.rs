@@ -38,7 +38,7 @@ pub const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
 /// Regions for members that join later.
 const MORE_REGIONS: [&str; 2] = ["eu-north-1", "ca-central-1"];
 /// Longest wait for anything in these tests; the machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const ELECTION_MAX: Duration = Duration::from_millis(1_200);
 
 pub fn region(index: usize) -> RegionName {
@@ -327,14 +327,14 @@ impl Cluster {
 
 /// Polls a condition until it holds.
 pub async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     let mut ticks = tokio::time::interval(Duration::from_millis(5));
     loop {
         ticks.tick().await;
         if let Some(value) = condition() {
             return value;
         }
-        assert!(Instant::now() < until, "{what}: not within {PATIENCE:?}");
+        assert!(Instant::now() < until, "{what}: not within {TIMEOUT:?}");
     }
 }
 

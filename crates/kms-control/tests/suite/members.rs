@@ -1,7 +1,7 @@
 //! Members that join, leave and are replaced while the cluster serves. No acknowledged change is lost, and exactly the
 //! members vote.
 
-use crate::harness::{Cluster, PATIENCE, create_key, eventually, region};
+use crate::harness::{Cluster, TIMEOUT, create_key, eventually, region};
 use futures::StreamExt as _;
 use kms_control::{ControlError, ControlNode, MemberPart};
 use kms_core::control::{
@@ -115,7 +115,7 @@ async fn voters_are(cluster: &Cluster, indices: &[usize]) {
 
 /// Waits until a node has learnt that it is a former member. After that it does not start again.
 async fn stops_permanently(cluster: &mut Cluster, index: usize) {
-    let reason = tokio::time::timeout(PATIENCE, cluster.node(index).stopped()).await.unwrap();
+    let reason = tokio::time::timeout(TIMEOUT, cluster.node(index).stopped()).await.unwrap();
     assert!(matches!(reason, ControlError::NoLongerMember { epoch: 0 }), "{reason}");
     assert_eq!(cluster.node(index).propose(crate::harness::register(9)).await, Err(ControlLogError::Stopped));
     cluster.kill(index).await;

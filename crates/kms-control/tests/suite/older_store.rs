@@ -1,6 +1,6 @@
 //! A member with an older copy of its store, or with a state that differs from the others', undoes no change.
 
-use crate::harness::{Cluster, ELECTION_MAX, PATIENCE, REGIONS, eventually, region, registered};
+use crate::harness::{Cluster, ELECTION_MAX, REGIONS, TIMEOUT, eventually, region, registered};
 use futures::FutureExt as _;
 use kms_control::{ControlRole, Doubt, PeerProbe};
 use kms_core::control::ProposalId;
@@ -194,7 +194,7 @@ async fn the_third_follows(cluster: &mut Cluster) {
     cluster.leader_among(&[0, 1]).await;
     cluster.register(0, 2).await;
     cluster.start_node(2).await;
-    cluster.node(2).catch_up(PATIENCE).await.unwrap();
+    cluster.node(2).catch_up(TIMEOUT).await.unwrap();
     assert_eq!(key_of(cluster, 2, 0), 2, "no read succeeds on the diverged state");
     assert!(cluster.node(2).state().region(&region(2)).is_none() && cluster.node(2).was_rewound());
     eventually("the third node votes again", || cluster.node(2).is_undoubted().then_some(())).await;
@@ -368,5 +368,5 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     cluster.same_state(&[0, 1, 2]).await;
     // The node compares its new state with the others before it trusts it.
     eventually("the doubt ends", || cluster.node(2).doubt().is_none().then_some(())).await;
-    cluster.node(2).read_barrier(PATIENCE).await.unwrap();
+    cluster.node(2).read_barrier(TIMEOUT).await.unwrap();
 }

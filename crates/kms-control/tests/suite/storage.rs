@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 /// Longest wait for anything; the machine may be busy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 struct Observed {
@@ -136,7 +136,7 @@ impl Store for SlowRemoval {
         self.rows.write(keyspace, batch)
     }
     fn remove_range(&self, keyspace: Keyspace, start: &[u8], end: Option<&[u8]>) -> Result<(), StoreError> {
-        self.allowed.lock().unwrap().recv_timeout(PATIENCE).map_err(|_waited| StoreError::Closed)?;
+        self.allowed.lock().unwrap().recv_timeout(TIMEOUT).map_err(|_waited| StoreError::Closed)?;
         self.rows.remove_range(keyspace, start, end)
     }
     fn on_durable(&self, callback: DurableCallback) {
@@ -173,7 +173,7 @@ async fn votes_and_entries_do_not_wait_for_the_removal_of_purged_entries() {
     (0..10).for_each(|_| allow.send(()).unwrap());
     let started = Instant::now();
     while stored() != 1 {
-        assert!(started.elapsed() < PATIENCE, "{} entries are left", stored());
+        assert!(started.elapsed() < TIMEOUT, "{} entries are left", stored());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     assert_eq!(log.try_get_log_entries(..).await.unwrap(), [blank(2_001)]);

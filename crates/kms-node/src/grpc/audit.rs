@@ -46,7 +46,7 @@ type Parts = Messages<pb::AuditFilePart>;
 #[derive(Debug)]
 pub(crate) struct AuditService {
     handles: Arc<Handles>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     readers: Mutex<JoinSet<()>>,
     shutdown: CancellationToken,
 }
@@ -54,19 +54,19 @@ pub(crate) struct AuditService {
 impl AuditService {
     /// Reads the log of a node until shutdown.
     pub(crate) fn new(handles: Arc<Handles>, shutdown: CancellationToken) -> Self {
-        Self { handles, places: Arc::new(Semaphore::new(READERS_MAX)), readers: Mutex::default(), shutdown }
+        Self { handles, permits: Arc::new(Semaphore::new(READERS_MAX)), readers: Mutex::default(), shutdown }
     }
 
-    fn place(&self) -> Result<OwnedSemaphorePermit, Status> {
-        Arc::clone(&self.places)
+    fn permit(&self) -> Result<OwnedSemaphorePermit, Status> {
+        Arc::clone(&self.permits)
             .try_acquire_owned()
             .map_err(|_full| Status::resource_exhausted("too many reads of the audit log are in progress"))
     }
 
     /// Creates a reader and the stream of its pages.
-    fn reader(&self, filter: Filter, place: OwnedSemaphorePermit) -> (Reader, Pages) {
+    fn reader(&self, filter: Filter, permit: OwnedSemaphorePermit) -> (Reader, Pages) {
         let (sender, pages) = mpsc::channel(PAGES_WAITING);
-        (Reader::new(Arc::clone(&self.handles.audit), filter, sender, place), Box::pin(ReceiverStream::new(pages)))
+        (Reader::new(Arc::clone(&self.handles.audit), filter, sender, permit), Box::pin(ReceiverStream::new(pages)))
     }
 
     /// Starts a read, which ends with its deadline, with the caller, or with the node.
@@ -78,9 +78,9 @@ impl AuditService {
     }
 
     /// Starts to send a file.
-    fn send(&self, content: Content, offset: u64, place: OwnedSemaphorePermit) -> Parts {
+    fn send(&self, content: Content, offset: u64, permit: OwnedSemaphorePermit) -> Parts {
         let (sender, parts) = mpsc::channel(PAGES_WAITING);
-        self.start(content.send(offset, sender).map(|()| drop(place)));
+        self.start(content.send(offset, sender).map(|()| drop(permit)));
         Box::pin(ReceiverStream::new(parts))
     }
 
@@ -88,7 +88,7 @@ impl AuditService {
         let filter = filter(asked.filter.as_ref())?;
         let after = asked.after.as_ref().map(cursor).transpose()?;
         let limit = if asked.limit == 0 { SEARCH_RECORDS } else { asked.limit.min(SEARCH_RECORDS_MAX) };
-        let (reader, pages) = self.reader(filter, self.place()?);
+        let (reader, pages) = self.reader(filter, self.permit()?);
         self.start(reader.search(after, count(limit)));
         Ok(pages)
     }
@@ -96,7 +96,7 @@ impl AuditService {
     fn tail(&self, asked: &pb::TailAuditRequest) -> Result<Pages, Status> {
         let filter = filter(asked.filter.as_ref())?;
         let last = count(asked.count.min(TAIL_RECORDS_MAX));
-        let (reader, pages) = self.reader(filter, self.place()?);
+        let (reader, pages) = self.reader(filter, self.permit()?);
         self.start(reader.tail(last, asked.follow));
         Ok(pages)
     }
@@ -120,10 +120,10 @@ impl Audit for AuditService {
         request: Request<pb::ReadAuditEvidenceRequest>,
     ) -> Result<Response<Parts>, Status> {
         let read = async |_| {
-            let place = self.place()?;
+            let permit = self.permit()?;
             let text =
                 known_of_all_logs(&self.handles).to_text().map_err(|error| Status::internal(error.to_string()))?;
-            Ok(self.send(Content::Text(text), 0, place))
+            Ok(self.send(Content::Text(text), 0, permit))
         };
         Call::read("ReadAuditEvidence", Elements::new()).make(&self.handles, request, read).await
     }
@@ -133,7 +133,7 @@ impl Audit for AuditService {
         request: Request<pb::ListAuditFilesRequest>,
     ) -> Result<Response<pb::ListAuditFilesResponse>, Status> {
         let list = async |_| {
-            let _place = self.place()?;
+            let _permit = self.permit()?;
             let names = files::names(self.handles.audit.volume(), self.handles.service.region().clone()).await?;
             Ok(pb::ListAuditFilesResponse { names })
         };
@@ -143,10 +143,10 @@ impl Audit for AuditService {
     async fn read_audit_file(&self, request: Request<pb::ReadAuditFileRequest>) -> Result<Response<Parts>, Status> {
         let shown = Elements::new().text(Member::NAME, request.get_ref().name.clone());
         let read = async |pb::ReadAuditFileRequest { name, offset }| {
-            let place = self.place()?;
+            let permit = self.permit()?;
             let content =
                 Content::open(self.handles.audit.volume(), self.handles.service.region().clone(), name).await?;
-            Ok(self.send(content, offset, place))
+            Ok(self.send(content, offset, permit))
         };
         Call::read("ReadAuditFile", shown).make(&self.handles, request, read).await
     }
@@ -157,8 +157,8 @@ impl Audit for AuditService {
     ) -> Result<Response<Messages<pb::ArchiveAuditProgress>>, Status> {
         let shown = archiving::shown(request.get_ref());
         let recording = Call::change("ArchiveAuditLog", shown).begin(&self.handles, &request)?;
-        let begun = archiving::Move::parse(request.get_ref()).and_then(|asked| Ok((asked, self.place()?)));
-        let (asked, place) = match begun {
+        let begun = archiving::Move::parse(request.get_ref()).and_then(|asked| Ok((asked, self.permit()?)));
+        let (asked, permit) = match begun {
             Ok(begun) => begun,
             Err(refused) => return recording.finish(Err(refused)).await,
         };
@@ -166,7 +166,7 @@ impl Audit for AuditService {
         let (audit, shutdown) = (Arc::clone(&self.handles.audit), self.shutdown.clone());
         self.start(async move {
             asked.run(audit, recording, &sender, shutdown).await;
-            drop(place);
+            drop(permit);
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(progress))))
     }

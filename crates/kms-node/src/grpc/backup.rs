@@ -31,7 +31,7 @@ pub(crate) struct BackupService {
     handles: Arc<Handles>,
     recipients: BackupRecipients,
     /// One backup is made at a time.
-    place: Arc<Semaphore>,
+    permit: Arc<Semaphore>,
     running: Mutex<JoinSet<()>>,
     shutdown: CancellationToken,
 }
@@ -39,7 +39,7 @@ pub(crate) struct BackupService {
 impl BackupService {
     /// Makes backups of a node until shutdown.
     pub(crate) fn new(handles: Arc<Handles>, recipients: BackupRecipients, shutdown: CancellationToken) -> Self {
-        Self { handles, recipients, place: Arc::new(Semaphore::new(1)), running: Mutex::default(), shutdown }
+        Self { handles, recipients, permit: Arc::new(Semaphore::new(1)), running: Mutex::default(), shutdown }
     }
 }
 
@@ -62,11 +62,11 @@ impl Backup for BackupService {
                     hex::encode(fingerprint)
                 )));
             }
-            let place = Arc::clone(&self.place).try_acquire_owned();
-            let place = place.map_err(|_taken| Status::resource_exhausted("another backup is being made"))?;
-            Ok((recipient, place))
+            let permit = Arc::clone(&self.permit).try_acquire_owned();
+            let permit = permit.map_err(|_taken| Status::resource_exhausted("another backup is being made"))?;
+            Ok((recipient, permit))
         });
-        let (recipient, place) = match begun {
+        let (recipient, permit) = match begun {
             Ok(begun) => begun,
             Err(refused) => return recording.finish(Err(refused)).await,
         };
@@ -77,7 +77,7 @@ impl Backup for BackupService {
         running.spawn(
             async move {
                 making::run(handles, recipient, recording, sender, shutdown).await;
-                drop(place);
+                drop(permit);
             }
             .boxed(),
         );

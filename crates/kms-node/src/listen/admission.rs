@@ -13,7 +13,7 @@ const PAUSE_MAX_MS: u64 = 3_000;
 /// The requests in work, and how many were refused.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    places: usize,
+    permits: usize,
     in_work: AtomicUsize,
     refused: AtomicU64,
     started: Instant,
@@ -23,13 +23,13 @@ pub(crate) struct Admission {
 
 /// A request in work.
 #[derive(Debug)]
-pub(crate) struct Place<'a>(&'a Admission);
+pub(crate) struct Permit<'a>(&'a Admission);
 
 impl Admission {
-    /// Admits at most `places` requests at one time.
-    pub(crate) fn new(places: usize) -> Self {
+    /// Admits at most `permits` requests at one time.
+    pub(crate) fn new(permits: usize) -> Self {
         Self {
-            places,
+            permits,
             in_work: AtomicUsize::new(0),
             refused: AtomicU64::new(0),
             started: Instant::now(),
@@ -38,11 +38,11 @@ impl Admission {
     }
 
     /// Counts a request as in work until the returned value is dropped. Returns `None` if there are too many.
-    pub(crate) fn admit(&self) -> Option<Place<'_>> {
+    pub(crate) fn admit(&self) -> Option<Permit<'_>> {
         let before = self.in_work.fetch_add(1, Ordering::Relaxed);
-        let place = Place(self);
-        if before < self.fewest_places() || before < self.places_at(Instant::now()) {
-            return Some(place);
+        let permit = Permit(self);
+        if before < self.fewest_permits() || before < self.permits_at(Instant::now()) {
+            return Some(permit);
         }
         self.refused.fetch_add(1, Ordering::Relaxed);
         None
@@ -60,13 +60,13 @@ impl Admission {
 
     /// Returns the limit, which falls by one for every three paused connections. A full queue absorbs a burst. In a
     /// lasting overload it only adds latency and cache misses.
-    fn places_at(&self, now: Instant) -> usize {
+    fn permits_at(&self, now: Instant) -> usize {
         let paused = self.last_resumption.load(Ordering::Relaxed).saturating_sub(self.millis(now) + PAUSE_MIN_MS);
-        self.places.saturating_sub(usize::try_from(paused / 3).unwrap_or(usize::MAX)).max(self.fewest_places())
+        self.permits.saturating_sub(usize::try_from(paused / 3).unwrap_or(usize::MAX)).max(self.fewest_permits())
     }
 
-    const fn fewest_places(&self) -> usize {
-        self.places.div_ceil(4)
+    const fn fewest_permits(&self) -> usize {
+        self.permits.div_ceil(4)
     }
 
     fn millis(&self, now: Instant) -> u64 {
@@ -79,7 +79,7 @@ impl Admission {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.0.in_work.fetch_sub(1, Ordering::Relaxed);
     }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn a_lasting_overload_lengthens_the_pause_and_lowers_the_limit_until_it_ends() {
         let admission = Admission::new(1_024);
-        let refuse = |now| ((admission.resumption(now) - now).as_millis(), admission.places_at(now));
+        let refuse = |now| ((admission.resumption(now) - now).as_millis(), admission.permits_at(now));
         let steps: Vec<_> = (0..10_000).map(|_| refuse(admission.started)).collect();
         let expected = [(100, 1_024), (101, 1_024), (1_000, 724), (3_000, 256)];
         assert_eq!([0, 1, 900, 9_999].map(|number| steps[number]), expected);

@@ -11,14 +11,14 @@ const CONNECTIONS_MIN: usize = 16;
 
 /// Lowers the limits on connections to the number of `descriptors`, with a warning for each lowered limit.
 pub fn fit(limits: &mut Limits, descriptors: usize) {
-    let (api, grpc) = places(descriptors, limits.api_connections_max, limits.grpc_connections_max);
+    let (api, grpc) = permits(descriptors, limits.api_connections_max, limits.grpc_connections_max);
     lower("limits.api_connections_max", &mut limits.api_connections_max, api, descriptors);
     lower("limits.grpc_connections_max", &mut limits.grpc_connections_max, grpc, descriptors);
 }
 
 /// Divides the descriptors between the AWS KMS API and gRPC. After files and the operations port, a quarter of the rest
 /// is for gRPC, which other Regions and operators use. The API gets all others.
-pub(super) fn places(descriptors: usize, api: usize, grpc: usize) -> (usize, usize) {
+pub(super) fn permits(descriptors: usize, api: usize, grpc: usize) -> (usize, usize) {
     let left = descriptors.saturating_sub(FILES + OPERATIONS_CONNECTIONS_MAX);
     let grpc = grpc.min((left / 4).max(CONNECTIONS_MIN));
     (api.min(left.saturating_sub(grpc).max(CONNECTIONS_MIN)), grpc)

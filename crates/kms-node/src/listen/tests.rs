@@ -21,19 +21,19 @@ use tokio_util::sync::CancellationToken;
 const DEADLINE: Duration = Duration::from_secs(10);
 const LONG: Duration = Duration::from_secs(3_600);
 const SHORT: Duration = Duration::from_millis(200);
-const PLACES: usize = 4;
+const PERMITS: usize = 4;
 const GET: &[u8] = b"GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 
 /// Starts a listener that responds with `ok`, and to `/slow` after three times [`SHORT`]. It ends when the returned
 /// tasks are dropped.
-async fn listen(patience: Patience, strangers: usize) -> (SocketAddr, JoinSet<()>) {
+async fn listen(timeouts: Timeouts, strangers: usize) -> (SocketAddr, JoinSet<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let mut tasks = JoinSet::new();
     tasks.spawn(async move {
         let never = CancellationToken::new();
-        let door = Door { name: "test", places: PLACES, strangers, patience };
-        let connections = accept(listener, door, &never, |socket, _, usage| async move {
+        let limits = ListenerLimits { name: "test", permits: PERMITS, strangers, timeouts };
+        let connections = accept(listener, limits, &never, |socket, _, usage| async move {
             let socket = TokioIo::new(Guarded::new(socket, Arc::clone(&usage)));
             let service = service_fn(move |request: Request<Incoming>| {
                 let in_use = usage.begin();
@@ -85,7 +85,7 @@ async fn connections_do_not_wait_long_for_a_listener_that_is_not_served() {
 
 #[tokio::test]
 async fn a_connection_without_a_whole_request_is_closed_whatever_it_sent() {
-    let (address, _tasks) = listen(Patience { first: SHORT, idle: LONG }, PLACES).await;
+    let (address, _tasks) = listen(Timeouts { first: SHORT, idle: LONG }, PERMITS).await;
     for sent in
         [&b""[..], b"P", b"PRI * HTTP/2.0\r\n", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", b"POST / HTTP/1.1\r\nhost: x\r\n"]
     {
@@ -96,7 +96,7 @@ async fn a_connection_without_a_whole_request_is_closed_whatever_it_sent() {
 
 #[tokio::test]
 async fn bytes_do_not_extend_the_deadline() {
-    let (address, _tasks) = listen(Patience { first: SHORT, idle: LONG }, PLACES).await;
+    let (address, _tasks) = listen(Timeouts { first: SHORT, idle: LONG }, PERMITS).await;
     let mut socket = connect(address, b"POST / HTTP/1.1\r\nx-long: ").await;
     let started = Instant::now();
     while socket.write_all(b"y").await.is_ok() {
@@ -107,7 +107,7 @@ async fn bytes_do_not_extend_the_deadline() {
 
 #[tokio::test]
 async fn an_idle_connection_is_closed_and_one_that_waits_for_an_answer_is_not() {
-    let (address, _tasks) = listen(Patience { first: DEADLINE, idle: SHORT }, PLACES).await;
+    let (address, _tasks) = listen(Timeouts { first: DEADLINE, idle: SHORT }, PERMITS).await;
     let mut socket = connect(address, b"GET /slow HTTP/1.1\r\nhost: x\r\n\r\n").await;
     assert!(until_closed(&mut socket).await.ends_with(b"ok"));
 
@@ -126,9 +126,9 @@ async fn an_idle_connection_is_closed_and_one_that_waits_for_an_answer_is_not() 
 
 #[tokio::test]
 async fn new_connections_replace_unused_ones() {
-    let (address, _tasks) = listen(Patience { first: LONG, idle: LONG }, PLACES).await;
+    let (address, _tasks) = listen(Timeouts { first: LONG, idle: LONG }, PERMITS).await;
     let mut silent = Vec::new();
-    for _ in 0..PLACES {
+    for _ in 0..PERMITS {
         silent.push(connect(address, b"").await);
     }
     let mut caller = connect(address, GET).await;
@@ -142,9 +142,9 @@ async fn new_connections_replace_unused_ones() {
 
 #[tokio::test]
 async fn a_new_connection_is_refused_immediately_if_all_others_are_in_use() {
-    let (address, _tasks) = listen(Patience { first: LONG, idle: LONG }, PLACES).await;
+    let (address, _tasks) = listen(Timeouts { first: LONG, idle: LONG }, PERMITS).await;
     let mut busy = Vec::new();
-    for _ in 0..PLACES {
+    for _ in 0..PERMITS {
         busy.push(connect(address, b"GET /slow HTTP/1.1\r\nhost: x\r\n\r\n").await);
     }
     tokio::time::sleep(SHORT).await;
@@ -157,8 +157,8 @@ async fn a_new_connection_is_refused_immediately_if_all_others_are_in_use() {
 
 #[test]
 fn connections_of_strangers_are_closed_before_those_of_authenticated_clients() {
-    let patience = Patience { first: LONG, idle: LONG };
-    let [known, stranger, region] = [(); 3].map(|()| Usage::new(patience));
+    let timeouts = Timeouts { first: LONG, idle: LONG };
+    let [known, stranger, region] = [(); 3].map(|()| Usage::new(timeouts));
     known.trust();
     region.keep();
     assert!(stranger.rank() < known.rank(), "though it came later");
@@ -173,10 +173,10 @@ fn connections_of_strangers_are_closed_before_those_of_authenticated_clients() {
 
 #[test]
 fn connections_fit_the_descriptors_and_grpc_gets_its_share() {
-    let places = |descriptors| descriptors::places(descriptors, 4_096, 1_024);
-    assert_eq!(places(usize::MAX), (4_096, 1_024));
-    assert_eq!(places(65_536), (4_096, 1_024));
-    assert_eq!(places(4_096), (2_880, 960));
-    assert_eq!(places(1_024), (576, 192));
-    assert_eq!(places(100), (16, 16), "the node starts anyway");
+    let permits = |descriptors| descriptors::permits(descriptors, 4_096, 1_024);
+    assert_eq!(permits(usize::MAX), (4_096, 1_024));
+    assert_eq!(permits(65_536), (4_096, 1_024));
+    assert_eq!(permits(4_096), (2_880, 960));
+    assert_eq!(permits(1_024), (576, 192));
+    assert_eq!(permits(100), (16, 16), "the node starts anyway");
 }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 /// How long a connection can be without a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
+pub struct Timeouts {
     /// From accepting the connection to the head of its first request, including a TLS handshake.
     pub first: Duration,
     /// From the end of one request to the head of the next.
@@ -19,7 +19,7 @@ pub struct Patience {
 /// The use of a connection. Its socket, its requests and its listener share it.
 #[derive(Debug)]
 pub struct Usage {
-    patience: Patience,
+    timeouts: Timeouts,
     opened: Instant,
     /// Milliseconds from `opened` to the end of the latest request.
     quiet_since: AtomicU64,
@@ -37,9 +37,9 @@ pub struct Usage {
 
 impl Usage {
     /// Creates the usage of a new connection.
-    pub(crate) fn new(patience: Patience) -> Arc<Self> {
+    pub(crate) fn new(timeouts: Timeouts) -> Arc<Self> {
         Arc::new(Self {
-            patience,
+            timeouts,
             opened: Instant::now(),
             quiet_since: AtomicU64::new(0),
             requests: AtomicUsize::new(0),
@@ -116,12 +116,12 @@ impl Usage {
             return None;
         }
         let known = self.had_request.load(Ordering::Acquire) || self.is_trusted();
-        Some(self.quiet_since() + if known { self.patience.idle } else { self.patience.first })
+        Some(self.quiet_since() + if known { self.timeouts.idle } else { self.timeouts.first })
     }
 
     /// Returns the time for the next check of the deadline, which every request changes.
     pub(super) fn next_check(&self) -> Instant {
-        let soon = Instant::now() + self.patience.idle;
+        let soon = Instant::now() + self.timeouts.idle;
         self.deadline().map_or(soon, |deadline| deadline.min(soon))
     }
 

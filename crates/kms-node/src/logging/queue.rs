@@ -54,11 +54,11 @@ impl Queue {
         self.added.notify_one();
     }
 
-    /// Writes the next line, if there is one within `patience`. Returns the number of lines that were dropped, as soon as
+    /// Writes the next line, if there is one within `timeout`. Returns the number of lines that were dropped, as soon as
     /// `out` has taken all others.
-    pub(super) fn write_next(&self, out: &mut dyn Write, patience: Duration) -> u64 {
+    pub(super) fn write_next(&self, out: &mut dyn Write, timeout: Duration) -> u64 {
         let mut state = self.state.lock();
-        self.added.wait_while_for(&mut state, |state| state.lines.is_empty(), patience);
+        self.added.wait_while_for(&mut state, |state| state.lines.is_empty(), timeout);
         let Some(line) = state.lines.pop_front() else { return 0 };
         drop(state);
         let is_written = write_whole(out, line.as_bytes()).is_ok();

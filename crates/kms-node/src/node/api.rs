@@ -8,8 +8,8 @@ use super::forwarding::Forwarder;
 use super::metrics::CallMetrics;
 use super::traces::{RequestSpan, Traces};
 use crate::config::{Limits, NodeConfig};
-use crate::listen::{self, Admission, Door, Guarded, Patience, Proxies, Stopping, Usage};
-use crate::tls::{ServerTls, TlsDoor};
+use crate::listen::{self, Admission, Guarded, ListenerLimits, Proxies, Stopping, Timeouts, Usage};
+use crate::tls::{ServerTls, TlsListener};
 use bytes::Bytes;
 use futures::future::Either;
 use http::header::{CONNECTION, HeaderValue};
@@ -88,12 +88,13 @@ pub(crate) async fn serve(
         Serves::Aws => ("api", limits.api_body_bytes_max),
         Serves::Xks => ("xks", kms_aws::XKS_BODY_BYTES_MAX),
     };
-    let tls = tls.map(|config| Arc::new(TlsDoor::new(name, config)));
+    let tls = tls.map(|config| Arc::new(TlsListener::new(name, config)));
     let (names, proxies) = (HeaderNames::of_aws().await, Arc::new(proxies));
     let bodies = Bodies::new(limits.api_bodies_bytes_max, body_bytes_max);
-    let patience = Patience { first: limits.api_first_request_timeout, idle: limits.api_idle_timeout };
-    let door = Door { name, places: limits.api_connections_max, strangers: limits.api_connections_max, patience };
-    let connections = listen::accept(listener, door, &shutdown, |socket, peer, usage| {
+    let timeouts = Timeouts { first: limits.api_first_request_timeout, idle: limits.api_idle_timeout };
+    let listener_limits =
+        ListenerLimits { name, permits: limits.api_connections_max, strangers: limits.api_connections_max, timeouts };
+    let connections = listen::accept(listener, listener_limits, &shutdown, |socket, peer, usage| {
         let (api, room, names) = (Arc::clone(&api), bodies.connection(), names.clone());
         let client = Client { serves, api, limits, usage, room, names, origin: Origin::default() };
         let (tls, proxies, watcher) = (tls.clone(), Arc::clone(&proxies), graceful.watcher());
@@ -128,7 +129,7 @@ struct Client {
 async fn connection(
     socket: TcpStream,
     peer: SocketAddr,
-    tls: Option<Arc<TlsDoor>>,
+    tls: Option<Arc<TlsListener>>,
     proxies: &Proxies,
     client: Client,
     watcher: hyper_util::server::graceful::Watcher,
@@ -136,8 +137,8 @@ async fn connection(
     let mut socket = Guarded::new(socket, Arc::clone(&client.usage));
     let Some(source_ip) = proxies.client(&mut socket, peer.ip()).await else { return Ok(()) };
     let (socket, tls): (Box<dyn Socket>, _) = match tls {
-        Some(door) => {
-            let Some(stream) = door.handshake(socket, source_ip, &client.usage).await else { return Ok(()) };
+        Some(tls) => {
+            let Some(stream) = tls.handshake(socket, source_ip, &client.usage).await else { return Ok(()) };
             let negotiated = negotiated(stream.get_ref().1);
             (Box::new(stream), Some(Arc::new(negotiated)))
         }
@@ -178,8 +179,8 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
         Box::pin(other_region::forward(&client, &link, kind, head, body)).await
     } else {
         // Changes wait for disks and other Regions, in queues of their own.
-        let place = kind.is_immediate.then(|| api.admission.admit());
-        let (response, outcome) = if matches!(place, Some(None)) {
+        let permit = kind.is_immediate.then(|| api.admission.admit());
+        let (response, outcome) = if matches!(permit, Some(None)) {
             usage.pause(api.admission.resumption(tokio::time::Instant::now()));
             kms_http::discard(body);
             api.api.throttled(kind.protocol)

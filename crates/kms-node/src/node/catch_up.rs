@@ -38,10 +38,10 @@ impl CaughtUp {
     }
 
     /// Waits until everything that was committed when the node started is applied here. Gives up when no majority
-    /// answers within `patience`, or when the leader stops sending what is missing. Otherwise `review` runs before the
+    /// answers within `timeout`, or when the leader stops sending what is missing. Otherwise `review` runs before the
     /// API opens. A Region that restores itself then merges its backup folder.
-    async fn run(&self, handles: &Handles, patience: Duration, review: impl Future<Output = ()>) {
-        match handles.control.catch_up(patience).await {
+    async fn run(&self, handles: &Handles, timeout: Duration, review: impl Future<Output = ()>) {
+        match handles.control.catch_up(timeout).await {
             Ok(index) => {
                 tracing::info!(index, "caught up with the control log");
                 review.await;
@@ -63,18 +63,15 @@ impl CaughtUp {
 pub(super) async fn run(
     handles: Arc<Handles>,
     signed: Option<Vec<AuditHead>>,
-    patience: Duration,
+    timeout: Duration,
     stop: CancellationToken,
 ) {
     let review = &handles.review;
     // A control state that has gone back has earlier checkpoints than the store remembers. They prove no copy.
     let signed = || signed.as_deref().filter(|_| !handles.control.was_rewound());
     let work = async {
-        handles.caught_up.run(&handles, patience, async { review.attempt(&handles, signed()).await }).await;
-        tokio::join!(
-            handles.missing.await_first_try(&handles.pending, &stop),
-            review.run(&handles, signed(), patience)
-        );
+        handles.caught_up.run(&handles, timeout, async { review.attempt(&handles, signed()).await }).await;
+        tokio::join!(handles.missing.await_first_try(&handles.pending, &stop), review.run(&handles, signed(), timeout));
     };
     stop.run_until_cancelled(work).await;
 }

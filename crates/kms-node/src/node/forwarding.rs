@@ -53,7 +53,7 @@ pub(crate) struct Link {
     /// The dialer's generation. Requests in progress finish on the link of an earlier one.
     generation: u64,
     client: ForwardingClient,
-    places: Semaphore,
+    permits: Semaphore,
     strangers: Mutex<Budget>,
     /// When the member was last asked for its endpoint, and its latest answer.
     endpoint: tokio::sync::Mutex<(Option<Instant>, Option<String>)>,
@@ -90,7 +90,7 @@ impl Forwarder {
             member,
             generation,
             client: client.message_bytes_max(wire::MESSAGE_BYTES_MAX),
-            places: Semaphore::new(REQUESTS_MAX),
+            permits: Semaphore::new(REQUESTS_MAX),
             strangers: Mutex::new(Budget::full(Instant::now())),
             endpoint: tokio::sync::Mutex::default(),
         });
@@ -141,7 +141,7 @@ impl Forwarder {
             let what = obstacle.unwrap_or("large requests whose signature it cannot verify");
             return Err(link.refusal(format!("Region {own} does not forward {what}")).await);
         };
-        let _place = link.places.try_acquire().map_err(|_none| WireError::Throttled)?;
+        let _permit = link.permits.try_acquire().map_err(|_none| WireError::Throttled)?;
         if !link.strangers.lock().take(cost, Instant::now()) {
             return Err(WireError::Throttled);
         }

@@ -52,7 +52,7 @@ pub(crate) struct Issuers {
     list: watch::Sender<Vec<Arc<Issuer>>>,
     /// Held while the keys in force are replaced, so that older ones never overwrite newer ones.
     publishing: Mutex<()>,
-    /// Places of requests that wait for a fetch. A slow provider must not use up the node's places for requests.
+    /// Permits of requests that wait for a fetch. A slow provider must not use up the node's permits for requests.
     waiting: Semaphore,
 }
 
@@ -251,7 +251,7 @@ impl IssuerKeys for Issuers {
             if fault.is_some() || Instant::now() < next_from {
                 return false;
             }
-            let Ok(_place) = self.waiting.try_acquire() else { return false };
+            let Ok(_permit) = self.waiting.try_acquire() else { return false };
             timeout(WAIT_MAX, fetched.changed()).await.is_ok()
         })
     }

@@ -40,7 +40,7 @@ pub(crate) struct CountedRequests {
     clock: Arc<dyn Clock>,
     path: PathBuf,
     /// Longest time for the answer to a question.
-    patience: Duration,
+    timeout: Duration,
     figures: Arc<Mutex<Figures>>,
 }
 
@@ -58,8 +58,8 @@ impl CountedRequests {
             tracing::warn!(%error, %path, "the requests of each key are counted again from the audit log");
             Figures::default()
         });
-        let patience = config.limits.api_request_timeout / 4;
-        Self { audit, service, clock, path, patience, figures: Arc::new(Mutex::new(figures)) }
+        let timeout = config.limits.api_request_timeout / 4;
+        Self { audit, service, clock, path, timeout, figures: Arc::new(Mutex::new(figures)) }
     }
 
     /// Waits until there may be new records, or for a rest between two parts of a long log.
@@ -180,8 +180,8 @@ impl CountedRequests {
         &self,
         answer: impl FnOnce(&Figures) -> A + Send + 'static,
     ) -> Result<A, FiguresFault> {
-        let deadline = Instant::now() + self.patience;
-        let figures = tokio::time::timeout(self.patience, Arc::clone(&self.figures).lock_owned());
+        let deadline = Instant::now() + self.timeout;
+        let figures = tokio::time::timeout(self.timeout, Arc::clone(&self.figures).lock_owned());
         let mut figures = figures.await.map_err(|_elapsed| FiguresFault::Busy)?;
         let this = self.clone();
         let answered = spawn_blocking(move || -> io::Result<Option<A>> {

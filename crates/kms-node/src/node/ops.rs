@@ -3,7 +3,7 @@
 use super::clock_watch::{self, Doubt};
 use super::handles::Handles;
 use super::metrics;
-use crate::listen::{self, Door, Guarded, OPERATIONS_CONNECTIONS_MAX, Patience};
+use crate::listen::{self, Guarded, ListenerLimits, OPERATIONS_CONNECTIONS_MAX, Timeouts};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
@@ -22,10 +22,10 @@ const HEAD_BYTES_MAX: usize = 16 << 10;
 
 /// Serves the operations port until shutdown.
 pub(crate) async fn serve(listener: TcpListener, handles: Arc<Handles>, shutdown: CancellationToken) {
-    let patience = Patience { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
-    let places = OPERATIONS_CONNECTIONS_MAX;
-    let door = Door { name: "ops", places, strangers: places, patience };
-    let connections = listen::accept(listener, door, &shutdown, |socket, _, usage| {
+    let timeouts = Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
+    let permits = OPERATIONS_CONNECTIONS_MAX;
+    let limits = ListenerLimits { name: "ops", permits, strangers: permits, timeouts };
+    let connections = listen::accept(listener, limits, &shutdown, |socket, _, usage| {
         let handles = Arc::clone(&handles);
         async move {
             // Load balancers begin their health checks like their other connections.

@@ -3,7 +3,7 @@
 //! The control log's observer only names the keys to check. Each check compares the two states to find the next step. A
 //! key that waits for other Regions is checked again later.
 //!
-//! Steps in this Region and steps that cross the network have separate places, so that a new key does not wait for the
+//! Steps in this Region and steps that cross the network have separate permits, so that a new key does not wait for the
 //! round trips of others.
 
 use super::backup_folder::BackupFolder;
@@ -29,9 +29,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Keys whose steps in this Region are taken at the same time.
-const LOCAL_PLACES: usize = 16;
+const LOCAL_PERMITS: usize = 16;
 /// Keys that wait for other Regions at the same time. Half of the proposals that a Region may have in flight.
-const NETWORK_PLACES: usize = 256;
+const NETWORK_PERMITS: usize = 256;
 /// Pause before a key that waits for other Regions is checked again.
 const WAITING_PAUSE: Duration = Duration::from_millis(250);
 /// Pause before a failed step is repeated.
@@ -48,7 +48,7 @@ pub(crate) struct PendingKeys {
     changed: Mutex<BTreeSet<KeyId>>,
     /// Counts the changes of keys and of the control state, for tasks that follow them.
     changes: watch::Sender<u64>,
-    /// Keys that are being worked on, or wait for a place on the network.
+    /// Keys that are being worked on, or wait for a permit on the network.
     working: AtomicUsize,
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn all_multi_region_keys(published: &kms_service::PublishedState) -> 
 
 /// The keys that the reconciler has taken.
 #[derive(Debug, Default)]
-struct Places {
+struct Permits {
     /// Keys for which a task runs.
     running: BTreeSet<KeyId>,
     /// How many of them may use the network.
@@ -181,18 +181,18 @@ struct Places {
     for_network: PendingKeys,
 }
 
-impl Places {
-    /// Takes as many keys as there are free places, each with whether it may use the network.
+impl Permits {
+    /// Takes as many keys as there are free permits, each with whether it may use the network.
     fn fill(&mut self, pending: &PendingKeys) -> Vec<(KeyId, bool)> {
-        let local = pending.take(LOCAL_PLACES.saturating_sub(self.running.len() - self.on_network), &self.running);
+        let local = pending.take(LOCAL_PERMITS.saturating_sub(self.running.len() - self.on_network), &self.running);
         self.running.extend(&local);
-        let remote = self.for_network.take(NETWORK_PLACES.saturating_sub(self.on_network), &self.running);
+        let remote = self.for_network.take(NETWORK_PERMITS.saturating_sub(self.on_network), &self.running);
         self.running.extend(&remote);
         self.on_network += remote.len();
         local.into_iter().map(|key| (key, false)).chain(remote.into_iter().map(|key| (key, true))).collect()
     }
 
-    /// Frees the place of a key whose task has ended.
+    /// Frees the permit of a key whose task has ended.
     fn free(&mut self, key_id: KeyId, was_on_network: bool, needs_network: bool, pending: &PendingKeys) {
         self.running.remove(&key_id);
         self.on_network -= usize::from(was_on_network);
@@ -211,7 +211,7 @@ pub(crate) async fn run(
     shutdown: CancellationToken,
 ) {
     let mut working = JoinSet::new();
-    let mut places = Places::default();
+    let mut permits = Permits::default();
     let mut later: BTreeSet<(Instant, KeyId)> = BTreeSet::new();
     loop {
         for (key_id, on_network) in places.fill(&pending) {
@@ -224,7 +224,7 @@ pub(crate) async fn run(
                 }
             };
             working.spawn(async move {
-                // After a panic the key is retried as after an error. It would otherwise keep its place permanently.
+                // After a panic the key is retried as after an error. It would otherwise keep its permit permanently.
                 let result = AssertUnwindSafe(steps).catch_unwind().await;
                 (key_id, on_network, result.unwrap_or(Err(kms_service::KmsError::Internal)))
             });
@@ -248,7 +248,7 @@ pub(crate) async fn run(
             Some(finished) = working.join_next(), if !working.is_empty() => {
                 if let Ok((key_id, on_network, result)) = finished {
                     missing.check([key_id]);
-                    places.free(key_id, on_network, matches!(result, Ok(None)), &pending);
+                    permits.free(key_id, on_network, matches!(result, Ok(None)), &pending);
                     match result {
                         Ok(None | Some(Progress::Quiet)) => {}
                         // The end of the review adds every key again.
@@ -270,24 +270,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_wait_for_the_network_leave_the_local_places_free() {
+    fn keys_that_wait_for_the_network_leave_the_local_permits_free() {
         let key = |number: usize| KeyId::parse(&format!("mrk-{number:032x}")).unwrap();
-        let (pending, mut places) = (PendingKeys::default(), Places::default());
-        let count = 2 * NETWORK_PLACES;
+        let (pending, mut permits) = (PendingKeys::default(), Permits::default());
+        let count = 2 * NETWORK_PERMITS;
         pending.add((0..count).map(key));
         while pending.len() > 0 {
             for (key_id, _) in places.fill(&pending).into_iter().filter(|(_, on_network)| !on_network) {
-                places.free(key_id, false, true, &pending);
+                permits.free(key_id, false, true, &pending);
             }
         }
-        assert_eq!((places.on_network, places.for_network.len()), (NETWORK_PLACES, NETWORK_PLACES));
+        assert_eq!((permits.on_network, permits.for_network.len()), (NETWORK_PERMITS, NETWORK_PERMITS));
         assert!(!pending.is_idle());
 
-        // Key 0 is on the network, the one before `count` waits for a place there, and `count` is new.
+        // Key 0 is on the network, the one before `count` waits for a permit there, and `count` is new.
         pending.add([key(0), key(count - 1), key(count)]);
-        assert_eq!(places.fill(&pending), [(key(count), false), (key(count - 1), false)]);
-        places.free(key(0), true, false, &pending);
-        assert_eq!(places.fill(&pending), [(key(0), false), (key(NETWORK_PLACES), true)]);
+        assert_eq!(permits.fill(&pending), [(key(count), false), (key(count - 1), false)]);
+        permits.free(key(0), true, false, &pending);
+        assert_eq!(permits.fill(&pending), [(key(0), false), (key(NETWORK_PERMITS), true)]);
     }
 
     #[test]

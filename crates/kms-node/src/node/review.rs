@@ -135,12 +135,12 @@ impl Review {
     }
 
     /// Completes the review as soon as a majority answers, and begins another one at later evidence. Never returns.
-    pub(crate) async fn run(&self, handles: &Handles, mut signed: Option<&[AuditHead]>, patience: Duration) {
+    pub(crate) async fn run(&self, handles: &Handles, mut signed: Option<&[AuditHead]>, timeout: Duration) {
         let started = self.clock.now();
         loop {
             while self.published.may_be_behind() {
                 tokio::time::sleep(RETRY_PAUSE).await;
-                if handles.control.catch_up(patience).await.is_ok() {
+                if handles.control.catch_up(timeout).await.is_ok() {
                     self.attempt(handles, signed).await;
                 }
             }

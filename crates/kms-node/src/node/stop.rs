@@ -32,9 +32,9 @@ impl Running {
             );
             tokio::time::sleep(limits.shutdown_drain).await;
         }
-        let patience = limits.shutdown_grace + MARGIN;
+        let longest = limits.shutdown_grace + MARGIN;
         let calls = timeout(limits.shutdown_grace, handles.stopping.finish_calls());
-        let (requests, calls) = tokio::join!(timeout(patience, self.api.stop()), calls);
+        let (requests, calls) = tokio::join!(timeout(longest, self.api.stop()), calls);
         if requests.is_err() || calls.is_err() {
             tracing::warn!("some requests did not end in time");
         }
@@ -44,7 +44,7 @@ impl Running {
             handles.control.leave().await;
             self.grpc.stop().await;
         };
-        if timeout(patience, rest).await.is_err() {
+        if timeout(longest, rest).await.is_err() {
             tracing::warn!("some tasks did not end in time");
         }
     }

@@ -18,10 +18,10 @@ pub(crate) struct WorkerThreads {
 }
 
 impl WorkerThreads {
-    /// Creates one thread of each kind for every two processors. Work that waits longer than `patience` is refused.
-    pub(crate) fn new(patience: Duration) -> Self {
+    /// Creates one thread of each kind for every two processors. Work that waits longer than `timeout` is refused.
+    pub(crate) fn new(timeout: Duration) -> Self {
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get).div_ceil(2);
-        Self { rsa_keys: Queue::new(threads, patience), attestations: Queue::new(threads, patience) }
+        Self { rsa_keys: Queue::new(threads, timeout), attestations: Queue::new(threads, timeout) }
     }
 }
 
@@ -38,21 +38,21 @@ impl Workers for WorkerThreads {
 /// Work of one kind.
 #[derive(Debug)]
 struct Queue {
-    /// Places in the queue, one for each piece of work that is not yet done.
-    places: Semaphore,
+    /// Permits in the queue, one for each piece of work that is not yet done.
+    permits: Semaphore,
     threads: Arc<Semaphore>,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Queue {
-    fn new(threads: usize, patience: Duration) -> Self {
-        let places = Semaphore::new(threads * (1 + WAITING_PER_THREAD_MAX));
-        Self { places, threads: Arc::new(Semaphore::new(threads)), patience }
+    fn new(threads: usize, timeout: Duration) -> Self {
+        let permits = Semaphore::new(threads * (1 + WAITING_PER_THREAD_MAX));
+        Self { permits, threads: Arc::new(Semaphore::new(threads)), timeout }
     }
 
     async fn run(&self, work: Work) -> Result<(), NotBegun> {
-        let _place = self.places.try_acquire().map_err(|_none| NotBegun::QueueFull)?;
-        let thread = tokio::time::timeout(self.patience, Arc::clone(&self.threads).acquire_owned()).await;
+        let _permit = self.permits.try_acquire().map_err(|_none| NotBegun::QueueFull)?;
+        let thread = tokio::time::timeout(self.timeout, Arc::clone(&self.threads).acquire_owned()).await;
         let Ok(Ok(thread)) = thread else { return Err(NotBegun::Late) };
         // The work continues if its caller disconnects, and occupies its thread until it ends.
         let done = spawn_blocking(move || {
@@ -117,7 +117,7 @@ mod tests {
         tokio::time::timeout(Duration::from_millis(1), queue.run(work)).await.unwrap_err();
         assert_eq!(queue.run(Box::new(|| ())).await, Err(NotBegun::Late));
         drop(gate);
-        let patient = Queue { patience: LONG, ..queue };
+        let patient = Queue { timeout: LONG, ..queue };
         assert_eq!(patient.run(Box::new(|| ())).await, Ok(()));
     }
 

@@ -16,12 +16,12 @@ pub type ServerTls = ArcSwap<ServerConfig>;
 
 /// Where TLS connections come in, and what became of those that were refused.
 #[derive(Debug)]
-pub(crate) struct TlsDoor {
+pub(crate) struct TlsListener {
     config: Arc<ServerTls>,
     refusals: Refusals,
 }
 
-impl TlsDoor {
+impl TlsListener {
     /// Creates the handshakes of a listener. `listener` is its name in logs and metrics.
     pub(crate) fn new(listener: &'static str, config: Arc<ServerTls>) -> Self {
         Self { config, refusals: Refusals::new(listener) }

@@ -1,8 +1,8 @@
 //! Accepting TLS connections for tonic: bounded handshakes with a deadline, then a stream that knows its peer.
 
 use super::clients::{Clients, Seen};
-use super::handshake::{ServerTls, TlsDoor};
-use crate::listen::{self, Door, Guarded, Patience, Usage};
+use super::handshake::{ServerTls, TlsListener};
+use crate::listen::{self, Guarded, ListenerLimits, Timeouts, Usage};
 use futures::FutureExt as _;
 use kms_tls::{PeerIdentity, Presented, Revocable, Revocations};
 use kms_types::ClusterId;
@@ -63,9 +63,9 @@ pub struct TlsConnection {
     stream: Revocable<TlsStream<Guarded<TcpStream>>>,
     certificate: Arc<Presented>,
     usage: Arc<Usage>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
     _seen: Option<Arc<Seen>>,
-    // Dropped with the connection, which frees its place.
+    // Dropped with the connection, which frees its permit.
     _open: oneshot::Sender<()>,
 }
 
@@ -95,12 +95,12 @@ async fn accept(
     ready: mpsc::Sender<TlsConnection>,
     shutdown: CancellationToken,
 ) {
-    let patience = Patience { first: settings.handshake_timeout, idle: settings.idle_timeout };
-    let (places, strangers) = (settings.connections_max, settings.handshakes_max);
+    let timeouts = Timeouts { first: settings.handshake_timeout, idle: settings.idle_timeout };
+    let (permits, strangers) = (settings.connections_max, settings.handshakes_max);
     // The rest is for other Regions and operators.
-    let principals = Arc::new(Semaphore::new(places - places / 4));
+    let principals = Arc::new(Semaphore::new(permits - permits / 4));
     let reception = Arc::new(Reception {
-        door: TlsDoor::new("grpc", config),
+        listener: TlsListener::new("grpc", config),
         cluster_id: settings.cluster_id,
         revocations: settings.revocations,
         clients: settings.clients,
@@ -108,7 +108,7 @@ async fn accept(
     });
     let connections = listen::accept(
         listener,
-        Door { name: "grpc", places, strangers, patience },
+        ListenerLimits { name: "grpc", permits, strangers, timeouts },
         &shutdown,
         |socket, peer, usage| {
             let (reception, ready) = (Arc::clone(&reception), ready.clone());
@@ -124,7 +124,7 @@ async fn accept(
                     }
                     usage.end();
                 }
-                // The place is taken as long as this task runs.
+                // The permit is taken as long as this task runs.
                 let _dropped = closed.await;
             }
         },
@@ -134,7 +134,7 @@ async fn accept(
 
 /// What new connections are checked with.
 struct Reception {
-    door: TlsDoor,
+    listener: TlsListener,
     cluster_id: ClusterId,
     revocations: Revocations,
     clients: Arc<Clients>,
@@ -154,12 +154,12 @@ impl Reception {
             tracing::debug!(%error, "a gRPC connection ended before its handshake");
             return None;
         }
-        let stream = self.door.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
+        let stream = self.listener.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let certificate = match Presented::from_chain(Some(&chain), &self.cluster_id) {
             Ok(certificate) => Arc::new(certificate),
             Err(error) => {
-                self.door.refuse(peer, "foreign_certificate", &error);
+                self.listener.refuse(peer, "foreign_certificate", &error);
                 return None;
             }
         };
@@ -168,7 +168,7 @@ impl Reception {
         let revocations = if is_revoked { Revocations::default() } else { self.revocations.clone() };
         let seen = self.clients.record(&certificate, &chain, &revocations);
         let stream = Revocable::new(stream, Arc::clone(&certificate), chain, revocations);
-        let place = match certificate.identity {
+        let permit = match certificate.identity {
             _ if is_revoked => None,
             PeerIdentity::Region(_) | PeerIdentity::Operator(..) => {
                 usage.keep();
@@ -177,9 +177,9 @@ impl Reception {
             PeerIdentity::Principal(_) => {
                 usage.trust();
                 match Arc::clone(&self.principals).try_acquire_owned() {
-                    Ok(place) => Some(place),
+                    Ok(permit) => Some(permit),
                     Err(error) => {
-                        self.door.refuse(peer, "too_many_principals", &error);
+                        self.listener.refuse(peer, "too_many_principals", &error);
                         return None;
                     }
                 }
@@ -187,7 +187,7 @@ impl Reception {
         };
         let (open, closed) = oneshot::channel();
         Some((
-            TlsConnection { stream, certificate, usage, _place: place, _seen: seen, _open: open },
+            TlsConnection { stream, certificate, usage, _permit: permit, _seen: seen, _open: open },
             closed,
             is_revoked,
         ))

@@ -142,8 +142,8 @@ struct Settings {
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     callers: u32,
     /// Longest wait for each step that an operator takes.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = length)]
-    patience: Duration,
+    #[arg(long = "patience", value_name = "TIME", default_value = "10m", value_parser = length)]
+    step_timeout: Duration,
     /// Client certificate of the principal that uses the key: NAME.pem, with NAME-key.pem beside it [default: that of
     /// the development cluster].
     #[arg(long, value_name = "FILE")]
@@ -240,7 +240,7 @@ async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &Cluste
     };
     let fault = |region: RegionName, cut: Cut| {
         let (development, journal) = (stage.development.clone(), Arc::clone(&stage.journal));
-        Fault::new(region, cut, development, settings.patience, journal)
+        Fault::new(region, cut, development, settings.step_timeout, journal)
     };
     match asked {
         Asked::Rotation => Ok(Plan::Rotation),

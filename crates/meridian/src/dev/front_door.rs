@@ -19,7 +19,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kms_aws::WireError;
 use kms_http::HeaderNames;
-use kms_node::listen::{self, Door, Guarded, Patience};
+use kms_node::listen::{self, Guarded, ListenerLimits, Timeouts};
 use kms_service::RequestId;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -79,12 +79,12 @@ pub(super) fn serve(
 }
 
 async fn accept_loop(listener: TcpListener, routes: Arc<Routes>) {
-    let patience = Patience { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
-    let door = Door { name: "front door", places: CONNECTIONS_MAX, strangers: CONNECTIONS_MAX, patience };
+    let timeouts = Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
+    let limits = ListenerLimits { name: "front door", permits: CONNECTIONS_MAX, strangers: CONNECTIONS_MAX, timeouts };
     // Ends when the front door is dropped.
     let never = CancellationToken::new();
     let names = HeaderNames::of_aws().await;
-    let connections = listen::accept(listener, door, &never, |socket, _, usage| {
+    let connections = listen::accept(listener, limits, &never, |socket, _, usage| {
         let (routes, names) = (Arc::clone(&routes), names.clone());
         async move {
             let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));

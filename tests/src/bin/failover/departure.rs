@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 const CONNECTIONS: usize = 32;
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Prints the time of each command, from its start to its end.
 pub(crate) async fn measure(count: usize, latency: u64) {
@@ -51,6 +51,6 @@ async fn replicated_keys(cluster: &Cluster, count: usize) -> String {
         let plan = cluster.cli_async(&["promote", "--from", US, "--plan"]).await;
         plan.stdout.contains(&format!("{EU}, {count}:")).then_some(())
     };
-    eventually_within(PATIENCE, "all replicas are ready", are_ready).await;
+    eventually_within(TIMEOUT, "all replicas are ready", are_ready).await;
     key_ids.pop().expect("a key")
 }

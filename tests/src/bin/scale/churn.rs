@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Keys that exist at one time. They fit on one page of ListKeys.
 const KEYS_AT_ONCE: usize = 500;
 const CONNECTIONS: usize = 32;
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Prints the sizes of store and audit log after each tenth of the keys, and then what the store's rows take.
 pub(crate) async fn measure(count: usize) {
@@ -51,7 +51,7 @@ async fn create_and_delete(cluster: &Cluster) {
     }
     for region in [EU, AP, US] {
         let is_enabled = |key: &String| member(key, "KeyState").unwrap() == "Enabled";
-        eventually_within(PATIENCE, "the replicas are enabled", || async {
+        eventually_within(TIMEOUT, "the replicas are enabled", || async {
             (keys(cluster, region) == KEYS_AT_ONCE && for_each_key(region, "DescribeKey", "").iter().all(is_enabled))
                 .then_some(())
         })
@@ -59,7 +59,7 @@ async fn create_and_delete(cluster: &Cluster) {
         for_each_key(region, "ScheduleKeyDeletion", r#","PendingWindowInDays":7"#);
     }
     let are_deleted = || async { REGIONS.iter().all(|region| keys(cluster, region) == 0).then_some(()) };
-    eventually_within(PATIENCE, "the keys are deleted", are_deleted).await;
+    eventually_within(TIMEOUT, "the keys are deleted", are_deleted).await;
 }
 
 fn keys(cluster: &Cluster, region: &str) -> usize {

@@ -8,7 +8,7 @@ use std::iter::repeat_n;
 use std::time::{Duration, Instant};
 
 const STARTS: usize = 5;
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Prints the times from the start of the node until it is ready, with `count` single-Region keys.
 pub(crate) async fn measure(count: usize) {
@@ -53,6 +53,6 @@ async fn start(cluster: &mut Installed, loses_disk: bool, setting: &str, count: 
     let status = async || cluster.cli(&["status", "--output", "json"]).await.json()["regions"][0].clone();
     assert_eq!(status().await["single_region_key_count"], count);
     let is_current = || async { (status().await["backup_folder"]["state"] == "current").then_some(()) };
-    eventually_within(PATIENCE, "the folder is current", is_current).await;
+    eventually_within(TIMEOUT, "the folder is current", is_current).await;
     took
 }

@@ -18,12 +18,12 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// A page is far smaller than 4 MiB, the default limit of gRPC clients, even with one more record.
 const PAGE: PageBounds = PageBounds { records: 200, bytes: 1024 * 1024, lines: 20_000 };
 
-/// See the module. Holds a place among the readers until it ends.
+/// See the module. Holds a permit among the readers until it ends.
 pub(super) struct Reader {
     log: Arc<RegionAudit>,
     filter: Filter,
     pages: mpsc::Sender<Result<pb::AuditPage, Status>>,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 /// The caller has disconnected, or does not read the answer.
@@ -52,9 +52,9 @@ impl Reader {
         log: Arc<RegionAudit>,
         filter: Filter,
         pages: mpsc::Sender<Result<pb::AuditPage, Status>>,
-        place: OwnedSemaphorePermit,
+        permit: OwnedSemaphorePermit,
     ) -> Self {
-        Self { log, filter, pages, _place: place }
+        Self { log, filter, pages, _permit: permit }
     }
 
     /// Sends at most `limit` records, from a place on if one is given.

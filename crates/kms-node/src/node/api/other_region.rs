@@ -13,7 +13,7 @@ use opentelemetry::trace::FutureExt as _;
 use std::time::{Duration, Instant};
 
 /// Answers a request that is signed for the Region of `link`. The Region that answers records and counts it. It takes no
-/// place among this Region's requests in work, so that a silent Region cannot delay local cryptography.
+/// permit among this Region's requests in work, so that a silent Region cannot delay local cryptography.
 pub(super) async fn forward(
     client: &Client,
     link: &Link,
@@ -65,8 +65,8 @@ impl Front {
         let started = Instant::now();
         let (head, body) = request.into_parts();
         let (kind, request_id, span) = (RequestKind::of(&head), self.api.request_id(), self.span(&head));
-        let place = kind.is_immediate.then(|| self.admission.admit());
-        let (response, outcome) = if matches!(place, Some(None)) {
+        let permit = kind.is_immediate.then(|| self.admission.admit());
+        let (response, outcome) = if matches!(permit, Some(None)) {
             self.api.throttled(kind.protocol)
         } else {
             let handled = self.api.handle(request_id, kind, origin, Request::from_parts(head, body));

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 /// Time between two checks of an idle folder.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without progress, a Region no longer delays its start for a merge.
-const MERGE_PATIENCE: Duration = Duration::from_secs(10);
+const MERGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Records what other Regions change, until shutdown.
 pub(crate) async fn run(folder: Arc<BackupFolder>, regional: Arc<dyn RegionalLog>, shutdown: CancellationToken) {
@@ -33,8 +33,8 @@ pub(crate) async fn run(folder: Arc<BackupFolder>, regional: Arc<dyn RegionalLog
                 folder.report(no_response(folder.deadline).to_string());
             }
         }
-        if health.phase == Phase::Merging && folder.progressed.lock().elapsed() > MERGE_PATIENCE {
-            folder.report(no_response(MERGE_PATIENCE).to_string());
+        if health.phase == Phase::Merging && folder.progressed.lock().elapsed() > MERGE_TIMEOUT {
+            folder.report(no_response(MERGE_TIMEOUT).to_string());
         }
         tokio::select! {
             () = shutdown.cancelled() => return,

@@ -1,6 +1,6 @@
 //! Servers for the floor and the empty handler. They listen on loopback, with the node's libraries and TLS settings.
 
-use super::client::{PATIENCE, Server};
+use super::client::{Server, TIMEOUT};
 use super::floor::Floor;
 use super::signature::Signer;
 use bytes::Bytes;
@@ -98,7 +98,7 @@ impl Work {
             None => Box::new(socket),
         };
         let shared = Arc::new((self, Mutex::new(signer)));
-        let connection = kms_http::serve_http(&kms_http::plain_http_server(PATIENCE), socket, None, move |request| {
+        let connection = kms_http::serve_http(&kms_http::plain_http_server(TIMEOUT), socket, None, move |request| {
             let shared = Arc::clone(&shared);
             Box::pin(async move { respond(shared.0.answer(&shared.1, request).await) })
         });

@@ -1,6 +1,6 @@
 //! Load on one server, in a closed loop or at a set rate, and what its clients saw.
 
-use super::client::{Answer, Call, Client, PATIENCE, Protocol, Server, within};
+use super::client::{Answer, Call, Client, Protocol, Server, TIMEOUT, within};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, TryStreamExt as _};
 use hdrhistogram::Histogram;
@@ -46,8 +46,8 @@ impl Load {
     pub(super) async fn connect(server: &Server, protocol: Protocol, call: &Call, pace: Pace) -> anyhow::Result<Self> {
         let mut clients = Vec::new();
         for _ in 0..pace.connections {
-            let mut client = within(PATIENCE, Client::connect(server, protocol, call).boxed()).await?;
-            within(PATIENCE, client.call().boxed()).await?;
+            let mut client = within(TIMEOUT, Client::connect(server, protocol, call).boxed()).await?;
+            within(TIMEOUT, client.call().boxed()).await?;
             clients.push(client);
         }
         Ok(Self { clients, pace, tally: Tally::new()? })
@@ -58,7 +58,7 @@ impl Load {
         let start = Instant::now();
         let round = Round { start, end: start + length, pace: self.pace, tally: RefCell::new(&mut self.tally) };
         let clients = (0..).zip(&mut self.clients).map(|(number, client)| round.drive(client, number));
-        within(length + PATIENCE, clients.collect::<FuturesUnordered<_>>().try_collect::<()>()).await?;
+        within(length + TIMEOUT, clients.collect::<FuturesUnordered<_>>().try_collect::<()>()).await?;
         self.tally.elapsed += start.elapsed().max(length);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The node under test: its addresses, its CPU time, and the requests before and after a measurement.
 
-use super::client::{AwsClient, Call, Http, PATIENCE, Protocol, Server, within};
+use super::client::{AwsClient, Call, Http, Protocol, Server, TIMEOUT, within};
 use super::signature::Signer;
 use crate::exit::Failure;
 use anyhow::Context as _;
@@ -69,7 +69,7 @@ impl Node {
     pub(super) async fn cpu_time(&self) -> anyhow::Result<Duration> {
         let request = Request::get("/metrics").header("host", self.operations.to_string()).body(Bytes::new())?;
         let scrape = async { Ok(Http::connect(self.operations, None, Protocol::Http1).await?.send(request).await?) };
-        let metrics = within(PATIENCE, scrape.boxed()).await?.into_body();
+        let metrics = within(TIMEOUT, scrape.boxed()).await?.into_body();
         let mut lines = str::from_utf8(&metrics)?.lines();
         let seconds = lines.find_map(|line| line.strip_prefix("process_cpu_seconds_total "));
         let seconds = seconds.context("the node reports no CPU time, because it runs an earlier version")?;
@@ -78,7 +78,7 @@ impl Node {
 
     async fn ask(&self, operation: &'static str, body: Value) -> anyhow::Result<Value> {
         let call = async { AwsClient::connect(&self.server, Protocol::Http1, operation, &body).await?.call().await };
-        let answer = within(PATIENCE, call.boxed()).await?.with_context(|| format!("{operation} was throttled"))?;
+        let answer = within(TIMEOUT, call.boxed()).await?.with_context(|| format!("{operation} was throttled"))?;
         Ok(serde_json::from_slice(&answer)?)
     }
 }

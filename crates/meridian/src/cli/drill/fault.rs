@@ -55,15 +55,15 @@ pub(super) struct Fault {
 
 impl Fault {
     /// Prepares a fault. `development` is the running development cluster, if it is one; otherwise an operator gets
-    /// `patience` for each step.
+    /// `timeout` for each step.
     pub(super) fn new(
         region: RegionName,
         cut: Cut,
         development: Option<RuntimeFile>,
-        patience: Duration,
+        timeout: Duration,
         journal: Arc<Journal>,
     ) -> Self {
-        let hand = development.map_or(Hand::Operator(patience), |runtime| Hand::Own(Box::new(runtime)));
+        let hand = development.map_or(Hand::Operator(timeout), |runtime| Hand::Own(Box::new(runtime)));
         Self { region, cut, hand, journal, is_present: AtomicBool::new(false) }
     }
 
@@ -94,14 +94,14 @@ impl Fault {
                 self.journal.step_at(at, "cut off", text);
                 Ok(at)
             }
-            Hand::Operator(patience) => {
+            Hand::Operator(timeout) => {
                 self.journal.say(&format!(
                     "\nCut {0} off now: kill its node ({KILL}), or disconnect its \
                      machine.\nThe drill continues when no other Region reaches {0}, and ends after {1}.\n",
                     self.region,
-                    seconds(*patience),
+                    seconds(*timeout),
                 ));
-                let silence = self.unreachable(client, *patience).await?;
+                let silence = self.unreachable(client, *timeout).await?;
                 let at = self.journal.now().saturating_sub(silence);
                 self.journal.step_at(at, "cut off", format!("The other Regions last reach {}.", self.region));
                 Ok(at)
@@ -150,14 +150,14 @@ impl Fault {
                 self.journal.step("healed", format!("{} {text}.", self.region));
                 ask(runtime, &request).await?;
             }
-            Hand::Operator(patience) => {
+            Hand::Operator(timeout) => {
                 self.journal.say(&format!(
                     "\nBring {0} back now: start its node (systemctl start meridian-node), or connect its machine.\n\
                      The drill continues when {0} and the other Regions reach each other, and ends after {1}.\n",
                     self.region,
-                    seconds(*patience),
+                    seconds(*timeout),
                 ));
-                self.reachable(client, *patience).await?;
+                self.reachable(client, *timeout).await?;
                 self.journal.step("healed", format!("{} is back.", self.region));
             }
         }
@@ -182,8 +182,8 @@ impl Fault {
     }
 
     /// Waits until no other Region reaches this one. Returns how long ago one of them last did.
-    async fn unreachable(&self, client: &Client, patience: Duration) -> anyhow::Result<Duration> {
-        let until = Instant::now() + patience;
+    async fn unreachable(&self, client: &Client, timeout: Duration) -> anyhow::Result<Duration> {
+        let until = Instant::now() + timeout;
         loop {
             let seen = self.seen_by_others(client).await?;
             if !seen.is_empty() && seen.iter().all(|(is_reachable, _)| !is_reachable) {
@@ -194,8 +194,8 @@ impl Fault {
     }
 
     /// Waits until the Region takes part in the cluster again.
-    async fn reachable(&self, client: &Client, patience: Duration) -> anyhow::Result<()> {
-        let until = Instant::now() + patience;
+    async fn reachable(&self, client: &Client, timeout: Duration) -> anyhow::Result<()> {
+        let until = Instant::now() + timeout;
         loop {
             let seen = self.seen_by_others(client).await?;
             let own = status(client, &self.region).await?;

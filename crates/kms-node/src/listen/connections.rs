@@ -1,6 +1,6 @@
 //! Accepts a limited number of connections. When the limit is reached, a new connection replaces an unused one.
 
-use super::{Patience, Usage};
+use super::{Timeouts, Usage};
 use crate::metric;
 use futures::FutureExt as _;
 use prometheus::IntCounterVec;
@@ -39,15 +39,15 @@ static DISPLACED: LazyLock<IntCounterVec> = LazyLock::new(|| {
 
 /// One listener's name and limits.
 #[derive(Clone, Copy, Debug)]
-pub struct Door {
+pub struct ListenerLimits {
     /// Name in logs and metrics.
     pub name: &'static str,
     /// Most open connections.
-    pub places: usize,
+    pub permits: usize,
     /// Most connections whose client has not been authenticated for a second or longer.
     pub strangers: usize,
     /// How long each connection can be without a request.
-    pub patience: Patience,
+    pub timeouts: Timeouts,
 }
 
 /// A connection and the handle that ends it.
@@ -98,14 +98,14 @@ impl Connections {
 /// then.
 pub async fn accept<F>(
     listener: TcpListener,
-    door: Door,
+    limits: ListenerLimits,
     shutdown: &CancellationToken,
     serve: impl Fn(TcpStream, SocketAddr, Arc<Usage>) -> F,
 ) -> Connections
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let (refused, displaced) = (REFUSED.with_label_values(&[door.name]), DISPLACED.with_label_values(&[door.name]));
+    let (refused, displaced) = (REFUSED.with_label_values(&[limits.name]), DISPLACED.with_label_values(&[limits.name]));
     let mut connections = Connections { tasks: JoinSet::new(), open: Vec::new() };
     let mut sweep_at = SWEEP_MIN;
     let mut admit = |socket: TcpStream, peer: SocketAddr| {
@@ -113,11 +113,11 @@ where
         while tasks.try_join_next().is_some() {}
         // A listener on `[::]` sees IPv4 addresses as IPv6 ones.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        if open.len() >= sweep_at.min(door.places) {
+        if open.len() >= sweep_at.min(limits.permits) {
             open.retain(|connection| !connection.task.is_finished());
             sweep_at = open.len().saturating_mul(2).max(SWEEP_MIN);
         }
-        if open.len() >= door.places {
+        if open.len() >= limits.permits {
             let Some(least_used) = least_used(open) else {
                 // All connections are in use for requests of authenticated clients. The new client gets a closed
                 // connection and can retry.
@@ -125,16 +125,16 @@ where
             };
             open.swap_remove(least_used).close();
             displaced.inc();
-        } else if door.strangers < open.len()
-            && let Some(stranger) = oldest_stranger(open, door.strangers)
+        } else if limits.strangers < open.len()
+            && let Some(stranger) = oldest_stranger(open, limits.strangers)
         {
             open.swap_remove(stranger).close();
             displaced.inc();
         }
         if let Err(error) = tune(&socket) {
-            return tracing::debug!(%error, listener = door.name, "a connection ended at once");
+            return tracing::debug!(%error, listener = limits.name, "a connection ended at once");
         }
-        let usage = Usage::new(door.patience);
+        let usage = Usage::new(limits.timeouts);
         let task = tasks.spawn(serve(socket, peer, Arc::clone(&usage)).boxed());
         open.push(Open { usage, task });
     };
@@ -142,12 +142,12 @@ where
         match accepted {
             Ok((socket, peer)) => admit(socket, peer),
             Err(error) => {
-                tracing::warn!(%error, listener = door.name, "a connection could not be accepted");
+                tracing::warn!(%error, listener = limits.name, "a connection could not be accepted");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
     }
-    close(listener, door.places).into_iter().for_each(|(socket, peer)| admit(socket, peer));
+    close(listener, limits.permits).into_iter().for_each(|(socket, peer)| admit(socket, peer));
     connections
 }
 
