@@ -108,7 +108,7 @@ const OWNERS: [(&str, &[&str]); 22] = [
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
     ("hyper", &["kms-http", "kms-node", "meridian", "meridian-tests"]),
     ("axum", &["kms-console"]),
-    ("askama", &["kms-console"]),
+    ("askama", &["kms-console", "meridian"]),
     ("clap", &["meridian"]),
     ("prometheus", &["kms-kubernetes", "kms-node"]),
     ("opentelemetry", &["kms-node"]),
@@ -275,6 +275,19 @@ fn the_client_leaves_the_terminal_and_the_process_to_its_caller() {
     assert!(!files.is_empty(), "the client's files were not found");
     let found = files.into_iter().filter(|(_, text)| banned.iter().any(|word| text.contains(word)));
     assert_eq!(found.map(|(path, _)| path).collect::<Vec<_>>(), Vec::<PathBuf>::new());
+}
+
+#[test]
+fn no_room_of_the_node_reaches_all_its_parts() {
+    let node = root().join("crates/kms-node/src/node");
+    let files = sources();
+    for room in ["audit", "backups", "identity", "key_hierarchy", "keys", "membership", "peers", "process", "storage"] {
+        let room = node.join(room);
+        let files: Vec<_> = files.iter().filter(|(path, _)| path.with_extension("").starts_with(&room)).collect();
+        assert!(files.len() > 1, "{} was not found", room.display());
+        let found: Vec<_> = files.iter().filter(|(_, text)| text.contains("Handles")).map(|(path, _)| path).collect();
+        assert!(found.is_empty(), "{found:?} must get only the parts that they use, in node/background.rs");
+    }
 }
 
 fn offenders(is_tidy: impl Fn(&str) -> bool) -> Vec<PathBuf> {

@@ -80,7 +80,7 @@ impl Server {
         let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), Arc::clone(&api));
         let (revocations, clients) = (handles.tls.revocations().clone(), Arc::clone(handles.tls.clients()));
         let settings = IncomingSettings { revocations, clients, ..incoming_settings(config) };
-        let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity)));
+        let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity.known)));
         let backup_recipients = config.backup_recipients.clone();
         Self { handles, api, callers, forwarding, settings, limits: config.limits, backup_recipients }
     }
@@ -102,7 +102,7 @@ impl Server {
                 return;
             }
         };
-        let partitions = Arc::clone(&self.handles.partitions);
+        let partitions = Arc::clone(&self.handles.peers.partitions);
         let peers = self.handles.control.peer_server();
         let forwarding = self.forwarding.server();
         let admit_regions = move |request| identity::admit_regions(request, &partitions);
@@ -118,7 +118,7 @@ impl Server {
         }
         // Raft is needed until the other calls have ended.
         let routes = routes
-            .finished_before(&self.handles.stopping)
+            .finished_before(&self.handles.requests.stopping)
             .with(peers.name(), InterceptedService::new(peers, admit_regions))
             .behind_gate(&self.handles);
         let serving = serve_routes(routes, incoming, shutdown.clone());

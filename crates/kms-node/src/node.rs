@@ -2,54 +2,24 @@
 
 pub(crate) mod api;
 pub(crate) mod audit;
-pub(crate) mod backup_file;
-pub(crate) mod backup_folder;
+mod background;
 pub(crate) mod backups;
-mod beat;
-mod catch_up;
 mod check;
-mod clock_watch;
-mod closure;
 mod configured_files;
-mod destroyed_keys;
 mod export;
-pub(crate) mod fingerprints;
-pub(crate) mod forwarding;
 pub(crate) mod handles;
-pub(crate) mod identities;
-mod issuers;
-mod kek_rotation;
-mod kept_socket;
-mod key_figures;
-mod last_uses;
-mod lease;
-mod local_replicas;
+pub(crate) mod identity;
+pub(crate) mod key_hierarchy;
+pub(crate) mod keys;
+pub(crate) mod membership;
 mod metrics;
-mod missing_material;
 mod ops;
-pub(crate) mod peer_addresses;
-mod peer_dialer;
-pub(crate) mod peer_partitions;
-mod reconciler;
-mod region_keys;
-mod region_line;
-mod regional_rows;
-mod regional_writer;
-pub(crate) mod registration;
+pub(crate) mod peers;
+mod process;
+mod readiness;
 pub mod reload;
-pub mod removal;
-mod review;
-pub(crate) mod root_key_change;
-mod schedules;
-pub(crate) mod set_aside;
-mod stop;
-pub mod system;
-mod tasks;
+mod storage;
 pub(crate) mod traces;
-mod unacknowledged;
-pub(crate) mod unreachable_primaries;
-mod unstamped_store;
-mod workers;
 
 use crate::config::NodeConfig;
 use crate::error::{FaultKind, NodeError};
@@ -57,50 +27,54 @@ use crate::grpc;
 use crate::listen::{Proxies, turn_away};
 use crate::signatures::RegionSigner;
 use audit::RegionAudit;
-use audit::checkpoints::{Checkpoints, OwnLog};
-use audit::events::{Events, RecordedTo};
-use audit::faults::Faults;
+use audit::checkpoints::OwnLog;
 use audit::history::RecordedEvents;
 use audit::store_trouble::StoreTrouble;
-use backup_folder::following::{self, RecordedLog};
-use backup_folder::{BackupFolder, keeper};
 use backups::Backups;
-use catch_up::CaughtUp;
+use backups::backup_folder::BackupFolder;
+use backups::backup_folder::following::RecordedLog;
+use backups::history::BackupHistory;
 pub use check::{Checked, check};
-use closure::ClosableLog;
 use configured_files::ConfiguredFiles;
 pub use export::export;
-use handles::Handles;
-use kek_rotation::{KekRotation, KekRotationParts};
-use key_figures::CountedRequests;
+use handles::{Handles, Requests};
+use identity::lease::StoredLease;
+use identity::{Identity, identities};
+use key_hierarchy::kek_rotation::{KekRotation, KekRotationParts};
+use key_hierarchy::{KeyHierarchy, region_keys};
+use keys::key_figures::CountedRequests;
+use keys::reconciler::{self, Observer, PendingKeys};
+use keys::set_aside::SetAside;
+use keys::unacknowledged::Unacknowledged;
+use keys::workers::WorkerThreads;
+use keys::{Keys, last_uses, local_replicas, missing_material};
 use kms_control::{ControlConfig, ControlNode, Member};
 use kms_core::control::{ProposalId, RegionRole};
 use kms_service::{AttestationVerifier, CallLog, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
 use kms_store::Store;
 use kms_types::Partition;
-use peer_addresses::PeerAddresses;
-use peer_partitions::PeerPartitions;
-use reconciler::{Observer, PendingKeys};
-use region_line::RegionLine;
-use regional_writer::RegionalWriter;
-use registration::Registration;
+use membership::registration::Registration;
+pub use membership::removal;
+use membership::write_fence::FencedLog;
+use membership::{Membership, review};
+use peers::peer_addresses::PeerAddresses;
+use peers::peer_partitions::PeerPartitions;
+use peers::{Peers, forwarding, peer_dialer};
+use process::stop::Running;
+pub use process::system;
+use process::tasks::{Deaths, Tasks};
+use process::{Process, kept_socket};
 use reload::Reload;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
-use stop::Running;
+use storage::regional_writer::RegionalWriter;
+use storage::unstamped_store;
 use system::{SystemClock, SystemEntropy};
-use tasks::{Deaths, Tasks};
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use traces::{TracedLog, Traces};
-use unacknowledged::Unacknowledged;
-use workers::WorkerThreads;
-
-/// A Region that starts waits this many of its longest election timeouts for a leader before it is ready without one.
-const CATCH_UP_ELECTIONS: u32 = 3;
 
 /// Runs a node until `shutdown` is cancelled or a part fails permanently. The node reports `commit` as that of its
 /// program; it is empty if unknown.
@@ -148,54 +122,18 @@ async fn serve(
 
     let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
     let stop = tasks.stop_token();
-    let reconciler = reconciler::run(
-        Arc::clone(&handles.service),
-        Arc::clone(&handles.pending),
-        Arc::clone(&handles.missing),
-        stop.clone(),
-    );
-    tasks.spawn("reconciler", reconciler);
-    tasks.spawn("schedules", schedules::run(Arc::clone(&handles.service), stop.clone()));
-    tasks.spawn("Region KEK rotation", Arc::clone(&handles.keks).run(stop.clone()));
-    tasks.spawn("root key change", root_key_change::run(Arc::clone(&handles), stop.clone()));
-    tasks.spawn("last uses", last_uses::run(Arc::clone(&handles.service), stop.clone()));
-    tasks.spawn("destroyed keys", destroyed_keys::run(Arc::clone(&handles.service), stop.clone()));
-    tasks.spawn("keys set aside", set_aside::run(Arc::clone(&handles), stop.clone()));
-    let line = RegionLine::new(Arc::clone(&parts.store), parts.entropy, Arc::clone(&handles));
-    tasks.spawn("list of Regions", line.run(stop.clone()));
-    if let Some(folder) = &handles.backup_folder {
-        let keeper = keeper::start(Arc::clone(folder), Arc::clone(&handles), stop.clone())?;
-        tasks.spawn("full backups", keeper);
-        tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(&parts.regional), stop.clone()));
-    }
-    let audit_directory = audit::directory(&config.data_dir);
-    let (recorded_to, signed) = (RecordedTo::default(), parts.own_log.signed());
-    let interval = config.audit.checkpoint_interval;
-    let checkpoints =
-        Checkpoints::new(Arc::clone(&handles), audit_directory, interval, recorded_to.clone(), parts.own_log);
-    tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
-    let events = Events::new(Arc::clone(&handles), Arc::clone(&parts.store), recorded_to)?;
-    tasks.spawn("audit events", events.run(stop.clone()));
-    tasks.spawn("audit faults", Faults::new(Arc::clone(&handles)).run(stop.clone()));
-    tasks.spawn(
-        "clock watch",
-        clock_watch::run(Arc::clone(&handles), parts.clock, Arc::clone(&parts.store), stop.clone()),
-    );
-    tasks.spawn_finite(
-        "store trouble",
-        Arc::clone(&handles.store_trouble).run(Arc::clone(&handles.audit), stop.clone()),
-    );
-    if parts.role == RegionRole::Full {
-        tasks.spawn("identity lease", Arc::clone(&handles.lease).confirm(handles.control.clone(), stop.clone()));
-        tasks.spawn("secrets of the directory", identities::keep_secrets(Arc::clone(&handles.service), stop.clone()));
-    }
-    let timeout = config.raft.election_timeout_max * CATCH_UP_ELECTIONS;
-    tasks.spawn_finite("catching up", catch_up::run(Arc::clone(&handles), signed, timeout, stop.clone()));
+    background::start_for_keys(&mut tasks, &handles);
+    background::start_registrar(&mut tasks, &handles, &parts.store, parts.entropy);
+    background::start_for_backups(&mut tasks, &handles, &parts.regional)?;
+    let signed = parts.own_log.signed();
+    background::start_for_audit(&mut tasks, config, &handles, &parts.store, parts.own_log)?;
+    background::start_clock_watch(&mut tasks, config, &handles, &parts.store, parts.clock);
+    background::start_catch_up(&mut tasks, config, &handles, signed);
     tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
         tasks.spawn("key metrics", parts.counted.clone().run(stop.clone()));
-        tasks.spawn("issuer keys", Arc::clone(&handles.issuers).run(stop.clone()));
+        background::start_for_identity(&mut tasks, &handles);
         let of_aws = ((api_listener, api::Serves::Aws), Proxies::new(config.api_proxies.clone()));
         let of_xks = xks_listener.map(|(listener, proxies)| ((listener, api::Serves::Xks), proxies));
         for listener in std::iter::once(of_aws).chain(of_xks) {
@@ -212,7 +150,10 @@ async fn serve(
         biased;
         () = shutdown.cancelled() => Ok(()),
         () = failed.cancelled() => Err(anyhow::anyhow!("the store of this Region has failed; see the log")),
-        error = handles.control.stopped() => Err(removal::control_log_stopped(error, config, &handles).await),
+        error = handles.control.stopped() => {
+            let destruction = &handles.member.destruction;
+            Err(removal::control_log_stopped(error, config, &handles.control, &handles.audit, destruction).await)
+        }
         error = deaths.first() => Err(error.into()),
     };
     // Version 0.2 could not listen while systemd keeps the socket, and a Region may return to it below this level.
@@ -221,7 +162,9 @@ async fn serve(
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
     tracing::info!(region = %config.region, "node stops");
-    Running { api, background: tasks, grpc }.stop(&handles, &config.limits, outcome.is_err()).await;
+    Running { api, background: tasks, grpc }
+        .stop(&handles.control, &handles.requests.stopping, &config.limits, outcome.is_err())
+        .await;
     // After the last request.
     last_uses::save(&handles.service).await;
     if parts.role == RegionRole::Full {
@@ -229,7 +172,7 @@ async fn serve(
     }
     handles.control.shutdown().await;
     Arc::clone(&handles.audit).close().await;
-    if let Some(traces) = handles.traces.clone() {
+    if let Some(traces) = handles.requests.traces.clone() {
         spawn_blocking(move || traces.stop()).await?;
     }
     outcome
@@ -315,8 +258,7 @@ async fn build(
 
     let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
     let pending = Arc::new(PendingKeys::default());
-    let fingerprints = fingerprints::OwnFingerprints::new(backup_recipient.as_ref());
-    let recipient = backup_recipient.filter(|_| role == RegionRole::Full);
+    let recipient = backup_recipient.clone().filter(|_| role == RegionRole::Full);
     let backup_folder = BackupFolder::configured(config, recipient, (&store, &published), clock.now())?;
     let system = SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) };
     let RegionalParts { regional, keyring, keks } =
@@ -342,7 +284,7 @@ async fn build(
         tls: Arc::clone(&tls),
     };
     let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring);
-    let closure = Arc::clone(&local.closure);
+    let fence = Arc::clone(&local.fence);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
     let control =
@@ -353,54 +295,44 @@ async fn build(
     let traces = start_traces(config)?;
     let regional: Arc<dyn kms_service::RegionalLog> = regional;
     let proposed = RecordedLog::around(proposals(&control, traces.as_ref()), backup_folder.is_some(), &regional);
-    let closable =
-        ClosableLog { log: Arc::clone(&regional), closure, control: control.clone(), node_id: config.node_id };
-    let ports = ports(config, proposed, closable, &clock, &entropy);
+    let fenced = FencedLog { log: Arc::clone(&regional), fence, control: control.clone(), node_id: config.node_id };
+    let ports = ports(config, proposed, fenced, &clock, &entropy);
     let settings = settings(config, store.as_ref(), clock.as_ref(), attestation_roots)?;
     let service = Arc::new(Service::new(settings, published, keyring, ports));
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
     let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
     let api = Arc::new(api::Front::new(config, api, forwarder, traces.clone()));
+    let lease = StoredLease::open(identity.identities.lease(), &store, &control)?;
+    let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
+    let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let handles = Handles {
-        lease: lease::StoredLease::open(identity.identities.lease(), &store, &control)?,
-        set_aside: set_aside::SetAside::open(&store, control.is_copy()?)?,
-        may_destroy_until: Default::default(),
-        fingerprints,
-        cluster_id: config.cluster_id.clone(),
-        node_id: config.node_id,
-        config: Arc::new(config.clone()).into(),
-        commit,
-        started,
-        backups: Backups::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?,
-        call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),
+        backups: Backups { made: Arc::new(made), folder: backup_folder },
+        hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
+        member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),
+        identity: Identity { known: identity, lease, issuers },
+        keys: Keys { pending, missing, unacknowledged, set_aside },
+        peers: Peers { addresses, partitions: Arc::new(PeerPartitions::new(config.partition)) },
+        process: Process {
+            commit,
+            started,
+            config: Arc::new(config.clone()).into(),
+            reload_faults: reload_faults.into(),
+        },
+        requests: Requests {
+            admission: Arc::clone(&api.admission),
+            stopping: Arc::clone(&api.stopping),
+            call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),
+            calls: metrics::CallMetrics::of_grpc(),
+            traces,
+        },
         service,
         control,
-        pending,
         clock,
-        registration,
-        signer,
         audit,
-        admission: Arc::clone(&api.admission),
-        stopping: Arc::clone(&api.stopping),
-        keks,
-        root_key_change: Default::default(),
-        keks_destroyed: CancellationToken::new(),
-        backup_folder,
-        identity,
-        issuers,
-        caught_up: CaughtUp::default(),
-        review,
-        audit_settled: AtomicBool::new(false),
-        traces,
-        store_trouble,
-        unacknowledged,
-        missing,
-        addresses,
-        partitions: Arc::new(PeerPartitions::new(config.partition)),
         tls,
-        reload_faults: reload_faults.into(),
-        calls: metrics::CallMetrics::of_grpc(),
+        caught_up: Arc::default(),
+        store_trouble,
     };
     Ok(Parts { store, regional, entropy, clock: system_clock, role, handles, own_log, api, counted })
 }
@@ -408,7 +340,7 @@ async fn build(
 fn ports(
     config: &NodeConfig,
     control: Arc<dyn kms_service::ControlLog>,
-    regional: ClosableLog,
+    regional: FencedLog,
     clock: &Arc<dyn kms_service::Clock>,
     entropy: &Arc<dyn kms_crypto::Entropy>,
 ) -> Ports {

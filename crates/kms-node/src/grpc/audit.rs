@@ -121,8 +121,9 @@ impl Audit for AuditService {
     ) -> Result<Response<Parts>, Status> {
         let read = async |_| {
             let permit = self.permit()?;
-            let text =
-                known_of_all_logs(&self.handles).to_text().map_err(|error| Status::internal(error.to_string()))?;
+            let text = known_of_all_logs(&self.handles.control, &self.handles.member.cluster_id)
+                .to_text()
+                .map_err(|error| Status::internal(error.to_string()))?;
             Ok(self.send(Content::Text(text), 0, permit))
         };
         Call::read("ReadAuditEvidence", Elements::new()).make(&self.handles, request, read).await

@@ -90,7 +90,7 @@ impl Backup for BackupService {
     ) -> Result<Response<pb::ConfirmBackupResponse>, Status> {
         let handles = Arc::clone(&self.handles);
         let confirm = async |request: pb::ConfirmBackupRequest| {
-            let confirmed = spawn_blocking(move || handles.backups.confirm(&request.confirmation)).await;
+            let confirmed = spawn_blocking(move || handles.backups.made.confirm(&request.confirmation)).await;
             match confirmed {
                 Ok(Ok(true)) => Ok(pb::ConfirmBackupResponse {}),
                 Ok(Ok(false)) => Err(Status::failed_precondition("this is not the last backup that was sent")),

@@ -34,7 +34,7 @@ impl BackupFolderService {
 
     async fn confirm(&self, request: pb::ConfirmRestoreRequest) -> Result<pb::ConfirmRestoreResponse, Status> {
         check_count("files", request.files.len(), ITEMS_MAX)?;
-        let folder = self.handles.backup_folder.clone();
+        let folder = self.handles.backups.folder.clone();
         let folder = folder.ok_or_else(|| Status::failed_precondition("this Region has no backup folder"))?;
         let files: Vec<_> = request.files.into_iter().map(|file| (file.name, file.bytes)).collect();
         if files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
@@ -71,7 +71,7 @@ impl BackupFolder for BackupFolderService {
             Some(keys.verify(region, &bytes, &Signature { key, bytes: signed.signature }))
         };
         Ok(Response::new(pb::DescribeBackupFolderResponse {
-            status: self.handles.backup_folder.as_ref().map(|folder| folder.status()),
+            status: self.handles.backups.folder.as_ref().map(|folder| folder.status()),
             is_own: signatures.into_iter().map(|signed| is_own(signed).unwrap_or(false)).collect(),
         }))
     }

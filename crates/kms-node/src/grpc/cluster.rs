@@ -11,6 +11,7 @@ use super::recording::Call;
 use super::{pages, status};
 use crate::node::audit;
 use crate::node::handles::Handles;
+use crate::node::key_hierarchy::root_key_change;
 use kms_audit::{Elements, Member};
 use kms_control::{ControlError, MemberPart};
 use kms_core::control::{FormatLevel, HolderStatus, KeySet, MaterialVersion};
@@ -68,12 +69,12 @@ impl ClusterService {
     pub(super) fn report(&self, counts: &KeyCounts) -> pb::StatusResponse {
         let handles = &self.handles;
         let control = handles.control.status();
-        let missing = handles.missing.count();
+        let missing = handles.keys.missing.count();
         let now = handles.clock.now();
         let state = handles.control.state();
         let store_lost_at = state.region(handles.service.region()).and_then(|line| line.recovery.store_lost_at);
         let audit = handles.audit.status();
-        let lease = (!handles.is_witness()).then(|| handles.identity.identities.lease());
+        let lease = (!handles.is_witness()).then(|| handles.identity.known.identities.lease());
         let peers = control.peers.iter().map(|peer| pb::PeerStatus {
             region: peer.region.to_string(),
             node_id: peer.node_id,
@@ -87,13 +88,13 @@ impl ClusterService {
             keys_behind: peer.missing_material.as_ref().map(|missing| missing.count),
             clock_ahead_ms: peer.clocks.map(|clocks| clocks.ahead_ms),
         });
-        let (root_key_change, root_key_fault) = crate::node::root_key_change::status(handles);
+        let (root_key_change, root_key_fault) = root_key_change::status(&handles.hierarchy);
         pb::StatusResponse {
             root_key_change: root_key_change.to_owned(),
             root_key_fault,
-            cluster_id: handles.cluster_id.to_string(),
+            cluster_id: handles.member.cluster_id.to_string(),
             region: handles.service.region().to_string(),
-            node_id: handles.node_id,
+            node_id: handles.member.node_id,
             raft_role: control.role.as_str().to_owned(),
             term: control.term,
             leader_region: control.leader.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -117,13 +118,13 @@ impl ClusterService {
             former_voters: former_voters(handles),
             awaits_trust: state
                 .region(handles.service.region())
-                .is_some_and(|it| handles.registration.is_unconfirmed(it)),
+                .is_some_and(|it| handles.member.registration.is_unconfirmed(it)),
             keys_staged: count(counts.staged),
             keys_by_unreachable_primary: counts.by_unreachable_primary.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            commit: handles.commit.to_owned(),
-            uptime_ms: millis(handles.started.elapsed()),
-            pending_steps: count(handles.pending.len()),
+            commit: handles.process.commit.to_owned(),
+            uptime_ms: millis(handles.process.started.elapsed()),
+            pending_steps: count(handles.keys.pending.len()),
             audit_state: audit::state_name(audit.state).to_owned(),
             audit_refusal: handles.audit.refusal().unwrap_or_default().to_owned(),
             audit_sequence: audit.head.sequence,
@@ -137,16 +138,23 @@ impl ClusterService {
             identity_lease_holds: lease.is_some_and(|lease| lease.holds()),
             identity_extension_left_ms: lease.and_then(|lease| lease.extension_left()).map(millis),
             held_date_count: count(handles.service.published().read(|regional, _| regional.held_dates(None).count())),
-            set_aside_count: count(handles.set_aside.count()),
-            file_differences: crate::node::fingerprints::differences(handles, &state),
-            accounts: handles.identity.principals.accounts().iter().map(ToString::to_string).collect(),
+            set_aside_count: count(handles.keys.set_aside.count()),
+            file_differences: handles.member.fingerprints.differences(&state),
+            accounts: handles.identity.known.principals.accounts().iter().map(ToString::to_string).collect(),
             role: if handles.is_witness() { "witness" } else { "full" }.to_owned(),
-            settings: handles.config.lock().compared().into_iter().map(|(key, it)| (key.to_owned(), it)).collect(),
-            issuer_faults: handles.issuers.faults(),
-            reload_faults: handles.reload_faults.lock().clone(),
-            backup_folder: handles.backup_folder.as_ref().map(|folder| folder.status()),
+            settings: handles
+                .process
+                .config
+                .lock()
+                .compared()
+                .into_iter()
+                .map(|(key, it)| (key.to_owned(), it))
+                .collect(),
+            issuer_faults: handles.identity.issuers.faults(),
+            reload_faults: handles.process.reload_faults.lock().clone(),
+            backup_folder: handles.backups.folder.as_ref().map(|folder| folder.status()),
             keys_without_backup: Some(count(counts.without_backup)),
-            last_backup_at_ms: handles.backups.last().map(Timestamp::millis),
+            last_backup_at_ms: handles.backups.made.last().map(Timestamp::millis),
             format_level: Some(state.format_level().0),
             readable_format_level: Some(FormatLevel::LATEST.0),
             store_lost_at_ms: store_lost_at.filter(|lost| now.since(*lost) < STORE_LOSS_SHOWN).map(Timestamp::millis),
@@ -231,7 +239,7 @@ impl Cluster for ClusterService {
         let accept = async |_| match control.accept_store().await {
             Ok(accepted) => {
                 if accepted {
-                    self.handles.review.went_back_to(control.state().identities().revision());
+                    self.handles.member.review.went_back_to(control.state().identities().revision());
                 }
                 Ok(pb::AcceptRestoredResponse { accepted, applied_index: control.status().applied })
             }
@@ -279,7 +287,7 @@ impl Cluster for ClusterService {
 
 fn former_voters(handles: &Handles) -> u64 {
     let members = handles.control.members();
-    let others = members.iter().filter(|member| member.entry.node.node_id != handles.node_id);
+    let others = members.iter().filter(|member| member.entry.node.node_id != handles.member.node_id);
     count(others.filter(|member| member.part == MemberPart::Voter && !member.entry.standing.takes_part()).count())
 }
 

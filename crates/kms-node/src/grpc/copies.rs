@@ -91,9 +91,9 @@ impl Copies for CopiesService {
     ) -> Result<Response<Messages<pb::AwaitDestructionResponse>>, Status> {
         if gate::is_administrator(&self.handles, &request) {
             Call::change("AllowDestruction", Elements::new()).make(&self.handles, request, async |_| Ok(())).await?;
-            *self.handles.may_destroy_until.lock() = Some(Instant::now() + DESTRUCTION_DEADLINE);
+            *self.handles.member.destruction.allowed_until.lock() = Some(Instant::now() + DESTRUCTION_DEADLINE);
         }
-        let (destroyed, shutdown) = (self.handles.keks_destroyed.clone(), self.shutdown.clone());
+        let (destroyed, shutdown) = (self.handles.member.destruction.done.clone(), self.shutdown.clone());
         let outcome = async move {
             tokio::select! {
                 biased;

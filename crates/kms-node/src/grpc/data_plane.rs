@@ -66,7 +66,7 @@ impl DataPlane {
     where
         W: Future<Output = Result<A, Status>>,
     {
-        let Some(_permit) = self.handles.admission.admit() else { return Err(call.refused(&self.handles)) };
+        let Some(_permit) = self.handles.requests.admission.admit() else { return Err(call.refused(&self.handles)) };
         let mut recording = call.begin(&self.handles, &request)?;
         let outcome = match self.authenticate(&request) {
             Ok(identity) => {

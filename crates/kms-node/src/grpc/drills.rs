@@ -76,7 +76,7 @@ impl DrillsService {
         }
         let handles = &self.handles;
         let statement = encode_drill_statement(&DrillStatement {
-            cluster_id: handles.cluster_id.clone(),
+            cluster_id: handles.member.cluster_id.clone(),
             region: handles.service.region().clone(),
             applied_index: handles.control.status().applied,
             stated_at: handles.clock.now(),
@@ -87,7 +87,7 @@ impl DrillsService {
             report_sha256: digest(&request.report_sha256)?,
             page_sha256: digest(&request.page_sha256)?,
         });
-        let signed = handles.signer.sign(&[DRILL_LABEL, &statement].concat());
+        let signed = handles.member.signer.sign(&[DRILL_LABEL, &statement].concat());
         let signature = signed.map_err(|error| Status::internal(error.to_string()))?;
         Ok(pb::SignDrillReportResponse {
             statement,

@@ -2,8 +2,8 @@
 
 use crate::config::NodeConfig;
 use crate::node::api::Front;
-use crate::node::forwarding::wire;
 use crate::node::handles::Handles;
+use crate::node::peers::forwarding::wire;
 use kms_control::PeerRegion;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::forwarding_server::{self, Forwarding};
@@ -44,7 +44,7 @@ impl Forwarding for ForwardingService {
     async fn forward(&self, request: Request<pb::ForwardRequest>) -> Result<Response<pb::ForwardResponse>, Status> {
         self.admit(&request)?;
         let request = request.into_inner();
-        if request.to_node_id != self.node.node_id || self.node.is_witness() {
+        if request.to_node_id != self.node.member.node_id || self.node.is_witness() {
             return Err(Status::failed_precondition("this node is not the one that serves the Region's API"));
         }
         // The Region's own listener opens then too.

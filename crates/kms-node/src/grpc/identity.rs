@@ -1,8 +1,8 @@
 //! Which certificates may call which service, and which principal a certificate identifies.
 
 use super::identity_of;
-use crate::node::identities::KnownPrincipals;
-use crate::node::peer_partitions::PeerPartitions;
+use crate::node::identity::identities::KnownPrincipals;
+use crate::node::peers::peer_partitions::PeerPartitions;
 use crate::tls::Peer;
 use kms_control::PeerRegion;
 use kms_service::{Identity, IdentityKind, Origin, RequestId};

@@ -37,7 +37,7 @@ impl Inspection for InspectionService {
         let (handles, region) = (&self.handles, self.handles.service.region());
         let revision = self.first_revision.wrapping_add(handles.service.published().revision());
         let (counts, census) = self.census.read(handles);
-        let (api, grpc) = (self.api.metrics.totals(), handles.calls.totals());
+        let (api, grpc) = (self.api.metrics.totals(), handles.requests.calls.totals());
         let ends = handles.tls.certificate_ends().into_iter().map(|end| {
             (end.certificate.to_owned(), u64::try_from(end.ends_at).unwrap_or_default().saturating_mul(1_000))
         });

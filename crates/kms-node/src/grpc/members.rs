@@ -145,7 +145,7 @@ impl Members for MembersService {
             address: entry.node.address.clone(),
             removed: entry.standing == MemberStanding::Removed,
         });
-        Ok(Response::new(pb::ListAddressesResponse { nodes: nodes.collect(), node_id: self.handles.node_id }))
+        Ok(Response::new(pb::ListAddressesResponse { nodes: nodes.collect(), node_id: self.handles.member.node_id }))
     }
 
     async fn list_held_keys(
@@ -170,7 +170,7 @@ impl Members for MembersService {
         &self,
         _: Request<pb::ListSettingsRequest>,
     ) -> Result<Response<pb::ListSettingsResponse>, Status> {
-        let config = Arc::clone(&self.handles.config.lock());
+        let config = Arc::clone(&self.handles.process.config.lock());
         let exported = tokio::task::spawn_blocking(move || config.settings.export()).await;
         let exported = exported.map_err(|error| Status::internal(error.to_string()))?;
         let settings = exported.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.into_iter();
@@ -182,7 +182,7 @@ impl Members for MembersService {
         &self,
         _: Request<pb::ListFingerprintsRequest>,
     ) -> Result<Response<pb::ListFingerprintsResponse>, Status> {
-        let cluster = crate::node::fingerprints::of_cluster(&self.handles, &self.handles.control.state());
+        let cluster = self.handles.member.fingerprints.of_cluster(&self.handles.control.state());
         let all = cluster.regions.into_iter().flat_map(|(region, of_region)| {
             let region = region.to_string();
             let one = move |(kind, values): (FileKind, _)| pb::RegionFingerprints {
@@ -252,7 +252,7 @@ fn entries(handles: &Handles, state: &ControlState, status: &ControlStatus) -> V
     if state.members().len() > 0 {
         return state.members().map(|entry| MemberEntry::clone(entry)).collect();
     }
-    let own = (handles.node_id, handles.service.region().clone());
+    let own = (handles.member.node_id, handles.service.region().clone());
     let nodes: BTreeMap<u64, RegionName> =
         status.peers.iter().map(|peer| (peer.node_id, peer.region.clone())).chain([own]).collect();
     let founder = |(node_id, region): (u64, RegionName)| {
@@ -276,7 +276,7 @@ impl Position {
     /// Returns what this node knows of a member. Nothing but its vote is known of one that is not probed.
     fn of(node_id: u64, handles: &Handles, status: &ControlStatus) -> Self {
         let voter = votes(node_id, handles, status);
-        if node_id == handles.node_id {
+        if node_id == handles.member.node_id {
             return Self { voter, reachable: true, joining: status.joining, applied: status.applied };
         }
         let peer = status.peers.iter().find(|peer| peer.node_id == node_id);
@@ -291,7 +291,7 @@ impl Position {
 
 /// Returns whether a node votes in the control log. A removed one does until Raft's membership does not include it.
 fn votes(node_id: u64, handles: &Handles, status: &ControlStatus) -> bool {
-    if node_id == handles.node_id {
+    if node_id == handles.member.node_id {
         return !matches!(status.role, ControlRole::Learner | ControlRole::Stopped);
     }
     let members = handles.control.members();

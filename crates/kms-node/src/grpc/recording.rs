@@ -69,7 +69,7 @@ impl Call {
     /// it, only the number of such requests.
     pub(super) fn refused(&self, handles: &Handles) -> Status {
         let error = KmsError::Throttled;
-        handles.calls.record(Some(self.name), Some(kms_aws::ErrorRow::of_kms(&error).code), Duration::ZERO);
+        handles.requests.calls.record(Some(self.name), Some(kms_aws::ErrorRow::of_kms(&error).code), Duration::ZERO);
         status::from_kms(&error)
     }
 
@@ -83,8 +83,8 @@ impl Call {
             PeerIdentity::Region(_) | PeerIdentity::Principal(_) => None,
         });
         let priority = if operator.is_some() { Priority::Operator } else { Priority::Request };
-        handles.call_log.check(priority).map_err(|error| unrecorded(&error))?;
-        let mut record = handles.call_log.begin(priority, new_request_id(), self.operation, UNANSWERED);
+        handles.requests.call_log.check(priority).map_err(|error| unrecorded(&error))?;
+        let mut record = handles.requests.call_log.begin(priority, new_request_id(), self.operation, UNANSWERED);
         record.origin = origin_of(request);
         record.operator = operator;
         record.parameters = self.shown;
@@ -93,7 +93,7 @@ impl Call {
             handles: Arc::clone(handles),
             name: self.name,
             record,
-            span: handles.traces.as_ref().map(|traces| traces.request(parent)),
+            span: handles.requests.traces.as_ref().map(|traces| traces.request(parent)),
             started: Instant::now(),
             is_finished: false,
         })
@@ -182,7 +182,7 @@ impl Recording {
         };
         let recorded = self.record.finish(ended).await;
         let code = if recorded.is_err() { Some(UNRECORDED) } else { code.as_deref() };
-        self.handles.calls.record(Some(self.name), code, self.started.elapsed());
+        self.handles.requests.calls.record(Some(self.name), code, self.started.elapsed());
         recorded.map_err(|error| unrecorded(&error))
     }
 }
@@ -190,7 +190,7 @@ impl Recording {
 impl Drop for Recording {
     fn drop(&mut self) {
         if !self.is_finished {
-            self.handles.calls.record(Some(self.name), Some(CANCELLED), self.started.elapsed());
+            self.handles.requests.calls.record(Some(self.name), Some(CANCELLED), self.started.elapsed());
         }
     }
 }

@@ -58,7 +58,7 @@ impl Recovery for RecoveryService {
         };
         Ok(Response::new(pb::SurveyResponse {
             region: self.handles.service.region().to_string(),
-            node_id: self.handles.node_id,
+            node_id: self.handles.member.node_id,
             group_epoch: survey.group_epoch,
             last: survey.last.map(position),
             applied_index: control.applied_index(),
@@ -87,10 +87,10 @@ impl Recovery for RecoveryService {
             let revision = control.state().identities().revision();
             let given_up = control.give_up(request.node_ids.into_iter().collect(), request.expected_epoch).await;
             if matches!(given_up, Ok(_) | Err(GiveUpError::NotFormedYet)) {
-                self.handles.review.went_back_to(revision);
+                self.handles.member.review.went_back_to(revision);
             }
             if given_up.is_ok() {
-                self.handles.review.record_going_back(&self.handles).await;
+                self.handles.member.review.record_going_back(&self.handles.control).await;
             }
             given_up.map(|group_epoch| pb::GiveUpResponse { group_epoch }).map_err(|error| refusal(&error))
         };

@@ -26,7 +26,7 @@ impl RegionKeys for RegionKeysService {
         &self,
         _: Request<pb::DescribeKeksRequest>,
     ) -> Result<Response<pb::DescribeKeksResponse>, Status> {
-        let status = self.handles.keks.status().map_err(|error| failed(&error))?;
+        let status = self.handles.hierarchy.keks.status().map_err(|error| failed(&error))?;
         let epochs = status.epochs.iter();
         Ok(Response::new(pb::DescribeKeksResponse {
             epochs: epochs
@@ -43,7 +43,7 @@ impl RegionKeys for RegionKeysService {
         request: Request<pb::RotateKekRequest>,
     ) -> Result<Response<pb::RotateKekResponse>, Status> {
         let rotate = async |request: pb::RotateKekRequest| {
-            let begun = self.handles.keks.begin(request.destroy_at_once).await;
+            let begun = self.handles.hierarchy.keks.begin(request.destroy_at_once).await;
             begun.map(|epoch| pb::RotateKekResponse { epoch: epoch.0 }).map_err(|error| failed(&error))
         };
         Call::change("RotateRegionKek", Elements::new()).make(&self.handles, request, rotate).await

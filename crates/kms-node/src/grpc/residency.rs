@@ -88,7 +88,7 @@ impl ResidencyService {
         })?;
         let region = handles.service.region().clone();
         let stated_at = handles.clock.now();
-        let cluster_id = handles.cluster_id.clone();
+        let cluster_id = handles.member.cluster_id.clone();
         Ok(ResidencyStatement { cluster_id, region, applied_index, stated_at, history, present })
     }
 }
@@ -172,7 +172,7 @@ impl Residency for ResidencyService {
         let _as_far_as_it_goes = self.handles.control.read_barrier(CATCH_UP).await;
         let key_id = self.key_id(&request.into_inner().key_id).await?;
         let statement = encode_statement(&self.state(key_id)?);
-        let signed = self.handles.signer.sign(&[STATEMENT_LABEL, &statement].concat());
+        let signed = self.handles.member.signer.sign(&[STATEMENT_LABEL, &statement].concat());
         let signature = signed.map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(pb::StateHistoryResponse {
             statement,

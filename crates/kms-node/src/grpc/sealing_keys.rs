@@ -2,7 +2,7 @@
 
 use super::copies::Survey;
 use crate::node::handles::Handles;
-use crate::node::registration::fingerprint_of;
+use crate::node::membership::registration::fingerprint_of;
 use kms_core::control::{
     ControlBody, ControlOutcome, ControlState, FormatLevel, RecoveryBody, RegionEntry, RegionRole, UnconfirmedKeys,
 };

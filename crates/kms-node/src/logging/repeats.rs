@@ -1,7 +1,7 @@
 //! Shortens the log of a lasting condition to its first lines, a summary now and then, and a line about its end.
 //!
-//! Lines count as repeats if they come from the same place in the code and concern the same Region and reason. So every
-//! task, and every library, may log a failure at each retry.
+//! Lines count as repeats if they come from the same place in the code and concern the same Region, issuer and reason.
+//! So every task, and every library, may log a failure at each retry.
 
 use super::line::Line;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ const QUIET: Duration = Duration::from_secs(60);
 /// Time between later summaries.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(600);
 /// Fields that distinguish conditions.
-const SUBJECTS: [&str; 2] = ["region", "reason"];
+const SUBJECTS: [&str; 3] = ["region", "issuer", "reason"];
 /// Most conditions that are distinguished by these fields. Further ones are distinguished by their place only.
 const CONDITIONS_MAX: usize = 1_024;
 
@@ -128,6 +128,17 @@ mod tests {
         assert!(repeats.admit(("a.rs", 1), failure("us-east-1"), now).is_some());
         assert!(repeats.admit(("a.rs", 2), failure("eu-west-1"), now).is_some());
         assert_eq!(repeats.due(now + QUIET).len(), 1);
+    }
+
+    #[test]
+    fn the_tokens_of_one_issuer_hide_none_of_another() {
+        let (mut repeats, now) = (Repeats::default(), Instant::now());
+        let mut admits = |issuer: &str, key_id: u32| {
+            let line = Line::new(Level::WARN, "unknown key".into()).with("issuer", issuer).with("key_id", key_id);
+            repeats.admit(("a.rs", 1), line, now).is_some()
+        };
+        assert_eq!((0..1_000).filter(|key_id| admits("https://a.example", *key_id)).count(), 10);
+        assert!(admits("https://b.example", 0));
     }
 
     #[test]

@@ -4,8 +4,8 @@ mod body;
 mod other_region;
 mod xks;
 
-use super::forwarding::Forwarder;
 use super::metrics::CallMetrics;
+use super::peers::forwarding::Forwarder;
 use super::traces::{RequestSpan, Traces};
 use crate::config::{Limits, NodeConfig};
 use crate::listen::{self, Admission, Guarded, ListenerLimits, Proxies, Stopping, Timeouts, Usage};

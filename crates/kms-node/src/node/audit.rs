@@ -22,6 +22,7 @@ use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
@@ -54,6 +55,7 @@ pub(crate) struct RegionAudit {
     goes_on_without: bool,
     lacks_known_records: bool,
     damaged_days: DamagedDays,
+    is_settled: AtomicBool,
 }
 
 /// The outcome of a record, and the request that waits for it.
@@ -109,7 +111,13 @@ impl RegionAudit {
             goes_on_without: config.audit.danger_go_on,
             lacks_known_records,
             damaged_days: DamagedDays::default(),
+            is_settled: AtomicBool::new(false),
         })
+    }
+
+    /// Returns whether this Region has compared its log with the checkpoints in the control log, and declared a loss.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.is_settled.load(Ordering::Acquire)
     }
 
     /// Ends the log with the record of a clean stop. Dropping it would not do: a thread that outlives the node may hold it

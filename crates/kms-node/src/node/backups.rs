@@ -1,183 +1,29 @@
-//! The backups that were made from this store: the last complete one for operators and alerts, and the store's history
-//! for restores.
-//!
-//! Both rows have a version, 1, and then times in milliseconds, 8 bytes big endian each. The first row has the time at
-//! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
+//! Backups of this Region: single files, the backup folder, and the record of the backups that were made.
 
-use crate::error::NodeError;
-use kms_core::backup_folder::keys_without_backup;
-use kms_core::unstamped::StoreHistory;
+pub(crate) mod backup_file;
+pub(crate) mod backup_folder;
+pub(crate) mod history;
+
+use backup_folder::BackupFolder;
+use history::BackupHistory;
 use kms_service::PublishedState;
-use kms_store::{Keyspace, Store, StoreError};
-use kms_types::Timestamp;
-use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::Instant;
 
-const LAST_KEY: &[u8] = b"backup/last";
-const HISTORY_KEY: &[u8] = b"backup/history";
-const VERSION: u8 = 1;
-/// A count reads every key. It is reused for this many times its duration, so that counting takes 5 % of a core at most.
-const COUNT_REUSE: u32 = 20;
-
+/// What this Region has backed up, and where.
 #[derive(Debug)]
 pub(crate) struct Backups {
-    store: Arc<dyn Store>,
-    last: Mutex<Option<Timestamp>>,
-    history: Mutex<StoreHistory>,
-    /// The last backup that was sent. It counts once the receiver has confirmed that it is on stable storage.
-    sent: Mutex<Option<SentBackup>>,
-    /// The last count of keys without a backup, and until when it is reused.
-    counted: Mutex<Option<(usize, Instant)>>,
-}
-
-/// A backup that was sent completely.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SentBackup {
-    /// Identifies the backup.
-    pub(crate) confirmation: [u8; 32],
-    /// When it was made.
-    pub(crate) taken_at: Timestamp,
+    /// The backups that were made from this store.
+    pub(crate) made: Arc<BackupHistory>,
+    /// Absent unless configured.
+    pub(crate) folder: Option<Arc<BackupFolder>>,
 }
 
 impl Backups {
-    /// Reads the rows, and records this start of the node. `since` identifies the store.
-    ///
-    /// # Errors
-    /// Fails when the store does, or a row is damaged.
-    pub(crate) fn open(store: Arc<dyn Store>, since: Timestamp, now: Timestamp) -> anyhow::Result<Self> {
-        let mut history = StoreHistory::new(since);
-        if let Some(row) = store.get(Keyspace::Node, HISTORY_KEY)? {
-            let (last_backup, gaps) = parse(&row)?;
-            history.last_backup = last_backup;
-            history.gaps = gaps.as_chunks().0.iter().map(|[from, until]| (*from, *until)).collect();
-        }
-        let last = store.get(Keyspace::Node, LAST_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last);
-        // Earlier versions record only this.
-        history.backed_up(last.unwrap_or(since));
-        history.started(now);
-        save(store.as_ref(), &history)?;
-        Ok(Self {
-            store,
-            last: Mutex::new(last),
-            history: Mutex::new(history),
-            sent: Mutex::default(),
-            counted: Mutex::default(),
-        })
-    }
-
-    /// Returns the history of the store.
-    pub(crate) fn history(&self) -> StoreHistory {
-        self.history.lock().clone()
-    }
-
-    /// Records that a backup is being made from this store; durable afterwards.
-    ///
-    /// # Errors
-    /// Fails when the store does.
-    pub(crate) fn made(&self, taken_at: Timestamp) -> Result<(), StoreError> {
-        let mut history = self.history.lock();
-        history.backed_up(taken_at);
-        save(self.store.as_ref(), &history)
-    }
-
-    /// Returns when the last complete backup of the present store was made.
-    pub(crate) fn last(&self) -> Option<Timestamp> {
-        *self.last.lock()
-    }
-
-    /// Records that a backup was sent.
-    pub(crate) fn sent(&self, backup: SentBackup) {
-        *self.sent.lock() = Some(backup);
-    }
-
-    /// Counts the backup that was sent last as complete; durable afterwards. Returns `false` for any other backup.
-    ///
-    /// # Errors
-    /// Fails when the store does.
-    pub(crate) fn confirm(&self, confirmation: &[u8]) -> anyhow::Result<bool> {
-        let sent = *self.sent.lock();
-        let Some(backup) = sent.filter(|sent| sent.confirmation == *confirmation) else { return Ok(false) };
-        self.record(backup.taken_at)?;
-        Ok(true)
-    }
-
-    /// Records that a backup of this time is complete; durable afterwards.
-    ///
-    /// # Errors
-    /// Fails when the store does.
-    pub(crate) fn record(&self, taken_at: Timestamp) -> anyhow::Result<()> {
-        self.store.put_durably(Keyspace::Node, LAST_KEY, &row([taken_at]))?;
-        *self.last.lock() = Some(taken_at);
-        *self.counted.lock() = None;
-        Ok(())
-    }
-
-    /// Counts the keys with material that is on this Region's disk only, and newer than the last backup.
+    /// Counts the keys with material that is on this Region's disk only, and in no backup.
     pub(crate) fn keys_without_backup(&self, published: &PublishedState) -> usize {
-        let mut counted = self.counted.lock();
-        if let Some((keys, _)) = counted.filter(|(_, until)| Instant::now() < *until) {
-            return keys;
+        match &self.folder {
+            Some(folder) if folder.is_current() => 0,
+            Some(_) | None => self.made.keys_without_backup(published),
         }
-        let (began, last) = (Instant::now(), self.last());
-        let keys = published.read(|regional, control| keys_without_backup(regional, control, last));
-        *counted = Some((keys, began + began.elapsed() * COUNT_REUSE));
-        keys
-    }
-}
-
-/// Returns when the last backup was made from a store, or when that store was created.
-pub(super) fn last_made(store: &dyn Store) -> anyhow::Result<Option<Timestamp>> {
-    Ok(store.get(Keyspace::Node, HISTORY_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last))
-}
-
-fn save(store: &dyn Store, history: &StoreHistory) -> Result<(), StoreError> {
-    let gaps = history.gaps.iter().flat_map(|(from, until)| [*from, *until]);
-    store.put_durably(Keyspace::Node, HISTORY_KEY, &row([history.last_backup].into_iter().chain(gaps)))
-}
-
-fn row(times: impl IntoIterator<Item = Timestamp>) -> Vec<u8> {
-    [VERSION].into_iter().chain(times.into_iter().flat_map(|time| time.millis().to_be_bytes())).collect()
-}
-
-/// Returns the first time of a row, and the pairs after it.
-fn parse(row: &[u8]) -> anyhow::Result<(Timestamp, Vec<Timestamp>)> {
-    let times = row.strip_prefix(&[VERSION]).filter(|times| times.len() % 16 == 8).unwrap_or_default();
-    let mut times = times.as_chunks().0.iter().map(|millis| Timestamp::from_millis(u64::from_be_bytes(*millis)));
-    let first = times.next().ok_or_else(|| NodeError::damaged("the time of the last backup is damaged"))?;
-    Ok((first, times.collect()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use kms_store::MemoryStore;
-
-    fn open(store: &Arc<dyn Store>, now: u64) -> Backups {
-        Backups::open(Arc::clone(store), Timestamp::from_millis(1), Timestamp::from_millis(now)).unwrap()
-    }
-
-    #[test]
-    fn the_history_survives_a_restart() {
-        let (store, at) = (Arc::new(MemoryStore::default()) as Arc<dyn Store>, Timestamp::from_millis);
-        open(&store, 5).made(at(7)).unwrap();
-        let history = open(&store, 9).history();
-        assert_eq!((history.last_backup, history.gaps), (at(7), vec![(at(1), at(5)), (at(7), at(9))]));
-    }
-
-    #[test]
-    fn only_the_backup_that_was_sent_last_can_be_confirmed() {
-        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
-        let backups = open(&store, 1);
-        assert!(!backups.confirm(&[1; 32]).unwrap());
-        for (id, at) in [(1, 7), (2, 258)] {
-            backups.sent(SentBackup { confirmation: [id; 32], taken_at: Timestamp::from_millis(at) });
-        }
-        assert!(!backups.confirm(&[1; 32]).unwrap());
-        assert_eq!(open(&store, 1).last(), None);
-        assert!(backups.confirm(&[2; 32]).unwrap());
-        // Frozen: these bytes are in databases in the field.
-        assert_eq!(store.get(Keyspace::Node, LAST_KEY).unwrap(), Some(vec![1, 0, 0, 0, 0, 0, 0, 1, 2]));
-        assert_eq!(open(&store, 1).last(), Some(Timestamp::from_millis(258)));
     }
 }

@@ -1,9 +1,11 @@
 //! `meridian node --check`: finds what would stop a start, or make others refuse the node. It writes nothing but
 //! the record of a refused PIN, because a node may be running with the same files.
 
+use super::audit;
 use super::configured_files::ConfiguredFiles;
-use super::region_keys::{self, RootKeyCheck};
-use super::{audit, issuers, removal};
+use super::identity::issuers;
+use super::key_hierarchy::region_keys::{self, RootKeyCheck};
+use super::membership::removal;
 use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider, load_principals};
 use crate::error::NodeError;
 use crate::tls::NodeTls;

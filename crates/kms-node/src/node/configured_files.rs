@@ -1,6 +1,6 @@
 //! The files that node.toml names, read and compared with it.
 
-use super::issuers::Issuers;
+use super::identity::issuers::Issuers;
 use super::reload::in_one_line;
 use crate::config::{NodeConfig, Principal, load_attestation_roots, load_principals, read_recipient};
 use crate::error::NodeError;

@@ -1,7 +1,7 @@
 //! `meridian node --back-up-to`: a backup from the disk of a node that does not run, such as a replaced or removed one.
 
 use super::audit::store_trouble::store_directory;
-use super::backup_file::Snapshot;
+use super::backups::backup_file::Snapshot;
 use super::handles::Handles;
 use super::{Purpose, build};
 use crate::config::{NodeConfig, read_recipient};
@@ -62,14 +62,15 @@ async fn write(handles: &Handles, recipient: &BackupRecipient, file: File) -> an
     let operation = Operation { source: EventSource::Meridian, name: "BackUpStoppedNode".into(), read_only: true };
     let request_id = RequestId::from_random(*uuid::Uuid::new_v4().as_bytes());
     let failure = Outcome::Failure { code: "Failed", message: "The backup was not written." };
-    let mut record = handles.call_log.begin(Priority::Operator, request_id, operation, failure);
-    let snapshot = Snapshot::take(handles, recipient);
+    let mut record = handles.requests.call_log.begin(Priority::Operator, request_id, operation, failure);
+    let source = &handles.backup_source();
+    let snapshot = Snapshot::take(source, recipient);
     let (mut file, mut count) = (BufWriter::new(file), 0);
     let sink = async |bytes: &[u8], keys| {
         count = keys;
         file.write_all(bytes).context("the backup cannot be written")
     };
-    snapshot.write(handles, recipient, sink).await?;
+    snapshot.write(source, recipient, sink).await?;
     file.into_inner()?.sync_all()?;
     record.finish(Outcome::Success).await?;
     Ok(count)

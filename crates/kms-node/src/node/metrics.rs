@@ -32,7 +32,7 @@ fn observe(node: &super::handles::Handles) -> String {
     observe_audit(&node.audit.status());
     // A witness serves no principals, and never takes the lease.
     if !node.is_witness() {
-        let lease = node.identity.identities.lease();
+        let lease = node.identity.known.identities.lease();
         gauge(
             "meridian_identity_confirmed_age_seconds",
             "Seconds since the directory of principals was confirmed with a majority; -1 before the first time",
@@ -47,7 +47,11 @@ fn observe(node: &super::handles::Handles) -> String {
     gauge("meridian_keys", "Keys of this Region", keys);
     gauge("meridian_multi_region_keys", "Multi-Region keys of this Region", multi_region);
     gauge("meridian_rotations_staged", "Rotations in progress among the keys of this Region", staged);
-    gauge("meridian_pending_steps", "Keys that are not synchronised with the control state yet", node.pending.len());
+    gauge(
+        "meridian_pending_steps",
+        "Keys that are not synchronised with the control state yet",
+        node.keys.pending.len(),
+    );
     gauge(
         "meridian_store_failed",
         "1 once the store has failed or does not read back, until a restart",
@@ -56,7 +60,7 @@ fn observe(node: &super::handles::Handles) -> String {
     gauge(
         "meridian_backup_age_seconds",
         "Time since the last complete backup of this Region was made; -1 if there is none",
-        node.backups.last().map_or(-1.0, |made| node.clock.now().since(made).as_secs_f64()),
+        node.backups.made.last().map_or(-1.0, |made| node.clock.now().since(made).as_secs_f64()),
     );
     gauge(
         "meridian_single_region_keys",

@@ -1,8 +1,9 @@
 //! The operations port: `/metrics`, `/healthz`, `/readyz`. Returns no secrets and changes nothing.
 
-use super::clock_watch::{self, Doubt};
 use super::handles::Handles;
+use super::identity::lease;
 use super::metrics;
+use super::process::clock_watch::{self, Doubt};
 use crate::listen::{self, Guarded, ListenerLimits, OPERATIONS_CONNECTIONS_MAX, Timeouts};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
@@ -60,7 +61,12 @@ fn answer(handles: &Handles, request: &Request<Incoming>) -> Response<Full<Bytes
                 (None, Some(Doubt::Unclear(reason))) => (StatusCode::OK, format!("ready, but {reason}\n")),
                 (None, None) => (StatusCode::OK, handles.ready_text()),
             };
-            let (status, body) = super::lease::report(handles, request.uri().query(), ready);
+            // A witness serves no principals.
+            let (status, body) = if handles.is_witness() {
+                ready
+            } else {
+                lease::report(&handles.identity.known, request.uri().query(), ready)
+            };
             text(status, body)
         }
         _ => text(StatusCode::NOT_FOUND, "try /metrics, /healthz or /readyz\n".into()),

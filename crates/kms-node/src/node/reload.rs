@@ -87,8 +87,8 @@ fn read_again(
         // Everything else in the file needs a start.
         Ok(read) => {
             let NodeConfig { root_key, previous_root_key, .. } = read.clone();
-            match node.keks.configure(&NodeConfig { root_key, previous_root_key, ..former.clone() }) {
-                Ok(()) => node.root_key_change.request(),
+            match node.hierarchy.keks.configure(&NodeConfig { root_key, previous_root_key, ..former.clone() }) {
+                Ok(()) => node.hierarchy.root_key_change.request(),
                 Err(error) => faults.push(error),
             }
             let NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, log, peers, settings, .. } = read;
@@ -100,19 +100,19 @@ fn read_again(
             former
         }
     };
-    *node.config.lock() = Arc::new(config.clone());
+    *node.process.config.lock() = Arc::new(config.clone());
     // Connections that exist stay; the next one goes to the new address.
-    for region in node.addresses.configure(&config.peers) {
+    for region in node.peers.addresses.configure(&config.peers) {
         tracing::info!(%region, "the address of this Region in node.toml has changed");
     }
     let principals = load_principals(&config.principals_file, Some(config.partition)).map_err(anyhow::Error::from);
-    faults.extend(node.issuers.configure(&config.oidc_issuers));
+    faults.extend(node.identity.issuers.configure(&config.oidc_issuers));
     let results = [
         log.set(&config.log.filter),
         node.tls.reload_cluster(&config.tls).map_err(anyhow::Error::from),
         config.api_tls.as_ref().map_or(Ok(()), |files| node.tls.reload_api(files)).map_err(anyhow::Error::from),
         config.xks.as_ref().map_or(Ok(()), |xks| node.tls.reload_xks(xks)).map_err(anyhow::Error::from),
-        principals.and_then(|principals| Ok(node.identity.replace_file(&principals)?)),
+        principals.and_then(|principals| Ok(node.identity.known.replace_file(&principals)?)),
     ];
     faults.extend(results.into_iter().filter_map(Result::err));
     let mut faults: Vec<String> = faults.iter().map(|error| in_one_line(&with_causes(error.as_ref()))).collect();
@@ -145,7 +145,7 @@ async fn report(handles: &Handles, faults: Vec<String>) {
         None => {
             tracing::info!("the reloadable parts of the configuration were read again");
             let text = "All files could be read again.";
-            let had_faults = !handles.reload_faults.lock().is_empty();
+            let had_faults = !handles.process.reload_faults.lock().is_empty();
             had_faults.then_some(ServiceEvent::ReportRecovery { component: COMPONENT, text })
         }
     };
@@ -154,7 +154,7 @@ async fn report(handles: &Handles, faults: Vec<String>) {
     {
         tracing::warn!(%error, "the outcome of a reload could not be recorded");
     }
-    *handles.reload_faults.lock() = faults;
+    *handles.process.reload_faults.lock() = faults;
 }
 
 /// Joins a text of several lines, such as a list of mistakes.

@@ -1,4 +1,7 @@
 //! What is logged of refused connections: one line per address and reason within a period. The rest is counted.
+//!
+//! `logging/repeats.rs` cannot do this. If it ignored the address, one lasting health check would hide every other
+//! client. If it did not, clients without credentials could fill its table, and the log with ten lines per address.
 
 use crate::metric;
 use parking_lot::Mutex;

@@ -1,5 +1,5 @@
 //! The backup folder of a Region, which no fault destroys. The records are those of
-//! `kms-node/src/node/backup_folder/recorder.rs`, and `inspector.rs` beside it has the order of a survey.
+//! `kms-node/src/node/backups/backup_folder/recorder.rs`, and `inspector.rs` beside it has the order of a survey.
 
 use super::backup::{Backup, Signed, settled};
 use super::ledger::Version;

@@ -1,4 +1,4 @@
-//! A Region's entry in the list of Regions. Repeats the decisions of `kms-node/src/node/region_line.rs`.
+//! A Region's entry in the list of Regions. Repeats the decisions of `kms-node/src/node/membership/registrar.rs`.
 
 use super::{SealingKey, Site, World};
 use kms_core::control::{ControlBody, RecoveryBody, RegionEntry, RegionRole, RegisterRegion};

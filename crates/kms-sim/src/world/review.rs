@@ -1,5 +1,5 @@
-//! The review of a store after a start, in the order of `kms-node/src/node/review.rs`, and the operator's decision about
-//! the dates that it holds.
+//! The review of a store after a start, in the order of `kms-node/src/node/membership/review.rs`, and the
+//! operator's decision about the dates that it holds.
 
 use super::World;
 use super::access::Withdrawal;

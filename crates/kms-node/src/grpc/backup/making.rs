@@ -2,8 +2,8 @@
 
 use crate::grpc::recording::Recording;
 use crate::grpc::status;
-use crate::node::backup_file::{BackupError, Snapshot};
-use crate::node::backups::SentBackup;
+use crate::node::backups::backup_file::{BackupError, Snapshot};
+use crate::node::backups::history::SentBackup;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_crypto::BackupRecipient;
@@ -46,7 +46,7 @@ pub(super) async fn run(
     }
     let answer = match recording.finish(outcome).await.map(tonic::Response::into_inner) {
         Ok((sent, last)) => {
-            handles.backups.sent(sent);
+            handles.backups.made.sent(sent);
             Ok(last)
         }
         Err(refused) => Err(refused),
@@ -69,8 +69,8 @@ struct File<'a> {
 impl File<'_> {
     /// Sends everything but the last part, and returns that.
     async fn write(&mut self, recipient: &BackupRecipient) -> Result<(SentBackup, pb::BackupPart), Status> {
-        let handles = self.handles;
-        let snapshot = Snapshot::take(handles, recipient);
+        let source = &self.handles.backup_source();
+        let snapshot = Snapshot::take(source, recipient);
         let taken_at = snapshot.header.origin.taken_at;
         self.total = u64::try_from(snapshot.keys.len()).unwrap_or(u64::MAX);
         let sink = async |bytes: &[u8], keys| {
@@ -83,7 +83,7 @@ impl File<'_> {
             self.keys = keys;
             Ok(())
         };
-        let digest = snapshot.write(handles, recipient, sink).await?;
+        let digest = snapshot.write(source, recipient, sink).await?;
         let data = std::mem::take(&mut self.data);
         let last = pb::BackupPart { confirmation: digest.to_vec(), taken_at_ms: taken_at.millis(), ..self.part(data) };
         Ok((SentBackup { confirmation: digest, taken_at }, last))

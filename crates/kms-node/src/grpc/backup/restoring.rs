@@ -100,7 +100,7 @@ pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> 
 async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Terms, Status> {
     let header = decode_header(&request.header).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let region = handles.service.region();
-    if header.cluster_id != handles.cluster_id || header.region != *region {
+    if header.cluster_id != handles.member.cluster_id || header.region != *region {
         let text = format!("this is a backup of {} in the cluster {}", header.region, header.cluster_id);
         return Err(Status::failed_precondition(text));
     }
@@ -119,7 +119,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
     let stamping = match header.signing_key_id {
         Some(_) => Stamping::Recorded,
         None if request.is_current => Stamping::Folder,
-        None if handles.backups.history().missed_until(&header.origin).is_some() => Stamping::Missed,
+        None if handles.backups.made.history().missed_until(&header.origin).is_some() => Stamping::Missed,
         None => Stamping::Own,
     };
     Ok(Terms {

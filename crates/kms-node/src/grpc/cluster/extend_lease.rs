@@ -18,7 +18,7 @@ pub(super) async fn extend(
     let length = Duration::from_millis(duration_ms);
     let shown = Elements::new().number(Member::DURATION_SECONDS, duration_ms.div_ceil(1_000));
     Call::change("ExtendLease", shown).make(handles, request, |_| check(handles, length)).await?;
-    handles.lease.extend(length).await.map_err(|error| Status::internal(format!("{error:#}")))?;
+    handles.identity.lease.extend(length).await.map_err(|error| Status::internal(format!("{error:#}")))?;
     Ok(Response::new(pb::ExtendLeaseResponse { ends_at_ms: handles.clock.now().plus(length).millis() }))
 }
 

@@ -2,7 +2,7 @@
 
 use crate::grpc::copies::Probed;
 use crate::node::handles::Handles;
-use crate::node::unreachable_primaries;
+use crate::node::keys::unreachable_primaries;
 use kms_control::PeerProbe;
 use kms_core::control::KeySet;
 use std::collections::BTreeMap;
@@ -33,8 +33,8 @@ impl KeyCounts {
     pub(crate) fn take(handles: &Handles, peers: &[PeerProbe]) -> Self {
         let region = handles.service.region();
         let probed = Probed::new(handles, peers);
-        let without_backup = handles.keys_without_backup();
-        let stranded = unreachable_primaries::count(handles, peers).into_iter();
+        let without_backup = handles.backups.keys_without_backup(handles.service.published());
+        let stranded = unreachable_primaries::count(&handles.service, peers).into_iter();
         let by_unreachable_primary = stranded.map(|(region, keys)| (region.to_string(), keys)).collect();
         handles.service.published().read(|regional, control| {
             let living = |set: &Arc<KeySet>| set.holders.keys().filter(|it| probed.is_usable(control, set, it)).count();

@@ -15,7 +15,7 @@ const KEYS_MAX: usize = 100;
 
 pub(super) fn list(handles: &Handles, request: &pb::ListSetAsideRequest) -> Result<pb::ListSetAsideResponse, Status> {
     let after = Some(&request.after_key_id).filter(|id| !id.is_empty()).map(|id| parse(id)).transpose()?;
-    let found = handles.set_aside.list(after, KEYS_MAX + 1);
+    let found = handles.keys.set_aside.list(after, KEYS_MAX + 1);
     let keys =
         found.iter().map(|(key_id, until)| pb::SetAsideKey { key_id: key_id.to_string(), until_ms: until.millis() });
     Ok(pb::ListSetAsideResponse { keys: keys.take(KEYS_MAX).collect(), truncated: found.len() > KEYS_MAX })
@@ -40,7 +40,7 @@ pub(super) async fn resolve(
                 Status::failed_precondition(format!("{key_id}: {error}"))
             }
         })?;
-        handles.set_aside.forget(vec![key_id]).await.map_err(|error| Status::internal(error.to_string()))?;
+        handles.keys.set_aside.forget(vec![key_id]).await.map_err(|error| Status::internal(error.to_string()))?;
         Ok(pb::ResolveSetAsideResponse {})
     };
     let shown = Elements::new().text(Member::KEY_ID, key_id.to_string());

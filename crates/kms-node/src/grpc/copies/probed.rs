@@ -17,7 +17,7 @@ pub(crate) struct Probed<'a> {
 
 impl<'a> Probed<'a> {
     pub(crate) fn new(handles: &'a Handles, peers: &'a [PeerProbe]) -> Self {
-        Self { own: handles.service.region(), missing_here: handles.missing.all(), peers }
+        Self { own: handles.service.region(), missing_here: handles.keys.missing.all(), peers }
     }
 
     /// Returns whether a Region has a usable copy of a key's newest material.

@@ -40,8 +40,8 @@ impl CensusCache {
         let (published, peers) = (handles.service.published(), handles.control.status().peers);
         let circumstances = Circumstances {
             reachable: peers.iter().map(|peer| peer.reachable).collect(),
-            last_backup: handles.backups.last(),
-            is_folder_current: handles.backup_folder.as_ref().is_some_and(|folder| folder.is_current()),
+            last_backup: handles.backups.made.last(),
+            is_folder_current: handles.backups.folder.as_ref().is_some_and(|folder| folder.is_current()),
         };
         let mut last = self.0.lock();
         let revision = published.revision();

@@ -37,7 +37,7 @@ pub(super) fn find(handles: &Handles, request: &pb::FindKeysRequest) -> Result<p
     let (after, filter) = (cursor(&request.after_key_id)?, request.filter.clone().unwrap_or_default());
     let limit = usize::try_from(request.limit).unwrap_or(KEYS_MAX).clamp(1, KEYS_MAX);
     let (is_covered, backed_up) =
-        (handles.backup_folder.as_ref().is_some_and(|folder| folder.is_current()), handles.backups.last());
+        (handles.backups.folder.as_ref().is_some_and(|folder| folder.is_current()), handles.backups.made.last());
     let mut page = pb::FindKeysResponse::default();
     handles.service.published().read(|regional, control| {
         if !named.is_empty() {

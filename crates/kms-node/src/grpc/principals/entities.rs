@@ -173,10 +173,10 @@ fn entity_name(name: Option<&pb::EntityName>) -> Result<(AccountId, EntityName),
 
 pub(super) async fn describe_api(handles: &Handles) -> pb::IamApi {
     settled_level(handles).await;
-    let file = handles.identity.file.load_full();
+    let file = handles.identity.known.file.load_full();
     let of_file = file.all.iter().filter(|identity| identity.may_call_iam()).map(|identity| Arc::clone(&identity.arn));
     let mut allowed: Vec<String> =
-        of_file.chain(handles.identity.identities.allowed_iam()).map(|arn| arn.to_string()).collect();
+        of_file.chain(handles.identity.known.identities.allowed_iam()).map(|arn| arn.to_string()).collect();
     allowed.sort_unstable();
     allowed.dedup();
     let truncated = allowed.len() > NAMED_MAX;

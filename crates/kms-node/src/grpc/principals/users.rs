@@ -42,7 +42,7 @@ impl IdentityService {
         let id = user_id(request.user)?;
         let path = iam_path(&request.path)?;
         let certificate = Some(request.certificate).filter(|uri| !uri.is_empty());
-        let prefix = format!("spiffe://{}/principal/", self.handles.cluster_id);
+        let prefix = format!("spiffe://{}/principal/", self.handles.member.cluster_id);
         if certificate.as_ref().is_some_and(|uri| !uri.starts_with(&prefix) || uri.len() > CERTIFICATE_BYTES_MAX) {
             return Err(invalid(&format!("a certificate is a URI that begins with {prefix}")));
         }

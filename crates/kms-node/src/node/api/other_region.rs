@@ -1,6 +1,6 @@
 //! Requests that pass two Regions: those that this listener forwards, and those that another Region has forwarded.
 
-use super::super::forwarding::{Forwarded, Link, wire};
+use super::super::peers::forwarding::{Forwarded, Link, wire};
 use super::{Client, Front, body};
 use bytes::Bytes;
 use futures::future::Either;

@@ -6,21 +6,25 @@
 
 mod own_log;
 
+use super::RegionAudit;
 use super::events::RecordedTo;
 use crate::checkpoint_copy::{CheckpointCopy, Journal};
-use crate::node::beat;
-use crate::node::handles::Handles;
+use crate::node::keys::reconciler::PendingKeys;
+use crate::node::membership::catch_up::CaughtUp;
+use crate::node::membership::registration::Registration;
+use crate::node::process::beat;
 use crate::signatures::RegionKeys;
 use kms_audit::{
     BreakReason, Checkpoint, Countersignature, DeclaredBreak, Head, LogName, RecordHash, Signature, SignedCheckpoint,
     SigningKeyId,
 };
+use kms_control::ControlNode;
 use kms_core::control::{
     AuditBreak, AuditBreakReason, AuditCheckpoint, AuditHead, AuditSignature, ControlBody, ControlOutcome,
     ControlState, CountersignCheckpoint,
 };
 use kms_crypto::SigningPublicKey;
-use kms_service::ControlLog as _;
+use kms_service::{Clock, ControlLog as _, Service};
 use kms_types::{ClusterId, RegionName};
 use own_log::Agreed;
 pub(crate) use own_log::OwnLog;
@@ -37,10 +41,23 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest wait for a checkpoint at shutdown, which needs a majority.
 const LAST_DEADLINE: Duration = Duration::from_secs(1);
 
+/// What signing and countersigning use.
+#[derive(Debug)]
+pub(crate) struct CheckpointParts {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) service: Arc<Service>,
+    pub(crate) control: ControlNode,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) audit: Arc<RegionAudit>,
+    pub(crate) registration: Registration,
+    pub(crate) pending: Arc<PendingKeys>,
+    pub(crate) caught_up: Arc<CaughtUp>,
+}
+
 /// Signs, countersigns and keeps copies until shutdown.
 #[derive(Debug)]
 pub(crate) struct Checkpoints {
-    handles: Arc<Handles>,
+    parts: CheckpointParts,
     directory: PathBuf,
     interval: Duration,
     recorded_to: RecordedTo,
@@ -52,13 +69,13 @@ pub(crate) struct Checkpoints {
 
 impl Checkpoints {
     pub(crate) const fn new(
-        handles: Arc<Handles>,
+        parts: CheckpointParts,
         directory: PathBuf,
         interval: Duration,
         recorded_to: RecordedTo,
         own_log: OwnLog,
     ) -> Self {
-        Self { handles, directory, interval, recorded_to, own_log, copied: None, contradicted: false }
+        Self { parts, directory, interval, recorded_to, own_log, copied: None, contradicted: false }
     }
 
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
@@ -76,26 +93,26 @@ impl Checkpoints {
     async fn settle_and_sign(&mut self) {
         // Before that, the checkpoints in the control log may be of a log that this Region has already declared as
         // lost.
-        self.handles.caught_up.done().await;
-        self.own_log.declare_loss(&self.handles).await;
+        self.parts.caught_up.done().await;
+        self.own_log.declare_loss(&self.parts).await;
         self.keep_copy();
         // From here on, `meridian audit reconcile` finds the declaration with the loss.
-        self.handles.audit_settled.store(true, Ordering::Release);
+        self.parts.audit.is_settled.store(true, Ordering::Release);
         self.keep_signing().await;
     }
 
     async fn keep_signing(&mut self) {
         let (mut signed_at, mut is_lifted) = (tokio::time::Instant::now(), false);
-        let mut news = self.handles.pending.changes();
+        let mut news = self.parts.pending.changes();
         loop {
             news.mark_unchanged();
-            self.handles.audit.allow_files_of(self.handles.control.state().format_level());
+            self.parts.audit.allow_files_of(self.parts.control.state().format_level());
             self.keep_copy();
             self.countersign_others().await;
-            self.own_log.declare_loss(&self.handles).await;
+            self.own_log.declare_loss(&self.parts).await;
             // A checkpoint reveals a disk image from before it, whose dates must not destroy anything. The record of the
             // request may be written only after this round, so the next one signs too.
-            let was_lifted = std::mem::replace(&mut is_lifted, self.handles.service.published().take_lifted_date());
+            let was_lifted = std::mem::replace(&mut is_lifted, self.parts.service.published().take_lifted_date());
             if is_lifted || was_lifted || signed_at.elapsed() >= self.interval {
                 signed_at = tokio::time::Instant::now();
                 self.sign_own().await;
@@ -107,17 +124,17 @@ impl Checkpoints {
     }
 
     async fn sign_own(&mut self) {
-        let region = self.handles.service.region().clone();
-        let agreed = Agreed::of(&self.handles.control.state(), &region);
-        if !self.handles.registration.can_sign(&self.handles.control)
-            || self.handles.service.published().may_be_behind()
+        let region = self.parts.service.region().clone();
+        let agreed = Agreed::of(&self.parts.control.state(), &region);
+        if !self.parts.registration.can_sign(&self.parts.control)
+            || self.parts.service.published().may_be_behind()
             || !self.own_log.has_signed_last_of(&agreed)
         {
             return;
         }
         // The index first: the checkpoint guarantees the records of this Region's changes up to it.
         let mut control_log_index = self.recorded_to.index();
-        let head = self.handles.audit.status().head;
+        let head = self.parts.audit.status().head;
         if let Some(last) = agreed.checkpoints.last() {
             if last.sequence == head.sequence && last.hash == *head.hash.as_bytes() {
                 return;
@@ -146,15 +163,15 @@ impl Checkpoints {
             return;
         }
         let log = self.log_of(&region);
-        let checkpoint = Checkpoint { log, head, time: self.handles.clock.now(), control_log_index };
-        match checkpoint.sign(self.handles.signer.as_ref()) {
+        let checkpoint = Checkpoint { log, head, time: self.parts.clock.now(), control_log_index };
+        match checkpoint.sign(self.parts.registration.signer.as_ref()) {
             Ok(signed) => self.propose(ControlBody::SignCheckpoint(to_core(&signed))).await,
             Err(error) => tracing::error!(%error, "no checkpoint can be signed"),
         }
     }
 
     async fn countersign_others(&self) {
-        if self.handles.registration.can_sign(&self.handles.control) {
+        if self.parts.registration.can_sign(&self.parts.control) {
             for body in self.countersignatures() {
                 self.propose(ControlBody::CountersignCheckpoint(body)).await;
             }
@@ -165,8 +182,8 @@ impl Checkpoints {
     /// next change would copy it.
     fn countersignatures(&self) -> Vec<CountersignCheckpoint> {
         let mut bodies = Vec::new();
-        let own = self.handles.service.region();
-        let state = self.handles.control.state();
+        let own = self.parts.service.region();
+        let state = self.parts.control.state();
         let keys = RegionKeys::of(&state);
         for line in state.regions().filter(|line| line.region != *own) {
             let log = self.log_of(&line.region);
@@ -183,8 +200,8 @@ impl Checkpoints {
                 continue;
             }
             let mut signed = newest.clone();
-            let now = self.handles.clock.now();
-            if let Err(error) = signed.countersign(own.clone(), now, self.handles.signer.as_ref()) {
+            let now = self.parts.clock.now();
+            if let Err(error) = signed.countersign(own.clone(), now, self.parts.registration.signer.as_ref()) {
                 tracing::error!(%error, "no checkpoint can be countersigned");
                 continue;
             }
@@ -200,7 +217,7 @@ impl Checkpoints {
     }
 
     async fn propose(&self, body: ControlBody) {
-        match self.handles.control.propose(body).await.map(|committed| committed.outcome) {
+        match self.parts.control.propose(body).await.map(|committed| committed.outcome) {
             Ok(ControlOutcome::Done) => {}
             Ok(ControlOutcome::Refused(refusal)) => tracing::warn!(%refusal, "a checkpoint was refused"),
             Err(error) => tracing::debug!(%error, "a checkpoint waits for a majority"),
@@ -209,9 +226,9 @@ impl Checkpoints {
 
     /// Writes keys and checkpoints of all Regions beside the log, if they have changed.
     fn keep_copy(&mut self) {
-        let applied = self.handles.control.applied_index();
-        let state = self.handles.control.state();
-        let mut known = without_journal(&state, &self.handles.cluster_id);
+        let applied = self.parts.control.applied_index();
+        let state = self.parts.control.state();
+        let mut known = without_journal(&state, &self.parts.cluster_id);
         let wanted = (known.keys.len(), known.checkpoints.clone(), known.breaks.len());
         if self.copied.as_ref() == Some(&wanted) {
             return;
@@ -225,16 +242,16 @@ impl Checkpoints {
     }
 
     fn log_of(&self, region: &RegionName) -> LogName {
-        LogName::new(self.handles.cluster_id.clone(), region.clone())
+        LogName::new(self.parts.cluster_id.clone(), region.clone())
     }
 }
 
 /// Collects keys, checkpoints and breaks of all Regions' logs from the control state.
-pub(crate) fn known_of_all_logs(handles: &Handles) -> CheckpointCopy {
+pub(crate) fn known_of_all_logs(control: &ControlNode, cluster_id: &ClusterId) -> CheckpointCopy {
     // Read before the state, which then holds everything up to here.
-    let applied = handles.control.applied_index();
-    let state = handles.control.state();
-    let mut known = without_journal(&state, &handles.cluster_id);
+    let applied = control.applied_index();
+    let state = control.state();
+    let mut known = without_journal(&state, cluster_id);
     known.journal = Journal::of(&state, applied);
     known
 }

@@ -11,16 +11,18 @@ mod noted;
 mod rotations;
 mod shared;
 
+use super::RegionAudit;
 use super::deleted_keys::{DeletedKey, deleted_keys};
 use crate::error::NodeError;
-use crate::node::beat;
-use crate::node::handles::Handles;
+use crate::node::keys::reconciler::PendingKeys;
+use crate::node::process::beat;
 use changes::Changes;
 use kms_audit::{Acknowledgement, Filter, Search, ServiceEvent, Uuid, derived_id};
+use kms_control::ControlNode;
 use kms_core::control::KeySet;
-use kms_service::{KeyEntry, PublishedState};
+use kms_service::{Clock, KeyEntry, PublishedState, Service};
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
-use kms_types::{AccountId, KeyArn, KeyId, KeyMaterialId, RotationType, Timestamp};
+use kms_types::{AccountId, ClusterId, KeyArn, KeyId, KeyMaterialId, RotationType, Timestamp};
 use noted::Noted;
 use parking_lot::Mutex;
 use rotations::{between, versions};
@@ -57,9 +59,20 @@ struct Notes {
     deleted: WriteBatch,
 }
 
+/// What the recording of events uses.
+#[derive(Debug)]
+pub(crate) struct EventParts {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) service: Arc<Service>,
+    pub(crate) control: ControlNode,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) audit: Arc<RegionAudit>,
+    pub(crate) pending: Arc<PendingKeys>,
+}
+
 /// Records events until shutdown.
 pub(crate) struct Events {
-    handles: Arc<Handles>,
+    parts: EventParts,
     store: Arc<dyn Store>,
     /// Earlier events are not recorded.
     since: Timestamp,
@@ -77,14 +90,14 @@ impl std::fmt::Debug for Events {
 impl Events {
     /// # Errors
     /// Fails when the store does.
-    pub(crate) fn new(handles: Arc<Handles>, store: Arc<dyn Store>, recorded_to: RecordedTo) -> anyhow::Result<Self> {
-        let since = since(store.as_ref(), handles.clock.now())?;
-        Ok(Self { handles, store, since, recorded_to, in_log: Mutex::default() })
+    pub(crate) fn new(parts: EventParts, store: Arc<dyn Store>, recorded_to: RecordedTo) -> anyhow::Result<Self> {
+        let since = since(store.as_ref(), parts.clock.now())?;
+        Ok(Self { parts, store, since, recorded_to, in_log: Mutex::default() })
     }
 
     pub(crate) async fn run(self, shutdown: CancellationToken) {
         let changes = Changes::new(self.store.as_ref(), self.recorded_to.clone());
-        let (store, service) = (Arc::clone(&self.store), Arc::clone(&self.handles.service));
+        let (store, service) = (Arc::clone(&self.store), Arc::clone(&self.parts.service));
         let keys = spawn_blocking(move || keys_to_compare(store.as_ref(), service.published())).await;
         let (mut waiting, mut changes) =
             match keys.map_err(anyhow::Error::from).flatten().and_then(|keys| Ok((keys, changes?))) {
@@ -96,13 +109,13 @@ impl Events {
             };
         // The first poll may find events that were recorded before a crash.
         let mut ask_log = true;
-        let mut news = self.handles.pending.changes();
+        let mut news = self.parts.pending.changes();
         loop {
             news.mark_unchanged();
-            waiting.extend(self.handles.pending.take_changed());
+            waiting.extend(self.parts.pending.take_changed());
             // A replay of the control log repeats events that the audit log may have although the store has no rows of
             // them. Those of the whole cluster wait for its end, and the log is searched until then.
-            let may_be_behind = self.handles.service.published().may_be_behind();
+            let may_be_behind = self.parts.service.published().may_be_behind();
             let (mut left, mut is_complete) = (BTreeSet::new(), true);
             if !may_be_behind && let Err(error) = self.record_changes(&mut changes).await {
                 tracing::debug!(%error, "a change of shared properties could not be recorded yet");
@@ -168,7 +181,7 @@ impl Events {
     async fn record_key(&self, key_id: &KeyId, ask_log: bool, notes: &mut Notes) -> anyhow::Result<()> {
         let row = [KEY_PREFIX, key_id.as_bytes()].concat();
         let before = self.store.get(Keyspace::Node, &row)?.map(|row| Noted::parse(&row)).transpose()?;
-        let entry = self.handles.service.published().key(key_id);
+        let entry = self.parts.service.published().key(key_id);
         let after = entry.as_deref().map(Noted::of);
         // Read after the published state: a key that is deleted there has its row by now.
         let deletions = deleted_keys(self.store.as_ref(), Some(key_id))?;
@@ -211,7 +224,7 @@ impl Events {
     }
 
     fn arn(&self, account: AccountId, key_id: &KeyId) -> KeyArn {
-        self.handles.service.key_arn(account, *key_id)
+        self.parts.service.key_arn(account, *key_id)
     }
 
     /// Records every rotation since the recorded version. For a key without a row, those since its creation here.
@@ -239,7 +252,7 @@ impl Events {
             if let Some(set) = &entry.set {
                 let acknowledgements = self.acknowledgements(key, &material, set);
                 self.record_synchronisation(key, material.as_bytes(), &acknowledgements, ask_log).await?;
-                self.handles.service.forget_acknowledgements(&key.key_id, &material);
+                self.parts.service.forget_acknowledgements(&key.key_id, &material);
             }
         }
         Ok(())
@@ -288,7 +301,7 @@ impl Events {
         ask_log: bool,
     ) -> anyhow::Result<()> {
         let name = b"SynchronizeMultiRegionKey";
-        let request_id = derived_id(&[self.handles.cluster_id.as_bytes(), name, key.key_id.as_bytes(), change]);
+        let request_id = derived_id(&[self.parts.cluster_id.as_bytes(), name, key.key_id.as_bytes(), change]);
         let event = ServiceEvent::SynchronizeMultiRegionKey { key, request_id, acknowledgements };
         self.record(&event, &[change], ask_log).await
     }
@@ -299,7 +312,7 @@ impl Events {
         let activation = set.material(material).and_then(|version| version.activation.as_ref());
         // The primary may have moved since.
         let Some(activation) = activation.filter(|it| it.by.as_ref() == Some(&key.region)) else { return Vec::new() };
-        let reported = self.handles.service.acknowledged(&key.key_id, material);
+        let reported = self.parts.service.acknowledged(&key.key_id, material);
         let holders = set.holders.iter().filter(|(_, holder)| holder.added_at <= activation.at);
         let acknowledged = holders.map(|(region, _)| {
             let at = reported.get(region).copied().unwrap_or(activation.at);
@@ -316,7 +329,7 @@ impl Events {
         entry: &KeyEntry,
         ask_log: bool,
     ) -> anyhow::Result<()> {
-        let now = self.handles.clock.now();
+        let now = self.parts.clock.now();
         for (material, expires_at) in before.expiring.iter().filter(|(_, expires_at)| *expires_at <= now) {
             if !entry.record.has_material(material) {
                 let event = ServiceEvent::DeleteExpiredKeyMaterial { key, material: *material };
@@ -329,7 +342,7 @@ impl Events {
 
     /// Records an event, unless the log has it. `apart` distinguishes events of the same kind and key.
     async fn record(&self, event: &ServiceEvent<'_>, apart: &[&[u8]], ask_log: bool) -> anyhow::Result<()> {
-        let audit = &self.handles.audit;
+        let audit = &self.parts.audit;
         let event_id = audit.event_id(event, apart);
         if ask_log && self.is_recorded(event, event_id).await? {
             return Ok(());
@@ -352,7 +365,7 @@ impl Events {
             return Ok(ids.contains(&event_id));
         }
         let filter = Filter { operation: Some(name.to_owned()), ..Filter::default() };
-        let files = self.handles.audit.files()?;
+        let files = self.parts.audit.files()?;
         let search = move || -> anyhow::Result<BTreeSet<Uuid>> {
             Search::new(files, filter).map(|found| Ok(found?.event.event_id.parse()?)).collect()
         };

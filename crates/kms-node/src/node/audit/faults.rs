@@ -4,9 +4,12 @@
 //! Only lasting changes are recorded, so that an unstable link does not fill the log. A restart forgets what was
 //! reported; a fault that persists is then reported again.
 
-use crate::node::beat;
-use crate::node::handles::Handles;
+use super::RegionAudit;
+use crate::listen::Admission;
+use crate::node::process::beat;
 use kms_audit::ServiceEvent;
+use kms_control::ControlNode;
+use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,15 +35,23 @@ type Subject = (&'static str, String);
 /// Records faults and recoveries until shutdown.
 #[derive(Debug)]
 pub(crate) struct Faults {
-    handles: Arc<Handles>,
+    region: RegionName,
+    control: ControlNode,
+    audit: Arc<RegionAudit>,
+    admission: Arc<Admission>,
     watched: BTreeMap<Subject, Watched>,
     /// Requests refused because of overload whose number is recorded.
     refused: u64,
 }
 
 impl Faults {
-    pub(crate) const fn new(handles: Arc<Handles>) -> Self {
-        Self { handles, watched: BTreeMap::new(), refused: 0 }
+    pub(crate) const fn new(
+        region: RegionName,
+        control: ControlNode,
+        audit: Arc<RegionAudit>,
+        admission: Arc<Admission>,
+    ) -> Self {
+        Self { region, control, audit, admission, watched: BTreeMap::new(), refused: 0 }
     }
 
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
@@ -57,21 +68,21 @@ impl Faults {
     /// Records how many requests were refused since the last record of them. They have no records of their own, because
     /// writing them would take the time that the overloaded Region lacks.
     async fn count_refused(&mut self) {
-        let refused = self.handles.admission.refused();
+        let refused = self.admission.refused();
         if refused == self.refused {
             return;
         }
         let count = refused - self.refused;
         let text = format!("ThrottlingException was the answer to {count} requests because too many were in work.");
-        match self.handles.audit.report(ServiceEvent::ReportFault { component: REQUESTS, text: &text }).await {
+        match self.audit.report(ServiceEvent::ReportFault { component: REQUESTS, text: &text }).await {
             Ok(()) => self.refused = refused,
             Err(error) => tracing::debug!(%error, "the number of refused requests could not be recorded yet"),
         }
     }
 
     async fn look(&mut self) {
-        let own = self.handles.service.region();
-        let status = self.handles.control.status();
+        let own = &self.region;
+        let status = self.control.status();
         let peers = status.peers.iter().filter(|peer| peer.region != *own);
         let mut seen: Vec<(Subject, Option<String>)> = peers
             .map(|peer| {
@@ -79,12 +90,12 @@ impl Faults {
                 ((PEER, peer.region.to_string()), fault)
             })
             .collect();
-        seen.push(((AUDIT_LOG, String::new()), self.handles.audit.refusal().map(|why| format!("{why}."))));
+        seen.push(((AUDIT_LOG, String::new()), self.audit.refusal().map(|why| format!("{why}."))));
         let now = Instant::now();
         for (subject, fault) in seen {
             let watched = self.watched.entry(subject.clone()).or_default();
             let Some(news) = watched.look(fault.is_some(), now) else { continue };
-            if record(&self.handles, &subject, fault.as_deref()).await {
+            if record(&self.audit, &subject, fault.as_deref()).await {
                 watched.reported = news;
             }
         }
@@ -92,14 +103,14 @@ impl Faults {
 }
 
 /// Records a fault, or the recovery when `fault` is `None`; returns whether that succeeded.
-async fn record(handles: &Handles, (component, region): &Subject, fault: Option<&str>) -> bool {
+async fn record(audit: &RegionAudit, (component, region): &Subject, fault: Option<&str>) -> bool {
     let well =
         if region.is_empty() { "Requests are recorded again.".to_owned() } else { format!("{region} answers again.") };
     let event = match fault {
         Some(text) => ServiceEvent::ReportFault { component, text },
         None => ServiceEvent::ReportRecovery { component, text: &well },
     };
-    let recorded = handles.audit.report(event).await;
+    let recorded = audit.report(event).await;
     if let Err(error) = &recorded {
         tracing::debug!(%component, %error, "a fault or a recovery could not be recorded yet");
     }

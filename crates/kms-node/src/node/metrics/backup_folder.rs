@@ -5,7 +5,7 @@ use super::gauge::gauge;
 
 /// Sets the gauges. Those of the folder are 0 without one.
 pub(super) fn observe(node: &Handles) {
-    let folder = node.backup_folder.as_ref();
+    let folder = node.backups.folder.as_ref();
     let status = folder.map(|folder| folder.status()).unwrap_or_default();
     gauge(
         "meridian_backup_folder_failed",
@@ -25,6 +25,6 @@ pub(super) fn observe(node: &Handles) {
     gauge(
         "meridian_keys_without_backup",
         "Keys with material that is on this Region's disk only, and in no backup",
-        node.keys_without_backup(),
+        node.backups.keys_without_backup(node.service.published()),
     );
 }

@@ -29,7 +29,7 @@ pub(super) fn observe(node: &Handles) {
     gauge(
         "meridian_keys_behind",
         "Multi-Region keys of this Region whose newest material it is to install and lacks: it cannot encrypt with them",
-        node.missing.count().not_installed,
+        node.keys.missing.count().not_installed,
     );
     gauge("meridian_residency_rules_version", "Version of the residency rules in force; 0 for none", rules_version);
     gauge(

@@ -3,8 +3,8 @@
 //! that it has installed its newest material.
 
 use super::super::handles::Handles;
-use super::super::unacknowledged::PeerProgress;
-use super::super::unreachable_primaries;
+use super::super::keys::unacknowledged::PeerProgress;
+use super::super::keys::unreachable_primaries;
 use super::exposition::{Exposition, Kind};
 use super::gauge::{Value as _, gauge, gauge_of_region};
 use kms_core::control::{ControlState, Holder, HolderStatus, Holding, RegionRole};
@@ -27,13 +27,13 @@ pub(super) fn observe(node: &Handles, series: &mut Exposition) {
         let progress: Vec<PeerProgress> = progress.map(PeerProgress::of).collect();
         let holds = |region: &RegionName, key: &KeyId| control.key_set(key).is_some_and(|set| set.is_held_by(region));
         let mut lags = not_installed(control);
-        for waiting in node.unacknowledged.waiting(&progress, holds) {
+        for waiting in node.keys.unacknowledged.waiting(&progress, holds) {
             let since = lags.entry((waiting.key_id, waiting.region)).or_insert(waiting.since);
             *since = (*since).min(waiting.since);
         }
         (full, lags, staged(control))
     });
-    let stranded = unreachable_primaries::count(node, &status.peers);
+    let stranded = unreachable_primaries::count(&node.service, &status.peers);
     for region in regions {
         gauge_of_region(
             "meridian_keys_with_unreachable_primary",

@@ -2,9 +2,9 @@
 
 use super::figures::{Course, RegionCourse};
 use super::journal::Step;
-use super::page::Escaped;
 use super::report::{Period, Report};
-use std::fmt::{self, Write as _};
+use askama::Template;
+use askama::filters::HtmlSafe;
 
 /// Sizes in units of the drawing, which are pixels at full width.
 const WIDTH: f64 = 1_080.0;
@@ -28,7 +28,8 @@ const TICKS: [u64; 14] = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1_800, 3_
 const TICKS_MAX: u64 = 12;
 
 /// The drawing of a report.
-#[derive(Debug)]
+#[derive(Debug, Template)]
+#[template(path = "timeline.html")]
 pub(super) struct Timeline<'a> {
     report: &'a Report,
     /// Lanes of the steps' labels, from the top.
@@ -37,6 +38,20 @@ pub(super) struct Timeline<'a> {
     bottom: f64,
     /// Calls per second at the full height of a bar.
     rate: f64,
+}
+
+impl HtmlSafe for Timeline<'_> {}
+
+/// The row of one Region.
+struct Row<'a> {
+    region: &'a str,
+    calls: u64,
+    /// The line on which its bars stand.
+    base: f64,
+    /// Left and right edges of the periods in which it was lost, and of those in which it was the primary.
+    outages: Vec<(f64, f64)>,
+    primary: Vec<(f64, f64)>,
+    bars: [(&'static str, String); 3],
 }
 
 impl<'a> Timeline<'a> {
@@ -66,50 +81,36 @@ impl<'a> Timeline<'a> {
         (BARS * per_second(calls, length_ms) / self.rate).min(BARS)
     }
 
-    fn axis(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    /// Returns the marks of the time axis.
+    fn ticks(&self) -> Vec<(f64, String)> {
         let seconds = self.report.duration_ms / 1_000;
         let distance = TICKS.into_iter().find(|distance| seconds / distance <= TICKS_MAX).unwrap_or(14_400);
-        let mut at = 0;
-        while at <= seconds {
-            let x = self.x(at * 1_000);
-            write!(f, r#"<path class="tick" d="M{x:.1} {:.1}v5"/>"#, self.bottom)?;
-            let text = if at < 120 { format!("{at} s") } else { format!("{}:{:02} min", at / 60, at % 60) };
-            write!(f, r#"<text class="axis" x="{x:.1}" y="{:.1}">{text}</text>"#, self.bottom + 18.0)?;
-            at += distance;
-        }
-        Ok(())
+        let text = |at: u64| if at < 120 { format!("{at} s") } else { format!("{}:{:02} min", at / 60, at % 60) };
+        (0..=seconds / distance).map(|index| index * distance).map(|at| (self.x(at * 1_000), text(at))).collect()
     }
 
-    fn row(&self, f: &mut fmt::Formatter<'_>, index: usize, region: &RegionCourse) -> fmt::Result {
-        let top = self.top + ROW * number(index);
-        let base = top + ROW - 14.0;
-        let of_region = |period: &&Period| period.region == region.region;
-        for outage in self.report.outage.iter().filter(of_region) {
-            let (from, to) = (self.x(outage.from_ms), self.x(outage.to_ms));
-            let (y, height) = (base - BARS - 6.0, BARS + 6.0);
-            write!(f, r#"<rect class="outage" x="{from:.1}" y="{y:.1}" width="{:.1}" height="{height}"/>"#, to - from)?;
-        }
-        write!(f, r#"<text class="region" x="0" y="{:.1}">{}</text>"#, base - 22.0, Escaped(&region.region))?;
-        let calls: u64 = region.answered.iter().chain(&region.failed).sum();
-        write!(f, r#"<text class="small" x="0" y="{:.1}">{calls} calls</text>"#, base - 6.0)?;
-        write!(
-            f,
-            r#"<text class="scale" x="{:.1}" y="{:.1}">{:.0}/s</text>"#,
-            LEFT - 6.0,
-            base - BARS + 4.0,
-            self.rate
-        )?;
-        write!(f, r#"<path class="grid" d="M{LEFT} {:.1}h{PLOT}"/>"#, base - BARS)?;
-        for period in self.report.primary.iter().filter(of_region) {
-            let (from, to) = (self.x(period.from_ms), self.x(period.to_ms));
-            write!(f, r#"<path class="primary" d="M{from:.1} {:.1}H{to:.1}"/>"#, base - BARS - 8.0)?;
-        }
-        self.bars(f, base, region)?;
-        write!(f, r#"<path class="base" d="M{LEFT} {base:.1}h{PLOT}"/>"#)
+    fn rows(&self) -> Vec<Row<'a>> {
+        self.report.course.regions.iter().enumerate().map(|(index, region)| self.row(index, region)).collect()
     }
 
-    /// Draws successful calls, failed calls above them, and a mark for slow ones below.
-    fn bars(&self, f: &mut fmt::Formatter<'_>, base: f64, region: &RegionCourse) -> fmt::Result {
+    fn row(&self, index: usize, region: &'a RegionCourse) -> Row<'a> {
+        let base = self.top + ROW * number(index) + ROW - 14.0;
+        let edges = |periods: &[Period]| {
+            let own = periods.iter().filter(|period| period.region == region.region);
+            own.map(|period| (self.x(period.from_ms), self.x(period.to_ms))).collect()
+        };
+        Row {
+            region: &region.region,
+            calls: region.answered.iter().chain(&region.failed).sum(),
+            base,
+            outages: edges(self.report.outage.as_slice()),
+            primary: edges(&self.report.primary),
+            bars: self.bars(base, region),
+        }
+    }
+
+    /// Returns the paths, by class, of successful calls, failed calls above them, and marks for slow ones below.
+    fn bars(&self, base: f64, region: &RegionCourse) -> [(&'static str, String); 3] {
         let (mut answered, mut failed, mut slow) = (String::new(), String::new(), String::new());
         let intervals = region.answered.iter().zip(&region.failed).zip(&region.slow);
         for (start, ((is_answered, is_failed), is_slow)) in (0_u64..).zip(intervals) {
@@ -119,46 +120,23 @@ impl<'a> Timeline<'a> {
             let length_ms = ends.saturating_sub(begins);
             let height = self.height(*is_answered, length_ms);
             if *is_answered > 0 {
-                write!(answered, "M{from:.1} {base:.1}v-{height:.1}h{width:.1}v{height:.1}z")?;
+                answered += &format!("M{from:.1} {base:.1}v-{height:.1}h{width:.1}v{height:.1}z");
             }
             if *is_failed > 0 {
                 let above = self.height(*is_failed, length_ms).max(FAILED_MIN);
-                write!(failed, "M{from:.1} {:.1}v-{above:.1}h{width:.1}v{above:.1}z", base - height)?;
+                failed += &format!("M{from:.1} {:.1}v-{above:.1}h{width:.1}v{above:.1}z", base - height);
             }
             if *is_slow > 0 {
-                write!(slow, "M{:.1} {:.1}l4 6h-8z", from + width / 2.0, base + 3.0)?;
+                slow += &format!("M{:.1} {:.1}l4 6h-8z", from + width / 2.0, base + 3.0);
             }
         }
-        for (class, path) in [("answered", answered), ("failed", failed), ("slow", slow)] {
-            if !path.is_empty() {
-                write!(f, r#"<path class="{class}" d="{path}"/>"#)?;
-            }
-        }
-        Ok(())
+        [("answered", answered), ("failed", failed), ("slow", slow)]
     }
 
-    fn steps(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (step, lane) in self.report.steps.iter().zip(&self.lanes) {
-            let (x, y) = (self.x(step.at_ms), LANE * number(*lane) + 4.0);
-            write!(f, r#"<path class="step" d="M{x:.1} {y:.1}V{:.1}"/>"#, self.bottom)?;
-            write!(f, r#"<text class="label" x="{:.1}" y="{:.1}">{}"#, x + 4.0, y + 9.0, Escaped(&step.name))?;
-            write!(f, r#" <tspan class="time">{}</tspan></text>"#, time(step.at_ms))?;
-        }
-        Ok(())
-    }
-}
-
-impl fmt::Display for Timeline<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let height = self.bottom + AXIS;
-        write!(f, r#"<svg viewBox="0 0 {WIDTH} {height:.0}" role="img" aria-labelledby="course">"#)?;
-        f.write_str(r#"<title id="course">Calls per second of each Region, with the steps of the drill</title>"#)?;
-        for (index, region) in self.report.course.regions.iter().enumerate() {
-            self.row(f, index, region)?;
-        }
-        self.axis(f)?;
-        self.steps(f)?;
-        f.write_str("</svg>")
+    /// Returns each step with the point at which its line begins.
+    fn steps(&self) -> Vec<(f64, f64, &'a Step)> {
+        let steps = self.report.steps.iter().zip(&self.lanes);
+        steps.map(|(step, lane)| (self.x(step.at_ms), LANE * number(*lane) + 4.0, step)).collect()
     }
 }
 

@@ -4,8 +4,8 @@
 //! signs the present log from there on. A log that was changed while the store stayed is another matter: the store
 //! remembers what this log was signed with, and the Region does not start on a log that lacks it.
 
+use super::CheckpointParts;
 use crate::error::NodeError;
-use crate::node::handles::Handles;
 use kms_audit::{Head, RecordHash, ServiceEvent};
 use kms_core::control::{
     AUDIT_BREAKS_MAX, AuditBreakReason, AuditCheckpoint, AuditHead, CHECKPOINTS_MAX, ControlBody, ControlOutcome,
@@ -141,15 +141,15 @@ impl OwnLog {
 
     /// Declares that the log which the control log has checkpoints of is gone, if it is. What fails is tried again at
     /// the next call. To be called once the Region has caught up with the control log.
-    pub(super) async fn declare_loss(&mut self, handles: &Handles) {
-        let agreed = Agreed::of(&handles.control.state(), handles.service.region());
+    pub(super) async fn declare_loss(&mut self, parts: &CheckpointParts) {
+        let agreed = Agreed::of(&parts.control.state(), parts.service.region());
         // The review needs the checkpoints that a declaration removes.
-        if self.has_signed_last_of(&agreed) || handles.service.published().may_be_behind() {
+        if self.has_signed_last_of(&agreed) || parts.service.published().may_be_behind() {
             return;
         }
         let Some(lost) = agreed.checkpoints.last().map(AuditCheckpoint::head) else { return };
         if self.reported != Some(lost) {
-            match self.is_in_log(handles, lost).await {
+            match self.is_in_log(parts, lost).await {
                 Ok(true) => {
                     let head = Head { sequence: lost.sequence, hash: RecordHash::from_bytes(lost.hash) };
                     if let Err(error) = self.signs(head, &agreed).await {
@@ -163,17 +163,17 @@ impl OwnLog {
                     return;
                 }
             }
-            if !self.report(handles, lost).await {
+            if !self.report(parts, lost).await {
                 return;
             }
         }
         if agreed.breaks.len() >= AUDIT_BREAKS_MAX {
             return;
         }
-        let present = handles.audit.status().head;
+        let present = parts.audit.status().head;
         let present = AuditHead { sequence: present.sequence, hash: *present.hash.as_bytes() };
         let body = DeclareAuditBreak { lost, present, reason: self.reason() };
-        match handles.control.propose(ControlBody::DeclareAuditBreak(body)).await.map(|committed| committed.outcome) {
+        match parts.control.propose(ControlBody::DeclareAuditBreak(body)).await.map(|committed| committed.outcome) {
             Ok(ControlOutcome::Done) => {
                 tracing::warn!(lost = lost.sequence, "the loss of the former audit log is declared to all Regions");
             }
@@ -184,28 +184,28 @@ impl OwnLog {
         }
     }
 
-    async fn is_in_log(&self, handles: &Handles, wanted: AuditHead) -> anyhow::Result<bool> {
-        let files = handles.audit.files()?;
+    async fn is_in_log(&self, parts: &CheckpointParts, wanted: AuditHead) -> anyhow::Result<bool> {
+        let files = parts.audit.files()?;
         let found = spawn_blocking(move || files.record(wanted.sequence)).await??;
         Ok(found.is_some_and(|found| *found.hash.as_bytes() == wanted.hash))
     }
 
     /// Records the loss in the present log, once for each run.
-    async fn report(&mut self, handles: &Handles, lost: AuditHead) -> bool {
+    async fn report(&mut self, parts: &CheckpointParts, lost: AuditHead) -> bool {
         let text = match self.reason() {
             AuditBreakReason::NewDirectory => "The Region came with a new data directory",
             AuditBreakReason::OlderDirectory => "The Region came with an older copy of its data directory",
             AuditBreakReason::AcceptedLoss => "An operator accepted the loss of audit records",
         };
         let text = format!("{text}. The former audit log had {} records or more.", lost.sequence);
-        if handles.control.state().audit_breaks(handles.service.region()).count() >= AUDIT_BREAKS_MAX {
+        if parts.control.state().audit_breaks(parts.service.region()).count() >= AUDIT_BREAKS_MAX {
             tracing::error!(
                 "the audit log of this Region has been lost {AUDIT_BREAKS_MAX} times, and no further loss can be declared: \
                  it signs no more checkpoints"
             );
         }
         let event = ServiceEvent::ReportFault { component: "AuditLog", text: &text };
-        match handles.audit.report(event).await {
+        match parts.audit.report(event).await {
             Ok(()) => {
                 tracing::error!("{text}");
                 self.reported = Some(lost);

@@ -57,7 +57,7 @@ impl Events {
     /// Fails when a record or the row cannot be written. The next poll continues there.
     pub(super) async fn record_changes(&self, changes: &mut Changes) -> anyhow::Result<()> {
         // Read before the state, which then holds everything up to here.
-        let applied = self.handles.control.applied_index();
+        let applied = self.parts.control.applied_index();
         if applied < changes.recorded_to.index() {
             // The control log has gone back to the leader's, and uses the later indexes again.
             self.note(applied).await?;
@@ -83,23 +83,23 @@ impl Events {
     /// Copies this Region's changes out of the journal. Holding the state during a sync would make each further change
     /// copy all of it.
     fn own_changes_after(&self, index: u64) -> Vec<Arc<JournalEntry>> {
-        let (state, region) = (self.handles.control.state(), self.handles.service.region());
+        let (state, region) = (self.parts.control.state(), self.parts.service.region());
         state.journal_after(index).filter(|entry| entry.region == *region).cloned().collect()
     }
 
     async fn record_change(&self, entry: &JournalEntry, known: &BTreeSet<String>) -> Result<(), AuditError> {
         let event = ServiceEvent::ApplyControlChange { change: entry.change.as_str() };
-        let event_id = self.handles.audit.event_id(&event, &[&entry.index.to_be_bytes()]);
+        let event_id = self.parts.audit.event_id(&event, &[&entry.index.to_be_bytes()]);
         if known.contains(&event_id.to_string()) {
             return Ok(());
         }
-        self.handles.audit.record_event(event_id, event, Some(entry.index)).await
+        self.parts.audit.record_event(event_id, event, Some(entry.index)).await
     }
 
     /// Returns the IDs of the change records in the log. Another thread reads it, because it can be long.
     async fn recorded_changes(&self) -> anyhow::Result<BTreeSet<String>> {
         let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
-        let files = self.handles.audit.files()?;
+        let files = self.parts.audit.files()?;
         let search = move || Search::new(files, filter).map(|found| Ok(found?.event.event_id)).collect();
         spawn_blocking(search).await?
     }

@@ -28,7 +28,7 @@ impl Events {
     pub(super) async fn record_members(&self, ask_log: bool) -> anyhow::Result<()> {
         // Copied, because the next change would copy a state that is held across a sync.
         let (lines, replaced): (Vec<_>, Vec<_>) = {
-            let state = self.handles.control.state();
+            let state = self.parts.control.state();
             let replaced = state.members().filter(|entry| entry.since >= self.since && is_replaced(entry, &state));
             (state.present_and_former_regions().cloned().collect(), replaced.cloned().collect())
         };
@@ -37,7 +37,7 @@ impl Events {
             let key = [REGION_PREFIX, region.as_str().as_bytes()].concat();
             let Some(news) = news_of(line, self.store.get(Keyspace::Node, &key)?.as_deref()) else { continue };
             // A node that was removed records that itself, before it ends.
-            if news.change != MembershipChange::Removed || region != self.handles.service.region() {
+            if news.change != MembershipChange::Removed || region != self.parts.service.region() {
                 let event = ServiceEvent::ChangeMembership { region, change: news.change };
                 let apart = [region.as_str().as_bytes(), &news.apart];
                 // The first record of a Region has its name alone, as in earlier versions.

@@ -1,0 +1,167 @@
+//! Writes a backup file: the rows of one state, and each key's material, encrypted as they are read.
+
+use super::history::BackupHistory;
+use crate::node::audit::RegionAudit;
+use crate::node::membership::registration::Registration;
+use crate::node::process::system::SystemEntropy;
+use kms_audit::Signer as _;
+use kms_control::ControlNode;
+use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
+use kms_core::control::FormatLevel;
+use kms_core::regional::{Removal, Stamp};
+use kms_core::set_aside::{Boxes, is_set_aside, key_set_of};
+use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
+use kms_proto::backup_codec::{
+    BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item, encode_key, encode_shared,
+    signed_bytes,
+};
+use kms_service::{Clock, KmsError, Service};
+use kms_types::ClusterId;
+use std::sync::Arc;
+
+/// Most tombstones, or names of files, in one record.
+const ITEMS_PER_RECORD: usize = 1_000;
+
+/// Why a backup could not be written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BackupError {
+    #[error("the key material could not be read: {0}")]
+    Material(#[from] KmsError),
+    #[error("the backup could not be encrypted: {0}")]
+    Encryption(#[from] CryptoError),
+    #[error("the backup could not be signed: {0}")]
+    Signature(String),
+    #[error("the backup could not be recorded: {0}")]
+    Record(#[from] kms_store::StoreError),
+}
+
+/// The parts of a node from which a backup is written.
+#[derive(Debug)]
+pub(crate) struct BackupSource {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) service: Arc<Service>,
+    pub(crate) control: ControlNode,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) audit: Arc<RegionAudit>,
+    pub(crate) registration: Registration,
+    pub(crate) history: Arc<BackupHistory>,
+}
+
+/// The state of a Region at one moment, without key material.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) header: BackupHeader,
+    pub(crate) shared: SharedBackup,
+    pub(crate) keys: Vec<KeyBackup>,
+    removals: Vec<(Removal, Stamp)>,
+    /// The other files of a folder whose contents this state has.
+    covered: Vec<(String, u64)>,
+    is_for_region: bool,
+}
+
+impl Snapshot {
+    /// Reads the published state.
+    pub(crate) fn take(source: &BackupSource, recipient: &BackupRecipient) -> Self {
+        // The time is read before the rows, so that a key that is destroyed meanwhile counts as destroyed afterwards.
+        let mut header = header(source, recipient);
+        source.service.published().read(|regional, control| {
+            let is_stamped = control.format_level() >= FormatLevel::STAMPS;
+            header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
+            let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
+            let (shared, mut keys) = (SharedBackup::of(control), KeyBackup::all(regional, control));
+            // A restore needs the key set, which the control state lacks if the key was given up.
+            let is_given_up =
+                |key: &&mut KeyBackup| key.set.is_none() && is_set_aside(&header.region, control, &key.record);
+            for key in keys.iter_mut().filter(is_given_up) {
+                key.set = Some(key_set_of(&header.region, &key.record, &Boxes::new()).into());
+            }
+            Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), is_for_region: false }
+        })
+    }
+
+    /// Makes this a full backup in the folder. It covers these files, and the Region can open it if it restores itself.
+    pub(crate) fn in_folder(self, mut covered: Vec<(String, u64)>, self_restore: bool) -> Self {
+        covered.retain(|_| self.header.signing_key_id.is_some());
+        Self { covered, is_for_region: self_restore, ..self }
+    }
+
+    /// Passes the bytes of the file to `sink` in order, each time with the number of keys so far. Returns the digest
+    /// that the Region has signed. Takes seconds for a large Region, so call it on a blocking thread.
+    ///
+    /// # Errors
+    /// A [`BackupError`], or the first error of `sink`.
+    pub(crate) async fn write<E: From<BackupError>>(
+        self,
+        source: &BackupSource,
+        recipient: &BackupRecipient,
+        mut sink: impl AsyncFnMut(&[u8], u64) -> Result<(), E>,
+    ) -> Result<[u8; 32], E> {
+        let entropy = &SystemEntropy;
+        let begun = begin(source, self.header.clone(), recipient, self.is_for_region);
+        let (mut sealer, start) = begun.map_err(BackupError::from)?;
+        let mut keys = 0_u64;
+        sink(&start, keys).await?;
+        let covered = self.covered.chunks(ITEMS_PER_RECORD).map(|files| BackupItem::Coverage(files.to_vec()));
+        let removals = self.removals.chunks(ITEMS_PER_RECORD).map(|some| BackupItem::Removals(some.to_vec()));
+        for item in covered.chain(removals) {
+            sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+        }
+        for row in self.shared.rows() {
+            let row = source.service.shared_row_for_backup(row, recipient).map_err(BackupError::from)?;
+            let record = sealer.seal(&encode_shared(&SharedBackup::from_iter([row])), [], entropy);
+            sink(&record.map_err(BackupError::from)?, keys).await?;
+        }
+        for mut key in self.keys {
+            let materials = source.service.material_for_backup(&mut key).await;
+            let Some(materials) = materials.map_err(BackupError::from)? else { continue };
+            keys = keys.saturating_add(1);
+            for part in key.into_parts() {
+                let materials: &[KeyMaterial] = if part.part == 0 { &materials } else { &[] };
+                sink(&sealer.seal(&encode_key(&part), materials, entropy).map_err(BackupError::from)?, keys).await?;
+            }
+        }
+        source.history.made(self.header.origin.taken_at).map_err(BackupError::from)?;
+        let digest = sealer.digest();
+        let signature = source.registration.signer.sign(&signed_bytes(&digest));
+        let signature = signature.map_err(|error| BackupError::Signature(error.to_string()))?;
+        let end = BackupEnd { keys, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
+        sink(&sealer.finish(&encode_end(&end), entropy).map_err(BackupError::from)?, keys).await?;
+        Ok(digest)
+    }
+}
+
+/// Begins a file. With `is_for_region`, the Region's sealing key opens it too, once the format level allows that.
+pub(crate) fn begin(
+    source: &BackupSource,
+    header: BackupHeader,
+    recipient: &BackupRecipient,
+    is_for_region: bool,
+) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
+    if !is_for_region || header.signing_key_id.is_none() {
+        return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
+    }
+    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, ..header });
+    BackupSealer::begin_for_region(
+        recipient,
+        &source.registration.keyring.sealing_public_key(),
+        with_key,
+        &SystemEntropy,
+    )
+}
+
+/// Returns the header of a backup that is made now.
+pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> BackupHeader {
+    let head = source.audit.status().head;
+    let level = source.service.published().read(|_, control| control.format_level());
+    BackupHeader {
+        cluster_id: source.cluster_id.clone(),
+        region: source.service.region().clone(),
+        origin: BackupOrigin { taken_at: source.clock.now(), store_since: source.service.config().uses_tracked_since },
+        applied_index: source.control.status().applied,
+        audit_sequence: head.sequence,
+        audit_hash: head.hash.to_string(),
+        recipient: recipient.fingerprint(),
+        signing_key_id: (level >= FormatLevel::STAMPS).then(|| source.registration.signer.public().id()),
+        region_data_key: Vec::new(),
+    }
+}

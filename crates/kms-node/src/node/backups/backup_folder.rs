@@ -1,0 +1,333 @@
+//! The backup folder: every regional change is sealed to the recipient and synced there before it is stored.
+//!
+//! ```text
+//! regional writer --- Recorder --- appender thread --- NNNNNN.changes     one record for each change
+//!                        |
+//!                  keeper thread --------------------- NNNNNN.backup      the state at the start of that file
+//!                        |
+//!                    Inspector ----------------------- earlier files      merged if the store lacks them
+//! ```
+//! Only those two threads touch the folder, and nothing waits for them without a deadline. So a volume that hangs stops
+//! neither cryptography nor the withdrawal of access (`docs/adr/0027-backup-folder.md`).
+
+mod changes_file;
+pub(crate) mod following;
+mod inspector;
+pub(crate) mod keeper;
+mod ledger;
+pub(crate) mod recorder;
+mod self_restore;
+mod survey;
+
+use crate::config::{BackupFolderConfig, NodeConfig};
+use kms_backup::Generation;
+use kms_core::backup::SharedBackup;
+use kms_core::control::ControlChange;
+use kms_crypto::BackupRecipient;
+use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
+use kms_proto::control_codec;
+use kms_service::PublishedState;
+use kms_store::{Store, StoreError};
+use kms_types::{KeyId, Timestamp};
+use ledger::Ledger;
+use parking_lot::{Mutex, MutexGuard};
+use recorder::Recorder;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use tokio::sync::{Notify, watch};
+
+/// A healthy volume may take this long for a sync.
+const DEADLINE_MIN: Duration = Duration::from_secs(1);
+
+/// A Region's backup folder.
+#[derive(Debug)]
+pub(crate) struct BackupFolder {
+    config: BackupFolderConfig,
+    recipient: BackupRecipient,
+    ledger: Ledger,
+    published: Arc<PublishedState>,
+    /// When the node has started.
+    started: Timestamp,
+    /// When a merge has last advanced.
+    progressed: Mutex<Instant>,
+    /// Longest wait for the volume.
+    deadline: Duration,
+    /// `None` while the folder cannot be written. The regional writer holds the lock until it has published a batch, so
+    /// that a new file begins between two batches.
+    recorder: Mutex<Option<Recorder>>,
+    health: watch::Sender<Health>,
+    unwritten: Mutex<Unwritten>,
+    has_unwritten: Notify,
+    /// Whether the folder lacks rows of the control state that were not applied one by one.
+    needs_full: AtomicBool,
+}
+
+/// Changes of the control state that the next batch of the regional writer records.
+#[derive(Debug, Default)]
+struct Unwritten {
+    key_sets: BTreeSet<KeyId>,
+    /// The last change of each row of users, roles and residency rules.
+    shared: BTreeMap<Vec<u8>, ControlChange>,
+}
+
+#[derive(Clone, Debug)]
+struct Health {
+    phase: Phase,
+    since: Instant,
+    /// Why the last full backup could not be written.
+    full_fault: Option<String>,
+    generation: Option<Generation>,
+    /// Generations of this cluster that the store lacks, and those of another cluster.
+    unrestored: Vec<Generation>,
+    foreign: Vec<Generation>,
+    /// Surveys of the folder since the start of the node.
+    surveys: u64,
+    /// Since when the store is known to lack changes, and whether the last survey shows that it has them now.
+    lacks_since: Option<Timestamp>,
+    has_all: bool,
+    /// Whether the API stays closed, because the Region has yet to merge its folder or to find it away.
+    delays_start: bool,
+    last_merge: Option<FolderMerge>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The control log lacks the Region's signing key, so a restore could not verify what the Region signs.
+    Registering,
+    /// The folder is opened for the first time since the start of the node.
+    Opening,
+    /// Before that, the store gets what it lacks of the folder.
+    Merging,
+    /// Changes are recorded, and a full backup is on its way with those that the folder may have missed.
+    CatchingUp,
+    Current,
+    Failed(String),
+}
+
+impl Health {
+    fn enter(&mut self, phase: Phase) {
+        (self.phase, self.since) = (phase, Instant::now());
+    }
+
+    const fn is_starting(&self) -> bool {
+        matches!(self.phase, Phase::Registering | Phase::Opening)
+    }
+}
+
+impl BackupFolder {
+    /// Returns the folder of a node that has one. It refuses new material until [`keeper::start`] has opened it.
+    pub(crate) fn configured(
+        node: &NodeConfig,
+        recipient: Option<BackupRecipient>,
+        (store, published): (&Arc<dyn Store>, &Arc<PublishedState>),
+        started: Timestamp,
+    ) -> Result<Option<Arc<Self>>, StoreError> {
+        let Some((config, recipient)) = node.backup_folder.clone().zip(recipient) else { return Ok(None) };
+        let ledger = Ledger(Arc::clone(store));
+        // A withdrawal of access may wait for the opening and for an append, and must still end within its request.
+        let deadline = (node.limits.api_request_timeout * 3 / 10).max(DEADLINE_MIN);
+        let health = Health {
+            phase: Phase::Registering,
+            since: Instant::now(),
+            full_fault: None,
+            generation: None,
+            unrestored: Vec::new(),
+            foreign: Vec::new(),
+            surveys: 0,
+            lacks_since: ledger.lacks_since()?,
+            has_all: false,
+            delays_start: config.self_restore,
+            last_merge: ledger.last_merge()?,
+        };
+        let folder = Self {
+            config,
+            recipient,
+            ledger,
+            published: Arc::clone(published),
+            started,
+            progressed: Mutex::new(Instant::now()),
+            deadline,
+            recorder: Mutex::default(),
+            health: watch::Sender::new(health),
+            unwritten: Mutex::default(),
+            has_unwritten: Notify::new(),
+            needs_full: AtomicBool::new(false),
+        };
+        folder.update(|_| {});
+        Ok(Some(Arc::new(folder)))
+    }
+
+    /// Returns the state for operators.
+    pub(crate) fn status(&self) -> BackupFolderStatus {
+        let health = self.health.borrow().clone();
+        let waits = self.waits(&health);
+        let (state, refusal) = match health.phase {
+            Phase::Registering => ("opening", "the control log does not have this Region's signing key yet".to_owned()),
+            Phase::Opening | Phase::Merging => ("opening", String::new()),
+            Phase::CatchingUp => ("catching up", String::new()),
+            Phase::Current => ("current", String::new()),
+            Phase::Failed(fault) => ("failed", fault),
+        };
+        BackupFolderStatus {
+            directory: self.config.directory.display().to_string(),
+            state: state.to_owned(),
+            refusal,
+            full_backup_fault: health.full_fault.unwrap_or_default(),
+            generation: health.generation.map(|generation| generation.to_string()).unwrap_or_default(),
+            unrestored_generations: health.unrestored.iter().map(ToString::to_string).collect(),
+            self_restore: self.config.self_restore,
+            waits,
+            foreign_generations: health.foreign.iter().map(ToString::to_string).collect(),
+            last_merge: health.last_merge,
+        }
+    }
+
+    /// Returns whether a key or alias that the store lacks may still return automatically.
+    fn waits(&self, health: &Health) -> bool {
+        let lacks = health.lacks_since.is_some() && !health.has_all;
+        self.config.self_restore && (lacks || health.phase == Phase::Registering)
+    }
+
+    /// Records evidence that the store lacks changes; durable afterwards.
+    pub(crate) fn note_lack(&self) -> Result<(), StoreError> {
+        if self.config.self_restore && self.health.borrow().lacks_since.is_none() {
+            self.ledger.set_lacks_since(Some(self.started))?;
+            self.update(|health| health.lacks_since = Some(self.started));
+        }
+        Ok(())
+    }
+
+    /// Ends the wait for changes; durable afterwards. The Region still merges files that turn up later.
+    pub(crate) fn end_wait(&self) -> Result<(), StoreError> {
+        self.ledger.set_lacks_since(None)?;
+        self.update(|health| health.lacks_since = None);
+        Ok(())
+    }
+
+    /// Records a merge, and the files whose whole contents the store has since; durable afterwards.
+    pub(crate) fn record_merge(&self, files: &[(String, u64)], merge: FolderMerge) -> Result<(), StoreError> {
+        let health = self.health.borrow().clone();
+        let is_needless = health.has_all && health.foreign.is_empty();
+        if !is_needless {
+            self.ledger.set_last_merge(&merge)?;
+        }
+        self.ledger.add_merged(files, Timestamp::from_millis(merge.at_ms))?;
+        if is_needless {
+            return Ok(());
+        }
+        self.update(|health| health.last_merge = Some(merge));
+        // A full backup that covers the files spares the next restore from reading them.
+        self.needs_full.fetch_or(!files.is_empty(), Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// Waits until [`Self::status`] shows what has been recorded so far, at most for the deadline.
+    pub(crate) async fn surveyed(&self) {
+        let mut health = self.health.subscribe();
+        // The next survey may have begun already.
+        let enough = health.borrow().surveys + 2;
+        let is_over =
+            |it: &Health| it.surveys >= enough || it.unrestored.len() + it.foreign.len() == 0 && !self.waits(it);
+        let _surveyed = tokio::time::timeout(self.deadline, async { health.wait_for(is_over).await.is_ok() }).await;
+    }
+
+    /// Returns whether the Region has yet to merge its folder after the start, or to find it away.
+    pub(crate) fn delays_start(&self) -> bool {
+        self.health.borrow().delays_start
+    }
+
+    /// Waits until [`Self::delays_start`] is over. A Region without its signing key may need a majority or an operator,
+    /// so that wait has the deadline.
+    pub(crate) async fn merged(&self) {
+        let mut health = self.health.subscribe();
+        let has_key = async { health.wait_for(|it| !it.delays_start || it.phase != Phase::Registering).await.is_ok() };
+        if tokio::time::timeout(self.deadline, has_key).await.is_ok() {
+            // `following` reports a volume that hangs.
+            let _merged = health.wait_for(|health| !health.delays_start).await.is_ok();
+        }
+    }
+
+    fn progress(&self) {
+        *self.progressed.lock() = Instant::now();
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Health)) {
+        self.health.send_modify(|health| {
+            change(health);
+            self.published.set_folder(health.surveys == 0, self.waits(health));
+        });
+    }
+
+    /// Changes the phase, unless a fault has been reported meanwhile.
+    fn leave(&self, from: &Phase, to: Phase) {
+        self.update(|health| {
+            if health.phase == *from {
+                health.enter(to);
+            }
+        });
+    }
+
+    /// Returns whether the folder has every change that this store has acknowledged.
+    pub(crate) fn is_current(&self) -> bool {
+        self.health.borrow().phase == Phase::Current
+    }
+
+    /// Delays a change while the node opens the folder after its start, at most for the deadline.
+    pub(crate) async fn opened(&self, adds_material: bool) {
+        let since = match &*self.health.borrow() {
+            Health { phase: Phase::Registering, .. } if adds_material => Instant::now(),
+            health if health.is_starting() => health.since,
+            _ => return,
+        };
+        let mut health = self.health.subscribe();
+        let opened = async { health.wait_for(|health| !health.is_starting()).await.is_ok() };
+        // After the deadline the regional writer decides.
+        let _opened = tokio::time::timeout_at((since + self.deadline).into(), opened).await;
+    }
+
+    /// Begins a batch of the regional writer.
+    pub(crate) fn batch(&self) -> recorder::Batch<'_> {
+        recorder::Batch::new(self, self.recorder.lock())
+    }
+
+    /// Queues the applied changes of the control state that a backup has.
+    pub(crate) fn applied(&self, changes: &[ControlChange]) {
+        let mut unwritten = self.unwritten.lock();
+        for change in changes {
+            match change {
+                ControlChange::PutKeySet(set) => drop(unwritten.key_sets.insert(set.key_id)),
+                ControlChange::PutFormatLevel(_) => self.replaced(),
+                change if SharedBackup::has_row(change) => {
+                    unwritten.shared.insert(control_codec::change_to_row(change).key, change.clone());
+                }
+                _ => continue,
+            }
+            self.has_unwritten.notify_one();
+        }
+    }
+
+    /// Asks for a full backup, because a snapshot has replaced the control state, or backups have more of it now.
+    pub(crate) fn replaced(&self) {
+        self.needs_full.store(true, Ordering::Release);
+    }
+
+    /// Closes the file of changes. The keeper opens another one.
+    fn fail(&self, recorder: &mut MutexGuard<'_, Option<Recorder>>, fault: String) {
+        **recorder = None;
+        self.report(fault);
+    }
+
+    fn report(&self, fault: String) {
+        let failed = Phase::Failed(fault.clone());
+        if self.health.borrow().phase != failed {
+            let directory = self.config.directory.display();
+            tracing::error!(%directory, fault, "the backup folder cannot be written; new key material is refused");
+            self.update(|health| {
+                health.enter(failed);
+                health.delays_start = false;
+            });
+        }
+    }
+}

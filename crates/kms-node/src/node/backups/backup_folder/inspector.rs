@@ -1,0 +1,180 @@
+//! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
+
+use super::self_restore::{self, Pass};
+use super::survey::Survey;
+use super::{BackupFolder, Phase};
+use crate::listen::Stopping;
+use crate::node::backups::backup_file::BackupSource;
+use crate::node::membership::catch_up::CaughtUp;
+use crate::signatures::RegionKeys;
+use kms_audit::ServiceEvent;
+use kms_backup::{Generation, RegionFiles};
+use kms_proto::backup_codec::BackupHeader;
+use kms_proto::cluster::v1::FolderMerge;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+
+/// The component in the audit log.
+const COMPONENT: &str = "restore";
+/// First and longest pause before the same files are merged again, after something has not returned from them.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(3_600);
+/// Time between two checks whether the Region has reviewed its store.
+const REVIEW_PAUSE: Duration = Duration::from_millis(20);
+
+pub(super) struct Inspector {
+    folder: Arc<BackupFolder>,
+    source: Arc<BackupSource>,
+    caught_up: Arc<CaughtUp>,
+    stopping: Arc<Stopping>,
+    runtime: Handle,
+    headers: BTreeMap<Generation, BackupHeader>,
+    last_pass: Option<LastPass>,
+}
+
+/// A pass, by the generations that it has read and whether it was certain.
+struct LastPass {
+    input: (BTreeMap<Generation, u64>, bool),
+    ended: Instant,
+    pause: Duration,
+    problems: Vec<String>,
+}
+
+impl Inspector {
+    pub(super) fn new(
+        folder: Arc<BackupFolder>,
+        source: Arc<BackupSource>,
+        caught_up: Arc<CaughtUp>,
+        stopping: Arc<Stopping>,
+    ) -> Self {
+        Self {
+            folder,
+            source,
+            caught_up,
+            stopping,
+            runtime: Handle::current(),
+            headers: BTreeMap::new(),
+            last_pass: None,
+        }
+    }
+
+    /// Surveys the folder, and returns the survey after any merge.
+    ///
+    /// # Errors
+    /// Fails when the folder cannot be listed.
+    pub(super) fn inspect(&mut self, files: &RegionFiles) -> anyhow::Result<Survey> {
+        let (survey, mergeable) = self.survey(files)?;
+        let survey = if !mergeable.is_empty() && self.merge(files, &survey, mergeable)? {
+            self.survey(files)?.0
+        } else {
+            survey
+        };
+        self.folder.update(|health| health.delays_start = false);
+        Ok(survey)
+    }
+
+    /// Publishes what the store lacks. Also returns the generations that the Region can merge automatically.
+    fn survey(&mut self, files: &RegionFiles) -> anyhow::Result<(Survey, BTreeMap<Generation, u64>)> {
+        let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
+        let before = folder.health.borrow().clone();
+        let survey = Survey::take(files, &folder.ledger, before.generation)?;
+        let (mut unrestored, mut foreign, mut mergeable) = (Vec::new(), Vec::new(), BTreeMap::new());
+        for (generation, bytes) in survey.lacking() {
+            let header = self.header(files, &survey, generation);
+            let is_foreign = |key| !RegionKeys::of(&source.control.state()).has(&files.region, &key);
+            if header.and_then(|header| header.signing_key_id).is_some_and(is_foreign) {
+                foreign.push(generation);
+                continue;
+            }
+            let is_mergeable = folder.config.self_restore && header.is_some_and(|it| self_restore::is_own(&source, it));
+            folder.ledger.notice(generation, bytes, || {
+                tracing::warn!(%generation, is_mergeable, "the backup folder has changes that this store lacks");
+                if is_mergeable {
+                    folder.note_lack()?;
+                }
+                self.leave_opening();
+                Ok(self.runtime.block_on(source.service.hold_all_dates())?)
+            })?;
+            mergeable.extend(is_mergeable.then_some((generation, bytes)));
+            unrestored.push(generation);
+        }
+        // An empty mount point is no evidence that the store has everything.
+        let since = before.lacks_since.unwrap_or(folder.started);
+        let oldest = survey.0.iter().find(|it| !foreign.contains(&it.file.generation)).map(|it| it.file.generation);
+        let is_earlier =
+            oldest.and_then(|it| self.header(files, &survey, it)).is_some_and(|it| it.origin.taken_at < since);
+        let has_all =
+            unrestored.is_empty() && (is_earlier || before.last_merge.is_some_and(|it| it.at_ms >= since.millis()));
+        if has_all && before.lacks_since.is_some() {
+            folder.end_wait()?;
+        }
+        folder.update(|health| {
+            (health.unrestored, health.foreign, health.has_all) = (unrestored, foreign, has_all);
+            health.surveys += 1;
+        });
+        Ok((survey, mergeable))
+    }
+
+    fn header(&mut self, files: &RegionFiles, survey: &Survey, generation: Generation) -> Option<&BackupHeader> {
+        Some(match self.headers.entry(generation) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => place.insert(survey.header(files, generation)?),
+        })
+    }
+
+    /// Lets commands pass that would wait for the folder to open.
+    fn leave_opening(&self) {
+        self.folder.progress();
+        self.folder.leave(&Phase::Opening, Phase::Merging);
+    }
+
+    /// Merges generations, unless the last pass over the same files is too recent. Returns whether it has.
+    fn merge(
+        &mut self,
+        files: &RegionFiles,
+        survey: &Survey,
+        mergeable: BTreeMap<Generation, u64>,
+    ) -> anyhow::Result<bool> {
+        self.leave_opening();
+        let (folder, source) = (&self.folder, &self.source);
+        while !self.caught_up.is_reviewed() {
+            anyhow::ensure!(!self.stopping.is_announced(), "the node stops");
+            folder.progress();
+            std::thread::sleep(REVIEW_PAUSE);
+        }
+        let is_certain = !source.service.published().may_be_behind();
+        let (input, began) = ((mergeable, is_certain), Instant::now());
+        let last = self.last_pass.as_ref().filter(|last| last.input == input);
+        if last.is_some_and(|last| !is_certain || last.ended.elapsed() < last.pause) {
+            return Ok(false);
+        }
+        let pass = Pass { source, files, is_certain, progress: &|| folder.progress() };
+        let (summary, problems, merged) = match pass.run(survey, &input.0.keys().copied().collect(), &self.runtime) {
+            Ok(outcome) => (outcome.summary(), outcome.problems(), outcome.merged),
+            Err(error) => ("it was interrupted and will continue".to_owned(), vec![format!("{error:#}")], Vec::new()),
+        };
+        if last.is_none_or(|last| last.problems != problems) {
+            let (elapsed_ms, all) = (began.elapsed().as_millis(), problems.join("; "));
+            tracing::info!(summary, problems = all, elapsed_ms, "the backup folder was merged");
+            let text = format!("The Region has merged its backup folder: {summary}.");
+            self.audit(ServiceEvent::ReportRecovery { component: COMPONENT, text: &text });
+            problems.iter().for_each(|text| self.audit(ServiceEvent::ReportFault { component: COMPONENT, text }));
+        }
+        if last.is_none_or(|last| last.problems != problems) || !merged.is_empty() {
+            let merge = FolderMerge { at_ms: source.clock.now().millis(), summary, problems: problems.clone() };
+            folder.record_merge(&merged, merge)?;
+        }
+        let pause = last.map_or(RETRY_PAUSE, |last| (last.pause * 2).min(RETRY_PAUSE_MAX));
+        self.last_pass = Some(LastPass { input, ended: Instant::now(), pause, problems });
+        Ok(true)
+    }
+
+    fn audit(&self, event: ServiceEvent<'_>) {
+        if let Err(error) = self.runtime.block_on(self.source.audit.report(event)) {
+            tracing::warn!(%error, "the merge of the backup folder could not be recorded");
+        }
+    }
+}

@@ -1,0 +1,263 @@
+//! The thread that opens the backup folder, writes full backups and removes old files.
+//!
+//! A start, a fault and the regular interval have the same remedy: a new file of changes, and a full backup of the state
+//! at which that file begins. A start or a fault also begins a new generation, so that no two copies of a store ever
+//! write the same file.
+
+use super::changes_file::Appender;
+use super::inspector::Inspector;
+use super::recorder::Recorder;
+use super::survey::{Standing, Survey};
+use super::{BackupFolder, Phase};
+use crate::listen::Stopping;
+use crate::node::backups::backup_file::{self, BackupSource, Snapshot};
+use crate::node::membership::catch_up::CaughtUp;
+use crate::node::process::system::SystemEntropy;
+use kms_audit::Signer as _;
+use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
+use kms_crypto::BackupSealer;
+use kms_files::files::NewFile;
+use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+/// Time between two checks, and the first pause after a failure.
+const PAUSE: Duration = Duration::from_secs(1);
+/// Longest pause after a failed full backup, unless the attempt itself took longer.
+const PAUSE_MAX: Duration = Duration::from_secs(16);
+/// Time between two checks for something that others wait for.
+const SHORT_PAUSE: Duration = Duration::from_millis(20);
+/// A file of changes that is larger than this and than its full backup is followed by a new full backup.
+const CHANGES_BYTES_MIN: u64 = 64 << 20;
+/// Bytes of a full backup in one write.
+const WRITE_BYTES: usize = 256 * 1024;
+
+struct Keeper {
+    folder: Arc<BackupFolder>,
+    files: RegionFiles,
+    source: Arc<BackupSource>,
+    inspector: Inspector,
+    shutdown: CancellationToken,
+    runtime: Handle,
+    /// The ID of the next new generation. Failed attempts share it, because each ID leaves a row in the store.
+    next_id: u64,
+    /// The full backup of the open file of changes.
+    full: Option<Full>,
+}
+
+struct Full {
+    file: FolderFile,
+    bytes: u64,
+    made: Instant,
+}
+
+/// Starts the thread. Returns a future that ends with it or at shutdown: the node does not wait for a volume that hangs.
+///
+/// # Errors
+/// Fails when no thread can be started.
+pub(crate) fn start(
+    folder: Arc<BackupFolder>,
+    source: Arc<BackupSource>,
+    caught_up: Arc<CaughtUp>,
+    stopping: Arc<Stopping>,
+    shutdown: CancellationToken,
+) -> io::Result<WaitForCancellationFutureOwned> {
+    let (directory, region) = (folder.config.directory.clone(), source.service.region().clone());
+    let (files, ended) =
+        (RegionFiles { directory, cluster_id: source.cluster_id.clone(), region }, shutdown.child_token());
+    let running = ended.clone().drop_guard();
+    let keeper = Keeper {
+        inspector: Inspector::new(Arc::clone(&folder), Arc::clone(&source), caught_up, stopping),
+        folder,
+        files,
+        source,
+        shutdown,
+        runtime: Handle::current(),
+        next_id: random_id(),
+        full: None,
+    };
+    std::thread::Builder::new().name("backup-keeper".into()).spawn(move || {
+        keeper.run();
+        drop(running);
+    })?;
+    Ok(ended.cancelled_owned())
+}
+
+impl Keeper {
+    fn run(mut self) {
+        let (source, started) = (Arc::clone(&self.source), Instant::now());
+        while !source.registration.can_sign(&source.control) && !self.shutdown.is_cancelled() {
+            std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
+        }
+        self.folder.update(|health| health.enter(Phase::Opening));
+        let (mut backoff, mut not_before) = (PAUSE, Instant::now());
+        while !self.shutdown.is_cancelled() {
+            match self.inspector.inspect(&self.files) {
+                Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}")),
+                Ok(survey) if Instant::now() >= not_before && self.is_due() => {
+                    let began = Instant::now();
+                    let pause = if self.renew(&survey) { Duration::ZERO } else { backoff.max(began.elapsed()) };
+                    backoff = (pause * 2).clamp(PAUSE, PAUSE_MAX);
+                    not_before = Instant::now() + pause.min(self.folder.config.full_interval);
+                }
+                Ok(_) => {}
+            }
+            let (paused, is_asked) = (Instant::now(), || self.folder.needs_full.load(Ordering::Acquire));
+            let was_asked = is_asked();
+            while paused.elapsed() < PAUSE && is_asked() == was_asked {
+                std::thread::sleep(PAUSE / 10);
+            }
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        let changed = self.folder.recorder.lock().as_ref().map(|recorder| recorder.bytes);
+        let (Some(changed), Some(full)) = (changed, &self.full) else { return true };
+        if !std::fs::metadata(self.files.path(full.file)).is_ok_and(|file| file.len() == full.bytes) {
+            self.folder.leave(&Phase::Current, Phase::CatchingUp);
+            return true;
+        }
+        self.folder.needs_full.load(Ordering::Acquire)
+            || full.made.elapsed() >= self.folder.config.full_interval
+            || changed > full.bytes.max(CHANGES_BYTES_MIN)
+    }
+
+    /// Begins a file of changes and writes its full backup. Returns `false` if that backup failed.
+    fn renew(&mut self, before: &Survey) -> bool {
+        let (changes, snapshot, survey) = match self.open(before) {
+            Ok(opened) => opened,
+            Err(error) => {
+                self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}"));
+                return true;
+            }
+        };
+        let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
+        let removable = survey.removable(file, taken_at, snapshot.header.signing_key_id.is_some());
+        let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
+        let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).collect();
+        let snapshot = snapshot.in_folder(covered, self.folder.config.self_restore);
+        let written = self.write_full(file, snapshot).and_then(|bytes| {
+            self.source.history.record(taken_at)?;
+            Ok(Full { file, bytes, made: Instant::now() })
+        });
+        let fault = written.as_ref().err().map(|error| format!("{error:#}"));
+        self.folder.update(|health| health.full_fault.clone_from(&fault));
+        self.full = written.ok();
+        self.folder.leave(&Phase::Opening, Phase::CatchingUp);
+        if let Some(fault) = fault {
+            if !self.shutdown.is_cancelled() {
+                tracing::error!(fault, "the full backup could not be written to the backup folder; it will be retried");
+            }
+            return false;
+        }
+        self.folder.leave(&Phase::CatchingUp, Phase::Current);
+        tracing::info!(file = self.files.name(file), "full backup written to the backup folder");
+        if let Err(error) = removable.into_iter().try_for_each(|file| std::fs::remove_file(self.files.path(file))) {
+            tracing::warn!(%error, "old files could not be removed from the backup folder");
+        }
+        true
+    }
+
+    /// Lets the regional writer continue in a new file. Returns the file, the state at which it begins, and a survey of
+    /// the files whose contents that state has.
+    fn open(&mut self, before: &Survey) -> anyhow::Result<(FolderFile, Snapshot, Survey)> {
+        let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
+        self.files.remove_unfinished()?;
+        let needs_full = folder.needs_full.swap(false, Ordering::AcqRel);
+        let header = backup_file::header(&source, &folder.recipient);
+        let is_stamped = header.signing_key_id.is_some();
+        let recorder = folder.recorder.lock();
+        let open = recorder.as_ref().filter(|it| it.is_stamped == is_stamped).map(|it| (it.file, it.bytes));
+        // Failed full backups must not fill the folder with files of changes.
+        if let Some((file, _)) =
+            open.filter(|(_, bytes)| self.full.is_none() && !needs_full && (is_stamped || *bytes == 0))
+        {
+            return Ok((file, Snapshot::take(&source, &folder.recipient), before.clone()));
+        }
+        drop(recorder);
+        // Without stamps a restore tells stores apart by their generations, so a store continues its own.
+        let last =
+            before.0.last().filter(|last| !is_stamped && last.standing == Standing::Written).map(|last| last.file);
+        let continued = if is_stamped { open.map(|(file, _)| file) } else { last };
+        let file = match continued {
+            Some(last) => FolderFile { number: last.number.saturating_add(1), kind: Kind::Changes, ..last },
+            None => {
+                let number = before.0.last().map_or(1, |last| last.file.generation.number.saturating_add(1));
+                FolderFile { generation: Generation { number, id: self.next_id }, number: 1, kind: Kind::Changes }
+            }
+        };
+        let (generation, ledger) = (file.generation, &folder.ledger);
+        let batches = ledger.batches(generation)?;
+        if batches.is_none() {
+            ledger.set_batches(generation, 0)?;
+        }
+        let (sealer, start) = self.signed_start(header)?;
+        let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
+        self.next_id = random_id();
+
+        let mut recorder = folder.recorder.lock();
+        // Counts as a batch, because the full backup may have changes that no batch in the folder has.
+        let batches = ledger.batches(generation)?.unwrap_or_default() + 1;
+        ledger.set_batches(generation, batches)?;
+        appender.stored(batches);
+        let (service, keyring) = (Arc::clone(&source.service), Arc::clone(&source.registration.keyring));
+        let last_append = Instant::now();
+        *recorder =
+            Some(Recorder { service, keyring, file, is_stamped, batches, sealer, appender, bytes: 0, last_append });
+        folder.update(|health| {
+            match health.phase {
+                Phase::Current if health.generation == Some(generation) => {}
+                // Without stamps the changes of a new generation are compared with its first full backup.
+                Phase::Opening if continued.is_none() && !is_stamped => {}
+                _ => health.enter(Phase::CatchingUp),
+            }
+            health.generation = Some(generation);
+        });
+        let snapshot = Snapshot::take(&source, &folder.recipient);
+        drop(recorder);
+        // The previous file of changes has its final length only now.
+        let mut survey = before.clone();
+        for entry in survey.0.iter_mut().filter(|entry| Some(entry.file) == open.map(|(file, _)| file)) {
+            entry.bytes = std::fs::metadata(self.files.path(entry.file))?.len();
+        }
+        Ok((file, snapshot, survey))
+    }
+
+    /// Returns the header of a file of changes, and its first record with the Region's signature.
+    fn signed_start(&self, header: BackupHeader) -> anyhow::Result<(BackupSealer, Vec<u8>)> {
+        let (recipient, self_restore) = (&self.folder.recipient, self.folder.config.self_restore);
+        let (mut sealer, mut start) = backup_file::begin(&self.source, header, recipient, self_restore)?;
+        let signature = self.source.registration.signer.sign(&signed_bytes(&sealer.digest()))?;
+        let signed = BackupEnd { keys: 0, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
+        start.extend(sealer.seal(&encode_end(&signed), [], &SystemEntropy)?);
+        Ok((sealer, start))
+    }
+
+    /// Returns the length of the file.
+    fn write_full(&self, file: FolderFile, snapshot: Snapshot) -> anyhow::Result<u64> {
+        let (mut new, mut buffer, mut length) = (NewFile::create(&self.files.path(file))?, Vec::new(), 0);
+        let sink = async |bytes: &[u8], _keys| {
+            anyhow::ensure!(!self.shutdown.is_cancelled(), "the node stops");
+            length += bytes.len() as u64;
+            buffer.extend_from_slice(bytes);
+            if buffer.len() >= WRITE_BYTES {
+                new.write(&buffer)?;
+                buffer.clear();
+            }
+            Ok(())
+        };
+        self.runtime.block_on(snapshot.write(&self.source, &self.folder.recipient, sink))?;
+        new.write(&buffer)?;
+        new.finish()?;
+        Ok(length)
+    }
+}
+
+fn random_id() -> u64 {
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    high ^ low
+}

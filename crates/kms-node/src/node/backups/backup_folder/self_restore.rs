@@ -1,0 +1,186 @@
+//! Merges the files of the folder that this store lacks, with the Region's own keys and without an operator.
+
+use super::survey::Survey;
+use crate::node::backups::backup_file::BackupSource;
+use crate::signatures::RegionKeys;
+use kms_audit::{Signature, SigningKeyId, Verifier as _};
+use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
+use kms_core::backup::SharedBackup;
+use kms_core::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
+use kms_proto::backup_codec::{BackupHeader, signed_bytes};
+use kms_service::{AuditDetails, KmsError, Materials, OfferedKey, RestoredItem};
+use kms_types::KeyId;
+use std::collections::BTreeSet;
+use tokio::runtime::Handle;
+
+/// Most problems that are kept for `status`.
+const PROBLEMS_MAX: usize = 20;
+
+/// One pass over the folder.
+pub(super) struct Pass<'a> {
+    pub(super) source: &'a BackupSource,
+    pub(super) files: &'a RegionFiles,
+    /// Whether the Region knows the present state of the cluster; see [`Terms::is_certain`].
+    pub(super) is_certain: bool,
+    /// Is called often, unless the volume hangs.
+    pub(super) progress: &'a dyn Fn(),
+}
+
+/// What a pass has done.
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    /// The files whose whole contents the store has now.
+    pub(super) merged: Vec<(String, u64)>,
+    /// What has not returned, as sentences.
+    problems: Vec<String>,
+    is_incomplete: bool,
+    returned: BTreeSet<KeyId>,
+    updated: BTreeSet<KeyId>,
+    aliases: usize,
+    grants: usize,
+    removed: usize,
+    held: usize,
+    withdrawn: usize,
+}
+
+/// Returns whether the Region can open and trust a file. A former signing key may have been stolen with its root key.
+pub(super) fn is_own(source: &BackupSource, header: &BackupHeader) -> bool {
+    !header.region_data_key.is_empty() && header.signing_key_id == Some(source.registration.signer.public().id())
+}
+
+impl Pass<'_> {
+    /// Reads generations and merges them. Blocks for as long as the volume does.
+    ///
+    /// # Errors
+    /// Fails when the volume or a log does. Another pass continues.
+    pub(super) fn run(
+        &self,
+        survey: &Survey,
+        wanted: &BTreeSet<Generation>,
+        runtime: &Handle,
+    ) -> anyhow::Result<Outcome> {
+        let (source, keys) = (self.source, RegionKeys::of(&self.source.control.state()));
+        let opening = &|header: &BackupHeader, start: &[u8]| {
+            let locked = |_opaque| ReadError::Locked("only the recipient's private key opens it".to_owned());
+            source.registration.keyring.open_backup(&header.region_data_key, start).map_err(locked)
+        };
+        let is_own = &|Signed { header, digest, end }: &Signed| {
+            let signature =
+                Signature { key: SigningKeyId::from_bytes(end.signing_key_id), bytes: end.signature.clone() };
+            let is_present_key = is_own(source, header) && header.signing_key_id == Some(end.signing_key_id);
+            Some(is_present_key && keys.verify(&header.region, &signed_bytes(digest), &signature))
+        };
+        let reader = FolderReader { files: self.files, opening, is_own, progress: self.progress, reads_covered: false };
+        let listed: Vec<_> = survey.0.iter().map(|entry| entry.file).collect();
+        let folder = reader.read(&listed, |file| wanted.contains(&file.generation))?;
+        let problems = folder.damage.into_iter().chain(folder.locked.into_iter().map(|(_, why)| why)).collect();
+        let mut outcome = Outcome { problems, ..Outcome::default() };
+        for backup in folder.backups {
+            outcome.is_incomplete = !self.is_certain;
+            runtime.block_on(self.merge(&backup, &mut outcome))?;
+            outcome.merged.extend(backup.files.into_iter().filter(|_| !outcome.is_incomplete));
+        }
+        Ok(outcome)
+    }
+
+    async fn merge(&self, backup: &Backup, outcome: &mut Outcome) -> Result<(), KmsError> {
+        let restore = |shared: Option<&SharedBackup>| {
+            let terms = Terms::new(backup.signed.header.origin, Stamping::Recorded);
+            let landmarks = shared.map(|state| state.landmarks([]));
+            self.source.service.restore_from(Terms { is_certain: self.is_certain, landmarks, ..terms })
+        };
+        let shared = backup.shared.iter().filter(|state| self.is_certain && restore(Some(state)).needs_shared());
+        let (shared, keys, details): (Vec<_>, _, _) = (shared.collect(), restore(None), AuditDetails::default());
+        for batch in backup.source.batches(shared, &BTreeSet::new()) {
+            (self.progress)();
+            match batch {
+                Batch::Shared(state, parts) => {
+                    let restore = restore(Some(state));
+                    for part in &parts {
+                        let agreed = restore.plan_shared(part).iter().map(|it| it.item.to_string()).collect();
+                        restore.restore_shared(part, &agreed).await?.iter().for_each(|item| outcome.add_item(item));
+                    }
+                }
+                Batch::EndOfShared(state) if !outcome.is_incomplete => restore(Some(state)).finish_shared().await?,
+                Batch::EndOfShared(_) => {}
+                Batch::Removals(removals) => {
+                    keys.restore_removals(&removals).await?.iter().for_each(|it| outcome.add_key(it))
+                }
+                Batch::Keys(parts) => {
+                    let offered = parts.into_iter().map(|(key, grants_after)| OfferedKey {
+                        key,
+                        materials: Materials::Opened(&backup.materials),
+                        grants_after,
+                        consent: Consent::Given,
+                    });
+                    let offered: Vec<_> = offered.collect();
+                    // Together, so that the keys share the syncs of both logs.
+                    for report in futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await
+                    {
+                        outcome.add_key(&report?);
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Outcome {
+    fn add_key(&mut self, report: &KeyReport) {
+        if let Some(obstacle) = &report.obstacle {
+            self.is_incomplete = true;
+            return self.problems.push(format!("the key {} has not returned: {obstacle}", report.key_id));
+        }
+        match report.fate {
+            Fate::Returns => drop(self.returned.insert(report.key_id)),
+            Fate::Completes if !self.returned.contains(&report.key_id) => drop(self.updated.insert(report.key_id)),
+            Fate::Completes | Fate::Exists | Fate::Destroyed | Fate::Left | Fate::NoMaterial => {}
+        }
+        self.aliases += report.aliases.len();
+        self.grants += report.grants.len();
+        self.removed += report.aliases_removed + report.grants_revoked;
+        self.held += usize::from(report.was_pending_deletion);
+        let notes = [
+            (report.lacks_material, "has a version whose material no Region has"),
+            (report.fate == Fate::Left, "is skipped, because the control log has no replica of it in this Region"),
+            (report.is_outdated, "has returned without aliases and grants, because its files are too old"),
+        ];
+        let notes = notes.into_iter().filter(|(applies, _)| *applies);
+        self.problems.extend(notes.map(|(_, text)| format!("the key {} {text}", report.key_id)));
+    }
+
+    fn add_item(&mut self, RestoredItem { item, fate, obstacle }: &RestoredItem) {
+        self.is_incomplete |= obstacle.is_some();
+        match (obstacle, fate) {
+            (Some(obstacle), _) => self.problems.push(format!("{item} is not as the folder has it: {obstacle}")),
+            (None, SharedFate::Lost) => {
+                self.problems.push(format!("{item} was added or changed in the lost Regions only"))
+            }
+            (None, SharedFate::Replaced | SharedFate::Deleted) => self.withdrawn += 1,
+            (None, _) => {}
+        }
+    }
+
+    /// Returns what was merged, as a sentence without its full stop.
+    pub(super) fn summary(&self) -> String {
+        let counts = [
+            (self.returned.len(), "keys returned"),
+            (self.updated.len(), "keys updated"),
+            (self.aliases, "aliases returned"),
+            (self.grants, "grants returned"),
+            (self.removed, "aliases or grants removed"),
+            (self.held, "deletion dates held"),
+            (self.withdrawn, "withdrawals in the directory"),
+        ];
+        let counts: Vec<_> =
+            counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{what}: {count}")).collect();
+        if counts.is_empty() { "nothing was missing".to_owned() } else { counts.join(", ") }
+    }
+
+    /// Returns the first problems, and the number of the others.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let more = self.problems.len().checked_sub(PROBLEMS_MAX).filter(|more| *more > 0);
+        self.problems.iter().take(PROBLEMS_MAX).cloned().chain(more.map(|more| format!("and {more} more"))).collect()
+    }
+}

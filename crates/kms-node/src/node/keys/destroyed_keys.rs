@@ -1,0 +1,42 @@
+//! Keeps the control log's record of destroyed single-Region keys up to date. Destructions wait in the store until a
+//! majority can be reached. Also drops old tombstones.
+
+use crate::node::process::beat;
+use kms_service::{Progress, Service};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio_util::sync::CancellationToken;
+
+/// Time between two checks.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Pause after a failure.
+const PAUSE: Duration = Duration::from_secs(5);
+/// Time between two searches for old tombstones, which read all of them.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
+
+pub(crate) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
+    let mut searched = Instant::now();
+    loop {
+        let reporting = async {
+            if searched.elapsed() >= SEARCH_INTERVAL && service.drop_old_tombstones().await? == Progress::Quiet {
+                searched = Instant::now();
+            }
+            service.report_destroyed().await
+        };
+        let reported = tokio::select! {
+            () = shutdown.cancelled() => return,
+            reported = reporting => reported,
+        };
+        let wait = match reported {
+            Ok(Progress::Quiet | Progress::Waiting) => INTERVAL,
+            Err(error) => {
+                tracing::warn!(%error, "destroyed keys could not be reported to the other Regions; this will be retried");
+                PAUSE
+            }
+        };
+        tokio::select! {
+            () = shutdown.cancelled() => return,
+            () = beat::next(wait) => {}
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Counts this Region's successful requests by key, for CloudWatch. The counts follow the audit log, off the path of
+//! requests: a task reads what was added every few seconds, and each question reads the rest first.
+
+use crate::config::NodeConfig;
+use crate::node::audit::RegionAudit;
+use crate::node::process::beat;
+use kms_audit::{Cursor, Day, ReadTo, key_requests};
+use kms_aws::{FiguresFault, KeyFigures, KnownMetrics};
+use kms_figures::{Batch, Expiring, Figures, LogPosition, Metric, Operation, Points, Window};
+use kms_files::files;
+use kms_service::{Clock, PortFuture, Service};
+use kms_types::{AccountId, KeyId, KeyRef, Timestamp};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+/// Time between two readings of the log.
+const READ_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between two savings: how much of the log is read again after a crash.
+const SAVE_INTERVAL: Duration = Duration::from_secs(300);
+/// Lines that are read at once. Questions get their turn in between.
+const LINES_AT_ONCE: usize = 50_000;
+/// A long log is counted with pauses of this multiple of the time that each part took, so that it takes a part of one
+/// processor only.
+const REST: u32 = 3;
+/// Longest reading and saving at the end of the node.
+const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Name of the file below the data directory.
+const FILE: &str = "key-figures";
+
+/// The counts of a Region.
+#[derive(Clone, Debug)]
+pub(crate) struct CountedRequests {
+    audit: Arc<RegionAudit>,
+    service: Arc<Service>,
+    clock: Arc<dyn Clock>,
+    path: PathBuf,
+    /// Longest time for the answer to a question.
+    timeout: Duration,
+    figures: Arc<Mutex<Figures>>,
+}
+
+impl CountedRequests {
+    /// Loads the figures of earlier runs. Without them, or with damaged ones, the days that the log has are counted again.
+    pub(crate) fn open(
+        config: &NodeConfig,
+        audit: Arc<RegionAudit>,
+        service: Arc<Service>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let path = config.data_dir.join(FILE);
+        let figures = load(&path).unwrap_or_else(|error| {
+            let path = path.display();
+            tracing::warn!(%error, %path, "the requests of each key are counted again from the audit log");
+            Figures::default()
+        });
+        let timeout = config.limits.api_request_timeout / 4;
+        Self { audit, service, clock, path, timeout, figures: Arc::new(Mutex::new(figures)) }
+    }
+
+    /// Waits until there may be new records, or for a rest between two parts of a long log.
+    async fn pause(rest: Option<Duration>) {
+        match rest {
+            Some(rest) => tokio::time::sleep(rest).await,
+            None => beat::next(READ_INTERVAL).await,
+        }
+    }
+
+    /// Follows the audit log until shutdown.
+    pub(crate) async fn run(self, shutdown: CancellationToken) {
+        let mut saved = Instant::now();
+        loop {
+            let began = Instant::now();
+            let counted = tokio::select! {
+                () = shutdown.cancelled() => return,
+                counted = self.count() => counted,
+            };
+            let rest = match counted {
+                Ok(false) => Some(began.elapsed() * REST),
+                Ok(true) => None,
+                Err(error) => {
+                    tracing::warn!(%error, "the audit log could not be read to count the requests of each key");
+                    None
+                }
+            };
+            if saved.elapsed() >= SAVE_INTERVAL {
+                self.save().await;
+                saved = Instant::now();
+            }
+            tokio::select! {
+                () = shutdown.cancelled() => return,
+                () = Self::pause(rest) => {}
+            }
+        }
+    }
+
+    /// Counts and saves what the log has at the end of the node. What is left out is counted after the next start.
+    pub(crate) async fn finish(&self) {
+        let last = async {
+            while matches!(self.count().await, Ok(false)) {}
+            self.save().await;
+        };
+        if tokio::time::timeout(LAST_SAVE_TIMEOUT, last).await.is_err() {
+            tracing::info!("the last requests of each key are counted after the next start");
+        }
+    }
+
+    /// Counts the next requests of the log. Returns whether all are counted.
+    async fn count(&self) -> io::Result<bool> {
+        let figures = Arc::clone(&self.figures).lock_owned().await;
+        let this = self.clone();
+        let counted = spawn_blocking(move || this.count_next(figures).map(|(_, is_all)| is_all));
+        counted.await.map_err(io::Error::other)?
+    }
+
+    /// Like [`Self::count`], with the figures. Blocks.
+    fn count_next(&self, mut figures: OwnedMutexGuard<Figures>) -> io::Result<(OwnedMutexGuard<Figures>, bool)> {
+        let now = self.clock.now();
+        let expiring = self.service.expiring_keys().into_iter();
+        figures.observe(now, expiring.map(|(account, key, valid_to)| Expiring { account, key, valid_to }));
+        let files = self.audit.files()?;
+        // After a clock that was ahead, even the oldest day can be in the future.
+        let oldest = files.days().first().map_or(now, |day| day.start().min(now));
+        if figures.are_ahead_of(now) {
+            tracing::warn!("the clock was far ahead: the requests of each key are counted again from the audit log");
+            figures.forget_since(oldest);
+        }
+        let mut batch = Batch::default();
+        let read = key_requests(&files, figures.position.as_ref().and_then(cursor), LINES_AT_ONCE, |request| {
+            let Some(operation) = Operation::parse(request.operation) else { return };
+            let mut before = None;
+            for (account, key) in request.resources.into_iter().filter_map(key_of) {
+                // ReEncrypt can name one key twice.
+                if before.replace(key) != Some(key) {
+                    batch.count(request.time, account, key, operation);
+                }
+            }
+        })?;
+        let is_all = match read {
+            ReadTo::Limit(to) => {
+                figures.position = Some(position(to));
+                false
+            }
+            ReadTo::End(to) => {
+                figures.position = to.map(position);
+                true
+            }
+            ReadTo::OtherLog => {
+                tracing::warn!("the audit log is not the one that was counted: its requests are counted again");
+                figures.forget_since(oldest);
+                false
+            }
+        };
+        figures.add(batch);
+        figures.tidy(now);
+        Ok((figures, is_all))
+    }
+
+    /// Saves the figures. They change without requests too: expiring key material has a sample in each minute.
+    async fn save(&self) {
+        let figures = Arc::clone(&self.figures).lock_owned().await;
+        let path = self.path.clone();
+        // Encoding many figures would delay the requests of an async thread.
+        let written = spawn_blocking(move || {
+            let bytes = figures.to_bytes();
+            drop(figures);
+            files::replace(&path, &bytes, 0o600)
+        });
+        if let Err(error) = written.await.map_err(io::Error::other).flatten() {
+            tracing::warn!(%error, path = %self.path.display(), "the counted requests of each key could not be saved");
+        }
+    }
+
+    /// Counts all requests of the log, and then answers a question.
+    async fn ask<A: Send + 'static>(
+        &self,
+        answer: impl FnOnce(&Figures) -> A + Send + 'static,
+    ) -> Result<A, FiguresFault> {
+        let deadline = Instant::now() + self.timeout;
+        let figures = tokio::time::timeout(self.timeout, Arc::clone(&self.figures).lock_owned());
+        let mut figures = figures.await.map_err(|_elapsed| FiguresFault::Busy)?;
+        let this = self.clone();
+        let answered = spawn_blocking(move || -> io::Result<Option<A>> {
+            loop {
+                let (counted, is_all) = this.count_next(figures)?;
+                if is_all {
+                    return Ok(Some(answer(&counted)));
+                }
+                if Instant::now() > deadline {
+                    return Ok(None);
+                }
+                figures = counted;
+            }
+        });
+        match answered.await.map_err(io::Error::other).flatten() {
+            Ok(answer) => answer.ok_or(FiguresFault::Busy),
+            Err(error) => {
+                tracing::warn!(%error, "the audit log could not be read to count the requests of each key");
+                Err(FiguresFault::Unreadable)
+            }
+        }
+    }
+}
+
+impl KeyFigures for CountedRequests {
+    fn statistics(&self, metrics: Vec<(Metric, Window)>) -> PortFuture<'_, Result<Vec<Points>, FiguresFault>> {
+        Box::pin(self.ask(move |figures| figures.statistics(&metrics)))
+    }
+
+    fn metrics(&self, account: AccountId, since: Timestamp) -> PortFuture<'_, Result<KnownMetrics, FiguresFault>> {
+        Box::pin(self.ask(move |figures| KnownMetrics {
+            counted: figures.counted(account, since),
+            expiring: figures.expiring(account, since),
+        }))
+    }
+}
+
+fn load(path: &Path) -> io::Result<Figures> {
+    match std::fs::read(path) {
+        Ok(bytes) => Figures::from_bytes(&bytes).map_err(io::Error::other),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Figures::default()),
+        Err(error) => Err(error),
+    }
+}
+
+fn key_of(arn: &str) -> Option<(AccountId, KeyId)> {
+    match KeyRef::parse(arn) {
+        Ok(KeyRef::Arn(arn)) => Some((arn.account, arn.key_id)),
+        _ => None,
+    }
+}
+
+fn cursor(position: &LogPosition) -> Option<Cursor> {
+    Some(Cursor { day: Day::parse(&position.day)?, offset: position.offset })
+}
+
+fn position(cursor: Cursor) -> LogPosition {
+    LogPosition { day: cursor.day.to_string(), offset: cursor.offset }
+}

@@ -1,0 +1,112 @@
+//! The fingerprints of this node's root key, principals file and recipient; see [`kms_core::control::Fingerprints`].
+
+use crate::config::NodeConfig;
+use crate::node::identity::identities::KnownPrincipals;
+use crate::node::key_hierarchy::region_keys::{self, root};
+use kms_core::control::{ClusterFingerprints, ControlState, FileKind, RegionEntry, RegionRole};
+use kms_crypto::BackupRecipient;
+use kms_proto::cluster::v1 as pb;
+use kms_store::Store;
+use kms_types::RegionName;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The root key that opens the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RootKeyUse {
+    /// The Region's latest one, with its fingerprint.
+    Latest(String),
+    /// One that the Region has replaced. The node has started from an older copy, with the root key of that time.
+    Former,
+}
+
+/// The fingerprints of this node's files.
+#[derive(Debug)]
+pub(crate) struct OwnFingerprints {
+    region: RegionName,
+    /// `None` on a witness.
+    principals: Option<Arc<KnownPrincipals>>,
+    /// Empty without a backup folder.
+    recipient: String,
+    /// `None` until the root key has been compared with the control log.
+    pub(super) root_key: Mutex<Option<RootKeyUse>>,
+}
+
+impl OwnFingerprints {
+    pub(crate) fn new(
+        region: RegionName,
+        role: RegionRole,
+        principals: &Arc<KnownPrincipals>,
+        recipient: Option<&BackupRecipient>,
+    ) -> Self {
+        Self {
+            region,
+            principals: (role == RegionRole::Full).then(|| Arc::clone(principals)),
+            recipient: recipient.map(|it| hex::encode(it.fingerprint())).unwrap_or_default(),
+            root_key: Mutex::default(),
+        }
+    }
+
+    /// Returns the fingerprints of the files in use. A witness has no callers and no backup folder.
+    pub(crate) fn in_use(&self) -> BTreeMap<FileKind, String> {
+        let mut all = BTreeMap::new();
+        if let Some(RootKeyUse::Latest(fingerprint)) = self.root_key.lock().clone() {
+            all.insert(FileKind::RootKey, fingerprint);
+        }
+        if let Some(principals) = &self.principals {
+            all.insert(FileKind::Principals, principals.file.load().fingerprint.clone());
+            all.insert(FileKind::Recipient, self.recipient.clone());
+        }
+        all
+    }
+
+    /// Returns the fingerprints in the control state, with those that this Region has not reported yet.
+    pub(crate) fn of_cluster(&self, state: &ControlState) -> ClusterFingerprints {
+        let mut cluster = state.fingerprints();
+        let own = cluster.regions.entry(self.region.clone()).or_default();
+        *own = own.after(&self.in_use());
+        cluster
+    }
+
+    /// Returns this node's files that are out of date, or not those of the other Regions.
+    pub(crate) fn differences(&self, state: &ControlState) -> Vec<pb::FileDifference> {
+        let (cluster, mut found) = (self.of_cluster(state), Vec::new());
+        let mut add = |kind: FileKind, withdrawn_in: Vec<String>, other_in: Vec<String>| {
+            if !(withdrawn_in.is_empty() && other_in.is_empty()) {
+                found.push(pb::FileDifference { kind: kind.as_str().to_owned(), withdrawn_in, other_in });
+            }
+        };
+        if *self.root_key.lock() == Some(RootKeyUse::Former) {
+            add(FileKind::RootKey, vec![self.region.to_string()], Vec::new());
+        }
+        for (kind, own) in self.in_use().into_iter().filter(|(kind, own)| *kind != FileKind::RootKey && !own.is_empty())
+        {
+            let others = || cluster.in_use(kind).filter(|(_, other)| *other != own).map(|(region, _)| region);
+            // A Region that has returned to the file, or has left, does not count.
+            let withdrawn_in = cluster.withdrawn_in(kind, &own).filter(|region| others().any(|other| other == *region));
+            add(kind, withdrawn_in.map(ToString::to_string).collect(), others().map(ToString::to_string).collect());
+        }
+        found
+    }
+}
+
+/// Compares the root key that opens the store with the Region's entry. Blocks.
+///
+/// # Errors
+/// Fails when the root key cannot be read.
+pub(crate) fn examine_root_key(
+    config: &NodeConfig,
+    store: &dyn Store,
+    entry: &RegionEntry,
+) -> anyhow::Result<RootKeyUse> {
+    let root = root::in_force(config, store)?;
+    let provider = config.previous_root_key.as_ref().filter(|_| root.is_previous).unwrap_or(&config.root_key);
+    let (fingerprint, kept) = (provider.fingerprint(&root.key, &config.cluster_id, &config.region), &entry.recovery);
+    // An operator who changes back to a former key names the latest one too, which opens the kept keys. So does a
+    // passphrase that only had another salt.
+    let is_former = kept.fingerprints.has_withdrawn(FileKind::RootKey, &fingerprint)
+        && !kept.wrapped_keys.is_empty()
+        && (root.is_previous || region_keys::open_kept_keys(config, &kept.wrapped_keys)?.is_none());
+    Ok(if is_former { RootKeyUse::Former } else { RootKeyUse::Latest(fingerprint) })
+}

@@ -1,0 +1,5 @@
+//! The regional state in the store: it is loaded at the start, and one thread writes all changes to it.
+
+pub(crate) mod regional_rows;
+pub(crate) mod regional_writer;
+pub(crate) mod unstamped_store;
