@@ -236,15 +236,18 @@ impl Cluster for ClusterService {
         request: Request<pb::AcceptRestoredRequest>,
     ) -> Result<Response<pb::AcceptRestoredResponse>, Status> {
         let control = &self.handles.control;
-        let accept = async |_| match control.accept_store().await {
-            Ok(accepted) => {
-                if accepted {
-                    self.handles.member.review.went_back_to(control.state().identities().revision());
+        let accept = async |_| {
+            let hold = control.hold_proposals();
+            match control.accept_store().await {
+                Ok(accepted) => {
+                    if accepted {
+                        self.handles.member.review.went_back_to(control.state().identities().revision(), hold);
+                    }
+                    Ok(pb::AcceptRestoredResponse { accepted, applied_index: control.status().applied })
                 }
-                Ok(pb::AcceptRestoredResponse { accepted, applied_index: control.status().applied })
+                Err(error @ ControlError::NothingToAccept) => Err(Status::failed_precondition(error.to_string())),
+                Err(error) => Err(Status::internal(error.to_string())),
             }
-            Err(error @ ControlError::NothingToAccept) => Err(Status::failed_precondition(error.to_string())),
-            Err(error) => Err(Status::internal(error.to_string())),
         };
         Call::change("AcceptRestoredStore", Elements::new()).make(&self.handles, request, accept).await
     }

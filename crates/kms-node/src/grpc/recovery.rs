@@ -84,10 +84,10 @@ impl Recovery for RecoveryService {
             .texts(Member::WITHOUT_REGIONS, asked.node_ids.iter().map(name));
         let give_up = async |request: pb::GiveUpRequest, _| {
             // Before the call, because a change of the directory that waits for a leader may be committed first.
-            let revision = control.state().identities().revision();
+            let (hold, revision) = (control.hold_proposals(), control.state().identities().revision());
             let given_up = control.give_up(request.node_ids.into_iter().collect(), request.expected_epoch).await;
             if matches!(given_up, Ok(_) | Err(GiveUpError::NotFormedYet)) {
-                self.handles.member.review.went_back_to(revision);
+                self.handles.member.review.went_back_to(revision, hold);
             }
             if given_up.is_ok() {
                 self.handles.member.review.record_going_back(&self.handles.control).await;

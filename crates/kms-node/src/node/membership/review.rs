@@ -6,7 +6,7 @@
 use crate::node::backups::backup_folder::BackupFolder;
 use crate::node::keys::reconciler::{self, PendingKeys};
 use crate::node::process::beat;
-use kms_control::{ControlNode, Doubt};
+use kms_control::{ControlNode, Doubt, Hold};
 use kms_core::behind::{Baseline, Knowledge};
 use kms_core::control::AuditHead;
 use kms_core::control::identity::Revision;
@@ -44,7 +44,7 @@ pub(crate) struct Review {
     clock: Arc<dyn Clock>,
     started: Once,
     /// The revision of the directory to which an operator has taken the cluster back, until the control log has that.
-    went_back: Mutex<Option<Revision>>,
+    went_back: Mutex<Option<(Revision, Hold)>>,
     /// `None` when no review is pending.
     baseline: Mutex<Option<Arc<Baseline>>>,
 }
@@ -87,14 +87,15 @@ impl Review {
         *self.baseline.lock() = Some(Arc::new(baseline));
     }
 
-    /// Notes that an operator has let the cluster continue from this revision of the directory.
-    pub(crate) fn went_back_to(&self, revision: Option<Revision>) {
-        *self.went_back.lock() = revision;
+    /// Notes that an operator has let the cluster continue from this revision of the directory. The hold must have
+    /// begun before the cluster could elect a leader.
+    pub(crate) fn went_back_to(&self, revision: Option<Revision>, hold: Hold) {
+        *self.went_back.lock() = revision.map(|revision| (revision, hold));
     }
 
     /// Puts that on record, so that a restore returns the withdrawals after it. Returns `false` without a majority.
     pub(crate) async fn record_going_back(&self, control: &ControlNode) -> bool {
-        let Some(revision) = *self.went_back.lock() else { return true };
+        let Some((revision, _)) = self.went_back.lock().clone() else { return true };
         let is_recorded = control.propose(revision.end_epoch()).await.is_ok();
         self.went_back.lock().take_if(|_| is_recorded);
         is_recorded
