@@ -9,7 +9,7 @@ use kms_core::control::identity::{IdentityBody, IdentityChange};
 use kms_proto::control_codec::decode_command;
 use std::sync::Arc;
 
-/// While one exists, its node commits as the leader only changes of the members and that record. Other proposers retry.
+/// While one exists, its node commits as the leader only that record and what `recover` needs. Other proposers retry.
 #[derive(Clone, Debug, Default)]
 pub struct Hold(Arc<()>);
 
@@ -27,6 +27,7 @@ impl Inner {
             matches!(
                 body,
                 ControlBody::Membership(_)
+                    | ControlBody::RaiseFormat(_)
                     | ControlBody::Identity(IdentityBody::Restore(IdentityChange::PutRevision(_)))
             )
         };
