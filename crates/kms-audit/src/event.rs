@@ -84,6 +84,23 @@ struct RawIdentity<'a> {
     user_name: Option<Cow<'a, str>>,
     #[serde(borrow)]
     invoked_by: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    session_context: Option<RawSession<'a>>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RawSession<'a> {
+    #[serde(borrow, rename = "sessionIssuer")]
+    role: Option<RawRole<'a>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RawRole<'a> {
+    #[serde(borrow)]
+    arn: Option<Cow<'a, str>>,
+    #[serde(borrow)]
+    user_name: Option<Cow<'a, str>>,
 }
 
 /// The members with which a caller can name a key.
@@ -166,12 +183,14 @@ impl<'a> RawEvent<'a> {
             || parameters.chain(details).flatten().any(|text| named(text))
     }
 
-    /// Returns whether the caller has this ARN, name, unique ID or access key ID.
+    /// Returns whether the caller has this ARN, name, unique ID or access key ID, or is a session of this role.
     pub(crate) fn is_by(&self, principal: &str) -> bool {
         let identity = &self.identity;
         let names =
             [&identity.arn, &identity.principal_id, &identity.access_key_id, &identity.user_name, &identity.invoked_by];
-        names.into_iter().flatten().any(|name| name == principal)
+        let role = identity.session_context.iter().flat_map(|session| &session.role);
+        let of_role = role.flat_map(|role| [&role.arn, &role.user_name]);
+        names.into_iter().chain(of_role).flatten().any(|name| name == principal)
     }
 
     pub(crate) fn to_event(&self) -> Option<Event> {

@@ -1,19 +1,69 @@
 //! Lists users and roles, and explains decisions about access.
 
-use crate::{Client, Result};
+use crate::{Client, ClientError, Result, paging};
+use futures::TryStreamExt as _;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
 
-/// Asks a Region how it would decide a request. The Region performs and records nothing.
+/// Asks a Region how it would decide a request. The Region performs and records nothing. A name that no user has may be
+/// that of a role.
 ///
 /// # Errors
 /// Fails for an unknown principal, action or key, or when the Region does not answer.
 pub async fn explain(
     client: &Client,
     region: &RegionName,
-    request: pb::ExplainAccessRequest,
+    mut request: pb::ExplainAccessRequest,
 ) -> Result<pb::ExplainAccessResponse> {
-    client.ask(region, client.access(region)?.explain_access(request)).await
+    let mut access = client.access(region)?;
+    let name = request.principal.clone();
+    let unknown = match client.ask(region, access.explain_access(request.clone())).await {
+        Err(error) if !name.starts_with("arn:") && error.to_string().contains("no enabled principal") => error,
+        answer => return answer,
+    };
+    request.principal = match &roles_named(client, region, |role| role == name).await?[..] {
+        [] => return Err(unknown),
+        [(_, arn)] => arn.clone(),
+        [(_, first), (_, second), ..] => {
+            let text = format!("several roles are called {name}; use an ARN, such as {first} or {second}");
+            return Err(ClientError::failed(text));
+        }
+    };
+    client.ask(region, access.explain_access(request)).await
+}
+
+/// Returns the name and the ARN of each user whose name is `wanted`.
+///
+/// # Errors
+/// Fails when the Region does not answer.
+pub async fn users_named(
+    client: &Client,
+    region: &RegionName,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<(String, String)>> {
+    let pages = paging::pages(|after| async move {
+        let page = users(client, region, after).await?;
+        let (users, next) = paging::after_last(page.users, page.truncated, |user| user.user.clone());
+        Ok((users.into_iter().filter_map(|it| Some((it.user?.name, it.arn))).collect::<Vec<_>>(), next))
+    });
+    Ok(pages.try_concat().await?.into_iter().filter(|(name, _)| wanted(name)).collect())
+}
+
+/// Returns the name and the ARN of each role whose name is `wanted`.
+///
+/// # Errors
+/// Fails when the Region does not answer.
+pub async fn roles_named(
+    client: &Client,
+    region: &RegionName,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Vec<(String, String)>> {
+    let pages = paging::pages(|after| async move {
+        let page = roles(client, region, after).await?;
+        let (roles, next) = paging::after_last(page.roles, page.truncated, |role| role.role.clone());
+        Ok((roles.into_iter().filter_map(|it| Some((it.role?.name, it.arn))).collect::<Vec<_>>(), next))
+    });
+    Ok(pages.try_concat().await?.into_iter().filter(|(name, _)| wanted(name)).collect())
 }
 
 /// Names a deciding statement with its effect and its policy.

@@ -1,8 +1,9 @@
 //! What needs an operator's attention: the warnings of `status`, and deadlines that approach.
 
-use crate::status::{RegionStatus, primaries};
+use crate::status::{self, RegionStatus, primaries};
 use crate::text::{counted, grouped, time};
 use crate::watch::{Snapshot, Watched};
+use crate::{failover, impact};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The limits of the alert rules in `deploy/prometheus`.
@@ -27,26 +28,54 @@ pub struct Item {
     pub text: String,
     /// The arguments of the `meridian` command that helps, without those that name the cluster.
     pub command: String,
-    /// The Region whose keys can be moved away as a remedy.
-    pub region_to_leave: Option<String>,
+    /// The next step, if there is one that can work now.
+    pub step: Option<Step>,
+}
+
+/// A next step for one Region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Move its keys away.
+    Leave(String),
+    /// Move its keys back.
+    Return(String),
+    /// Review the keys that only it holds.
+    ReviewKeys(String),
 }
 
 impl Item {
     fn new(urgency: Urgency, text: String, command: impl Into<String>) -> Self {
-        Self { urgency, text, command: command.into(), region_to_leave: None }
+        Self { urgency, text, command: command.into(), step: None }
+    }
+
+    fn with(self, step: Step) -> Self {
+        Self { step: Some(step), ..self }
     }
 }
 
-/// Lists what needs attention at the time `now_ms`, worst first.
+/// Lists what needs attention at the time `now_ms`, worst first. A cluster that is starting needs none.
 pub fn list(snapshot: &Snapshot, now_ms: u64) -> Vec<Item> {
     let status = &snapshot.status;
+    if status.is_starting {
+        return Vec::new();
+    }
     let mut items: Vec<Item> = snapshot.regions.iter().flat_map(|region| absence(snapshot, region)).collect();
-    let listed = primaries::sentences(&status.regions);
+    items.extend(impact::outages(snapshot, now_ms).into_iter().map(|outage| {
+        let item = Item::new(if outage.is_down { Urgency::Now } else { Urgency::Soon }, outage.sentence, "status");
+        if outage.keys > 0 { item.with(Step::ReviewKeys(outage.region)) } else { item }
+    }));
+    let listed = [primaries::sentences(&status.regions), status::absence::sentences(&status.down_regions)].concat();
     let notes = status.notes.iter().filter(|note| !listed.contains(note));
-    items.extend(status.warnings.iter().chain(notes).map(|it| Item::new(Urgency::Soon, it.clone(), "status")));
+    items.extend(status.warnings.iter().chain(notes).map(|text| {
+        let is_recovery = text.contains("`meridian recover plan`");
+        let (urgency, command) = if is_recovery { (Urgency::Now, "recover plan") } else { (Urgency::Soon, "status") };
+        Item::new(urgency, text.clone(), command)
+    }));
+    items.extend(without_replica(snapshot));
     for region in &snapshot.regions {
         let Ok(answer) = &region.answer else { continue };
         items.extend(lease(answer).filter(|_| !status.control_changes_work || is_cut_off(snapshot, region)));
+        items.extend(way_back(snapshot, region));
         items.extend(old_backup(answer, now_ms));
         items.extend(certificates(region, now_ms));
     }
@@ -66,22 +95,57 @@ fn is_cut_off(snapshot: &Snapshot, region: &Watched) -> bool {
 fn absence(snapshot: &Snapshot, region: &Watched) -> Vec<Item> {
     let (name, mut items) = (&region.name, Vec::new());
     match &region.answer {
-        Err(error) if error.is_handshake() => items.push(Item::new(Urgency::Now, format!("{error}."), "status")),
+        Err(error) if error.is_handshake() || error.is_refusal() => {
+            items.push(Item::new(Urgency::Now, format!("{error}."), "status"))
+        }
         Err(_) => items.push(Item::new(Urgency::Now, format!("{name} does not answer."), "status")),
         Ok(_) if is_cut_off(snapshot, region) => {}
         Ok(_) => return items,
     }
+    if !snapshot.status.control_changes_work {
+        return items;
+    }
     let stranded = primaries::unreachable(&snapshot.status.regions).and_then(|keys| keys.get(name.as_str()));
-    if let Some(keys) = stranded {
-        let text = format!("{name} is the primary Region of {}, which cannot rotate or get replicas.", keys_of(*keys));
-        let item = Item::new(Urgency::Now, text, format!("promote --from {name}"));
-        items.push(Item { region_to_leave: Some(name.to_string()), ..item });
+    let alone = snapshot.census(name.as_str()).map_or(0, |census| census.alone);
+    if let Some(keys) = stranded.map(|keys| keys.saturating_sub(alone)).filter(|keys| *keys > 0) {
+        let text = format!("{name} is the primary Region of {}, which cannot rotate or get replicas.", keys_of(keys));
+        items.push(Item::new(Urgency::Now, text, format!("promote --from {name}")).with(Step::Leave(name.to_string())));
     }
     // A Region that only this client does not reach still installs new material.
     let census = snapshot.census(name.as_str()).filter(|_| is_cut_off(snapshot, region)).unwrap_or_default();
     if census.rotating > 0 {
         let text = format!("The rotation of {} waits for {name}.", keys_of(census.rotating));
         items.push(Item::new(Urgency::Soon, text, format!("rotation activate --all --without {name}")));
+    }
+    items
+}
+
+/// Offers the return of the keys that have left a Region.
+fn way_back(snapshot: &Snapshot, region: &Watched) -> Option<Item> {
+    let (name, keys) = (&region.name, region.returning_keys);
+    (keys > 0 && snapshot.status.control_changes_work && !is_cut_off(snapshot, region)).then(|| {
+        Item::new(Urgency::Soon, failover::return_sentence(name, keys), format!("promote --back-to {name}"))
+            .with(Step::Return(name.to_string()))
+    })
+}
+
+/// Names the multi-Region keys that would stop with one Region, if the cluster has another one for a replica.
+fn without_replica(snapshot: &Snapshot) -> Vec<Item> {
+    let (status, holders) = (&snapshot.status, snapshot.inspectable());
+    if holders.len() < 2 {
+        return Vec::new();
+    }
+    let item = |text| Item::new(Urgency::Soon, text, "keys list --multi-region");
+    let of_region = |name: &kms_types::RegionName| {
+        let keys = snapshot.census(name.as_str()).map(|census| census.alone).filter(|keys| *keys > 0)?;
+        let keys = counted(grouped(keys), "multi-Region key");
+        let text = format!("{name} has {keys} without a replica. Add one with `aws kms replicate-key`.");
+        Some(item(text).with(Step::ReviewKeys(name.to_string())))
+    };
+    let items: Vec<Item> = holders.iter().filter_map(of_region).collect();
+    // A replica may also lack its material.
+    if items.is_empty() && status.can_lose_before_cryptography_stops == Some(0) && snapshot.silent().next().is_none() {
+        return status.cryptography.iter().cloned().map(item).collect();
     }
     items
 }
@@ -125,6 +189,7 @@ mod tests {
             identity_lease_ms: Some(3_600_000),
             identity_confirmed_age_ms: Some(61_000),
             identity_lease_holds: true,
+            uptime_ms: DAY_MS,
             last_backup_at_ms: Some(7 * DAY_MS),
             ..RegionStatus::default()
         });

@@ -77,6 +77,11 @@ impl ClientError {
         self.is_handshake
     }
 
+    /// Returns whether the Region has answered and refused the call, for example because a certificate is revoked.
+    pub const fn is_refusal(&self) -> bool {
+        matches!(self.kind, ErrorKind::Failed) && !self.is_handshake
+    }
+
     /// Returns the more useful of two errors: a refusal rather than a missing answer.
     #[must_use]
     pub fn or_more_telling(self, other: Self) -> Self {

@@ -97,6 +97,14 @@ pub async fn plan_return(client: &Client, to: &RegionName) -> Result<Plan> {
     Ok(Plan::of(to, false, Some(to), &[(to.as_str(), view(client, to, "").await?)], &BTreeMap::new()))
 }
 
+/// Returns the sentence for a Region that can take back `keys` keys.
+pub fn return_sentence(region: &RegionName, keys: usize) -> String {
+    format!(
+        "{region} is back, and can be the primary Region of {} again.",
+        text::counted(text::grouped(keys as u64), "key")
+    )
+}
+
 /// Moves the keys that are ready.
 ///
 /// # Errors

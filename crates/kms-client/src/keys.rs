@@ -1,5 +1,6 @@
 //! Lists and describes keys. A Region that is cut off still answers operators, from an old state.
 
+pub mod aliases;
 pub mod comparison;
 pub mod matrix;
 
@@ -134,7 +135,7 @@ pub(crate) async fn confirmed(client: &Client, seen: &Description) -> Result<Des
 }
 
 /// Returns whether a key is named by an alias or by the ARN of one.
-pub(crate) fn is_alias(key: &str) -> bool {
+pub fn is_alias(key: &str) -> bool {
     key.starts_with("alias/") || key.contains(":alias/")
 }
 

@@ -1,5 +1,6 @@
 //! The state of every Region, and the verdicts that follow from all of them.
 
+pub(crate) mod absence;
 mod backup_folder;
 mod clock_differences;
 mod files;
@@ -11,6 +12,7 @@ mod region;
 mod root_key;
 mod settings;
 mod slow_links;
+mod starting;
 
 pub use files::FileDifference;
 pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, RegionStatus};
@@ -70,6 +72,12 @@ pub struct Status {
     /// The Region that leads the control log.
     #[serde(skip)]
     pub leader: Option<String>,
+    /// Whether the nodes have just started, and nothing shows a fault.
+    #[serde(skip)]
+    pub is_starting: bool,
+    /// The Regions with keys that answer neither this client nor any Region that does.
+    #[serde(skip)]
+    pub down_regions: Vec<String>,
     /// The first reason why the cluster is not healthy; `None` if it is.
     #[serde(skip)]
     pub problem: Option<String>,
@@ -97,11 +105,31 @@ impl Status {
     }
 
     fn of(answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
-        let outlook = Outlook::of(&answers, redundancy);
+        let mut outlook = Outlook::of(&answers, redundancy);
+        let control_changes_work = outlook.group.leader.is_some() && outlook.group.spare().is_some();
+        let mut problem = silence(&answers)
+            .or_else(|| outlook.problem())
+            .or_else(|| backup_folder::problem(&answers))
+            .or_else(|| files::problem(&answers));
+        let is_starting = (problem.is_some() || !control_changes_work)
+            && outlook.group.strangers.is_empty()
+            && starting::is_starting(&answers);
+        if is_starting {
+            outlook.excuse_start(starting::sentence(&answers));
+            problem = problem.map(|_| "the cluster is starting".to_owned());
+        }
+        let down_regions = if is_starting { Vec::new() } else { absence::down(&answers) };
+        let notes = [
+            absence::sentences(&down_regions),
+            if outlook.group.lacks_majority() { Vec::new() } else { primaries::sentences(&answers) },
+            backup_folder::sentences(&answers, is_starting),
+            settings::sentences(&answers),
+            slow_links::sentences(&answers),
+        ];
         let (group, counted) = (&outlook.group, outlook.redundancy.0.as_ref().ok());
         Self {
             regions_up: outlook.answering,
-            control_changes_work: group.leader.is_some() && group.spare().is_some(),
+            control_changes_work,
             can_lose_before_control_changes_stop: group.spare().unwrap_or(0),
             can_lose_before_cryptography_stops: outlook.redundancy.spare(),
             keys_without_usable_copy: counted.map(|counted| counted.without_copy_count),
@@ -112,18 +140,20 @@ impl Status {
             differing_settings: settings::differences(&answers),
             joining_regions: outlook.joining.clone(),
             outlook: outlook.sentences(),
-            notes: [primaries::sentences, backup_folder::sentences, settings::sentences, slow_links::sentences]
-                .map(|of| of(&answers))
-                .concat(),
+            notes: notes.concat(),
             cryptography: outlook.redundancy.sentences(),
             warnings: outlook.warnings(),
             leader: group.leader.clone(),
-            problem: silence(&answers)
-                .or_else(|| outlook.problem())
-                .or_else(|| backup_folder::problem(&answers))
-                .or_else(|| files::problem(&answers)),
+            is_starting,
+            down_regions,
+            problem,
             regions: answers,
         }
+    }
+
+    /// Returns whether a Region has refused this client, and none has given its status. Trying again does not help.
+    pub fn is_refused(&self) -> bool {
+        self.regions_up == 0 && self.regions.iter().any(|(_, it)| it.as_ref().is_err_and(ClientError::is_refusal))
     }
 }
 
@@ -147,10 +177,14 @@ pub(crate) fn most_telling(answers: Vec<StatusAnswer>) -> Option<ClientError> {
 
 /// Names the Regions that gave no status; `None` if all did.
 fn silence(answers: &[StatusAnswer]) -> Option<String> {
-    let kinds =
-        [(false, "these Regions do not answer"), (true, "these Regions run, but a certificate is not accepted")];
-    let sentences = kinds.into_iter().filter_map(|(is_handshake, text)| {
-        let failed = answers.iter().filter(|(_, it)| it.as_ref().is_err_and(|it| it.is_handshake() == is_handshake));
+    let kinds = [
+        ((false, true), "these Regions refuse this operator"),
+        ((false, false), "these Regions do not answer"),
+        ((true, false), "these Regions run, but a certificate is not accepted"),
+    ];
+    let sentences = kinds.into_iter().filter_map(|(kind, text)| {
+        let is_of_kind = |error: &ClientError| (error.is_handshake(), error.is_refusal()) == kind;
+        let failed = answers.iter().filter(|(_, it)| it.as_ref().is_err_and(is_of_kind));
         let regions: Vec<&str> = failed.map(|(region, _)| region.as_str()).collect();
         (!regions.is_empty()).then(|| format!("{text}: {}", regions.join(", ")))
     });

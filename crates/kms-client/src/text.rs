@@ -9,10 +9,21 @@ pub fn time(millis: u64) -> String {
     instant.map_or_else(|| "-".to_owned(), |instant| instant.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
 
-/// Formats a number with a noun whose plural ends in "s".
+/// Formats a length of time in its largest unit that gives a number of at least two.
+pub fn span(millis: u64) -> String {
+    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "min")];
+    let (length, unit) = units.into_iter().find(|(length, _)| millis >= 2 * length).unwrap_or((1_000, "s"));
+    format!("{} {unit}", millis / length)
+}
+
+/// Formats a number with a noun whose plural ends in "s" or "es".
 pub fn counted(count: impl std::fmt::Display, noun: &str) -> String {
     let count = count.to_string();
-    let ending = if count == "1" { "" } else { "s" };
+    let ending = match (count.as_str(), noun.ends_with('s')) {
+        ("1", _) => "",
+        (_, true) => "es",
+        (_, false) => "s",
+    };
     format!("{count} {noun}{ending}")
 }
 

@@ -1,7 +1,10 @@
 //! Keeps the status of a cluster up to date. Each Region is polled on its own, so a silent one delays no other.
 
 mod counting;
+mod memory;
 mod polling;
+
+pub use memory::{Inventory, LastKnown, Memory};
 
 use crate::copies::Copies;
 use crate::status::{RegionStatus, Status};
@@ -9,7 +12,7 @@ use crate::{Client, ClientError, FolderState, Result, Role};
 use counting::Topology;
 use futures::FutureExt as _;
 use kms_proto::cluster::v1::{PollResponse, RegionCensus};
-use kms_types::RegionName;
+use kms_types::{KeyRef, RegionName};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -27,6 +30,7 @@ pub struct Watch {
 #[derive(Debug)]
 struct State {
     regions: Vec<Watched>,
+    memory: Memory,
     /// The last count of usable copies, and the Regions that took part in it.
     copies: Option<(Topology, Result<Copies>)>,
     /// Whether keys have changed since that count.
@@ -59,25 +63,33 @@ pub struct Watched {
     pub polled_at_ms: Option<u64>,
     /// Its load in the last two minutes, oldest first. Empty while it does not answer.
     pub rates: VecDeque<Rate>,
+    /// What it reported last; `None` if it has never answered.
+    pub last_known: Option<LastKnown>,
+    /// The keys that have left it and can move back.
+    pub returning_keys: usize,
 }
 
-/// Calls and errors per second.
+/// Calls and errors per second, and the latency at that time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rate {
     /// All calls.
     pub calls: u64,
     /// The failed ones.
     pub errors: u64,
+    /// The longest round trip to a Region that it reaches, in microseconds.
+    pub round_trip_us: Option<u64>,
 }
 
 impl Watch {
-    /// Starts to poll. Must be called within a tokio runtime.
-    pub fn start(client: &Client) -> Self {
+    /// Starts to poll, and records in `memory` what only one Region knows. Must be called within a tokio runtime.
+    pub fn start(client: &Client, memory: Memory) -> Self {
         let regions = client.regions().map(Watched::unasked).collect();
-        let state = Arc::new(Mutex::new(State { regions, copies: None, are_copies_outdated: false }));
+        let state = Arc::new(Mutex::new(State { regions, memory, copies: None, are_copies_outdated: false }));
         let mut tasks = JoinSet::new();
         for (index, region) in client.regions().enumerate() {
             tasks.spawn(polling::run(client.clone(), region.clone(), index, Arc::clone(&state)).boxed());
+            tasks.spawn(memory::keep_inventory(client.clone(), region.clone(), index, Arc::clone(&state)).boxed());
+            tasks.spawn(memory::count_returning(client.clone(), region.clone(), index, Arc::clone(&state)).boxed());
         }
         tasks.spawn(counting::run(client.clone(), Arc::clone(&state)).boxed());
         Self { state, _tasks: tasks }
@@ -97,9 +109,11 @@ impl Watch {
             Some((topology, copies)) if *topology == Topology::of(&state.regions) => copies.clone(),
             Some(_) | None => Err(ClientError::unavailable("the copies are being counted")),
         };
+        let memory = state.memory.0.lock();
+        let with_memory = |it: &Watched| Watched { last_known: memory.get(&it.name).cloned(), ..it.clone() };
         Snapshot {
             status: Status::with_copies(state.regions.iter().map(Watched::status_answer).collect(), copies),
-            regions: state.regions.clone(),
+            regions: state.regions.iter().map(with_memory).collect(),
             are_copies_outdated: state.are_copies_outdated,
         }
     }
@@ -115,6 +129,35 @@ impl Snapshot {
     pub fn inspectable(&self) -> Vec<RegionName> {
         let can_answer = |region: &&Watched| region.detail.is_some() && !region.is_witness();
         self.regions.iter().filter(can_answer).map(|region| region.name.clone()).collect()
+    }
+
+    /// Returns the Regions that hold keys and give no answer.
+    pub fn silent(&self) -> impl Iterator<Item = &Watched> {
+        self.regions.iter().filter(|region| region.answer.is_err() && !self.is_witness(region.name.as_str()))
+    }
+
+    /// Returns whether a Region answers neither this client nor any Region that does.
+    pub fn is_down(&self, region: &str) -> bool {
+        self.status.down_regions.iter().any(|down| down == region)
+    }
+
+    /// Returns the first alias of a key in any Region, also in a silent one.
+    pub fn alias_of<'a>(&'a self, key_id: &'a str) -> Option<&'a str> {
+        self.regions.iter().find_map(|region| region.inventory()?.aliases_of(key_id).next())
+    }
+
+    /// Returns each Region that was last known to have an alias, with the ID of its key there.
+    pub fn targets_of(&self, alias: &str) -> Vec<(String, String)> {
+        let (region, name) = match KeyRef::parse(alias) {
+            Ok(KeyRef::AliasArn(arn)) => (Some(arn.region), arn.name.to_string()),
+            Ok(_) | Err(_) => (None, alias.to_owned()),
+        };
+        let mut targets = Vec::new();
+        for watched in self.regions.iter().filter(|it| region.as_ref().is_none_or(|region| *region == it.name)) {
+            let named = watched.inventory().into_iter().flat_map(|it| &it.aliases).filter(|(_, known)| *known == name);
+            targets.extend(named.map(|(key_id, _)| (watched.name.to_string(), key_id.clone())));
+        }
+        targets
     }
 
     /// Returns a number that changes with the keys or backups of any Region, and when a Region begins or ceases to answer.
@@ -144,6 +187,11 @@ impl Snapshot {
 }
 
 impl Watched {
+    /// Returns its aliases and the keys that only it holds, as they were last read.
+    pub fn inventory(&self) -> Option<&Arc<Inventory>> {
+        self.last_known.as_ref()?.inventory.as_ref()
+    }
+
     pub(crate) fn unasked(name: &RegionName) -> Self {
         Self {
             name: name.clone(),
@@ -152,6 +200,8 @@ impl Watched {
             since_ms: now_ms(),
             polled_at_ms: None,
             rates: VecDeque::new(),
+            last_known: None,
+            returning_keys: 0,
         }
     }
 

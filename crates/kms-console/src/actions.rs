@@ -48,14 +48,19 @@ impl Offers {
     }
 }
 
+/// Returns the title of a move of keys away from a Region, or back to it.
+pub(crate) fn move_title(is_departure: bool, region: &str) -> String {
+    format!("Move keys {} {region}", if is_departure { "away from" } else { "back to" })
+}
+
 impl Offer {
     /// Returns the title of the change, and the page that shows its effect.
     fn title_and_page(&self) -> (String, String) {
         match self {
-            Self::Move(plan) if plan.is_departure => {
-                (format!("Move keys away from {}", plan.region), link("move", &[("from", &plan.region)]))
+            Self::Move(plan) => {
+                let field = if plan.is_departure { "from" } else { "back" };
+                (move_title(plan.is_departure, &plan.region), link("move", &[(field, &plan.region)]))
             }
-            Self::Move(plan) => (format!("Move keys back to {}", plan.region), link("move", &[("back", &plan.region)])),
             Self::Promote(plan) => {
                 let key_id = plan.key_id.rsplit('/').next().unwrap_or_default();
                 (format!("Promote {}", plan.to_region), link("key", &[("id", key_id)]))

@@ -6,7 +6,7 @@ use crate::feeds::Feeds;
 use crate::memo::Memo;
 use crate::{Host, Options};
 use kms_client::Client;
-use kms_client::watch::Watch;
+use kms_client::watch::{Memory, Watch};
 use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -24,6 +24,8 @@ pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) activities: Activities,
     pub(crate) offers: Offers,
+    /// What only one Region knows. It outlasts the connection, because a Region may fail while no page is open.
+    memory: Memory,
     /// The connection, and when it was last used.
     connection: Mutex<Option<(Arc<Connection>, Instant)>>,
 }
@@ -38,8 +40,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    fn start(client: Client) -> Arc<Self> {
-        let (watch, opened) = (Watch::start(&client), Instant::now());
+    fn start(client: Client, memory: &Memory) -> Arc<Self> {
+        let (watch, opened) = (Watch::start(&client, memory.clone()), Instant::now());
         Arc::new(Self { client, watch, memo: Memo::default(), feeds: Feeds::default(), opened })
     }
 }
@@ -51,6 +53,7 @@ impl App {
             options,
             activities: Activities::default(),
             offers: Offers::default(),
+            memory: Memory::default(),
             connection: Mutex::default(),
         }
     }
@@ -68,7 +71,9 @@ impl App {
         let mut slot = self.connection.lock();
         let connection = match slot.take() {
             Some((connection, _)) => connection,
-            None => Connection::start(Client::new(self.host.cluster()?).map_err(|error| error.to_string())?),
+            None => {
+                Connection::start(Client::new(self.host.cluster()?).map_err(|error| error.to_string())?, &self.memory)
+            }
         };
         *slot = Some((Arc::clone(&connection), Instant::now()));
         Ok(connection)
@@ -93,7 +98,7 @@ impl App {
             if present.present_cluster().endpoints != asked.client.present_cluster().endpoints
                 && let Some((connection, _)) = self.connection.lock().as_mut().filter(|(it, _)| Arc::ptr_eq(it, &asked))
             {
-                *connection = Connection::start(present);
+                *connection = Connection::start(present, &self.memory);
             }
         }
     }

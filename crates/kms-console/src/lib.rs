@@ -5,6 +5,7 @@
 mod actions;
 mod activity;
 mod app;
+mod chart;
 mod diagram;
 mod feeds;
 mod host;

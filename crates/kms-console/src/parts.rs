@@ -4,7 +4,8 @@ use askama::Template;
 use askama::filters::HtmlSafe;
 use kms_client::keys::matrix::Cell;
 use kms_client::text::time;
-use kms_client::watch::{Snapshot, Watched};
+use kms_client::watch::{Snapshot, Watched, now_ms};
+use kms_types::KeyId;
 
 /// A state as a word, with the colour and the shape of its kind.
 #[derive(Clone, Debug, Template)]
@@ -14,14 +15,19 @@ pub(crate) struct Badge {
     pub(crate) word: String,
 }
 
-/// Sentences in which commands stand between backticks.
+/// Sentences with commands and links to keys.
 #[derive(Debug, Template)]
-#[template(
-    source = "{% for piece in pieces %}{% if loop.index0 % 2 == 1 %}<code>{{ piece }}</code>{% else %}{{ piece }}{% endif %}{% endfor %}",
-    ext = "html"
-)]
+#[template(path = "prose.html")]
 pub(crate) struct Prose {
-    pieces: Vec<String>,
+    pieces: Vec<Piece>,
+}
+
+#[derive(Debug)]
+enum Piece {
+    Text(String),
+    Code(String),
+    /// A key's ID, and the name that is shown.
+    Key(String, String),
 }
 
 /// A command line that can be pasted into a shell.
@@ -108,6 +114,11 @@ impl Badge {
         Self { kind: "plain", word: word.into() }
     }
 
+    /// Returns the state of a key that only this silent Region holds.
+    pub(crate) fn of_silent_key(snapshot: &Snapshot, region: &str) -> Self {
+        if snapshot.is_down(region) { Self::bad("stopped") } else { Self::unknown("unknown") }
+    }
+
     pub(crate) fn of_cell(cell: Cell) -> Self {
         match cell {
             Cell::Primary => Self { kind: "primary", word: "primary".to_owned() },
@@ -123,8 +134,33 @@ impl Badge {
 }
 
 impl Prose {
+    /// Marks the commands, which stand between backticks.
     pub(crate) fn of(text: &str) -> Self {
-        Self { pieces: text.split('`').map(str::to_owned).collect() }
+        let piece = |(index, text): (usize, &str)| {
+            if index % 2 == 1 { Piece::Code(text.to_owned()) } else { Piece::Text(text.to_owned()) }
+        };
+        Self { pieces: text.split('`').enumerate().map(piece).collect() }
+    }
+
+    /// Also turns each key ID outside of commands into a link, with the key's alias if it has one.
+    pub(crate) fn with_keys(text: &str, snapshot: &Snapshot) -> Self {
+        let mut pieces = Vec::new();
+        for piece in Self::of(text).pieces {
+            let Piece::Text(text) = &piece else {
+                pieces.push(piece);
+                continue;
+            };
+            let mut rest = text.as_str();
+            let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '-');
+            for id in words.filter(|word| KeyId::parse(word).is_ok()) {
+                let (before, after) = rest.split_once(id).unwrap_or((rest, ""));
+                let name = snapshot.alias_of(id).unwrap_or(id);
+                pieces.extend([Piece::Text(before.to_owned()), Piece::Key(id.to_owned(), name.to_owned())]);
+                rest = after;
+            }
+            pieces.push(Piece::Text(rest.to_owned()));
+        }
+        Self { pieces }
     }
 }
 
@@ -161,7 +197,10 @@ impl RegionLink {
         let state = match &region.answer {
             Err(_) if region.polled_at_ms.is_none() => Badge::unknown("connecting"),
             Err(error) if error.is_handshake() => Badge::bad("certificate refused"),
+            Err(error) if error.is_refusal() => Badge::bad("refuses you"),
+            Err(_) if snapshot.status.is_starting => Badge::unknown("not started"),
             Err(_) => Badge::bad("no answer"),
+            Ok(_) if snapshot.status.is_starting => Badge::unknown("starting"),
             Ok(_) if snapshot.status.cut_off_regions.contains(&name) => Badge::warn("cut off"),
             Ok(status) if !status.peers.is_empty() && !status.peers.iter().any(|it| it.reachable) => {
                 Badge::warn("alone")
@@ -203,11 +242,15 @@ pub(crate) fn unknown_since(region: &Watched) -> String {
     if region.answer.is_ok() { "not reported".to_owned() } else { format!("unknown since {}", clock(region.since_ms)) }
 }
 
-/// Formats a length of time in its largest unit that gives a number of at least two.
-pub(crate) fn span(millis: u64) -> String {
-    let units = [(86_400_000, "days"), (3_600_000, "hours"), (60_000, "min")];
-    let (length, unit) = units.into_iter().find(|(length, _)| millis >= 2 * length).unwrap_or((1_000, "s"));
-    format!("{} {unit}", millis / length)
+/// Says how old a value is that was read at this time.
+pub(crate) fn last_known(at_ms: u64) -> String {
+    format!("last known {} ago", span(now_ms().saturating_sub(at_ms)))
+}
+
+/// Says how old the values of a silent Region are, or since when they are unknown.
+pub(crate) fn age_of_values(region: &Watched) -> String {
+    let known = region.last_known.as_ref().filter(|_| region.answer.is_err());
+    known.map_or_else(|| unknown_since(region), |known| last_known(known.at_ms))
 }
 
 /// Formats a round trip.
@@ -219,7 +262,7 @@ pub(crate) fn round_trip(micros: u64) -> String {
     }
 }
 
-pub(crate) use kms_client::text::grouped;
+pub(crate) use kms_client::text::{grouped, span};
 
 #[cfg(test)]
 mod tests {

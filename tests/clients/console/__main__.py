@@ -46,7 +46,7 @@ def every_page() -> None:
     question = urlencode({"principal": scene.ALICE, "action": "kms:Decrypt", "key": MARKUP, "context": f"a={MARKUP}"})
     pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", f"access?{question}"]
     browser.resize(400, 800)
-    for page in [*pages, "audit", "drills"]:
+    for page in [*pages, "audit", "drills", "search?" + urlencode({"q": MARKUP})]:
         with about(f"the page {page!r}"):
             visit(page)
             eventually("every reading has arrived", lambda: "Asking the Regions" not in browser.texts("main")[0])
@@ -157,6 +157,47 @@ def a_denied_request_leads_to_the_statement_that_decided() -> None:
 
 
 @claim
+def aliases_and_role_names_work_wherever_a_key_or_principal_is_asked_for() -> None:
+    kms = scene.reader(it.cluster)
+    eventually("the role can encrypt", lambda: kms.encrypt(KeyId="alias/orders", Plaintext=b"x"))
+    for principal in ("Reader", scene.READER):
+        search = ["audit", "search", "--key", "alias/orders", "--principal", principal, "--outcome", "success"]
+        records = eventually("a record", lambda search=search: json.loads(it.cluster.run(*search, "--output", "json")))
+        equal([record["eventName"] for record in records], ["Encrypt"])
+    question = ["--principal", "Reader", "--action", "kms:Decrypt", "--key", "alias/orders"]
+    holds("ALLOWED" in it.cluster.run("explain-access", *question), "the role may decrypt")
+    visit("access?principal=Reader&action=kms:Decrypt&key=alias/orders", "#answer", "assumed-role/Reader/")
+    visit("audit?key=alias/orders&principal=Reader&outcome=success", "#records summary")
+    equal(browser.texts("#headings span"), ["Time", "Region", "Operation", "Key", "Principal", "Outcome"])
+    equal(browser.texts("summary :is(.key, .principal)"), ["alias/orders", "assumed-role/Reader/job"])
+    visit("audit?key=alias/nothing", ".failed", "no Region is known to have alias/nothing")
+    code, text = scene.attempt(BINARY, "audit", "tail", "--key", "alias/nothing", "--port", str(it.cluster.base))
+    holds(code == 1 and "no Region that answers has alias/nothing" in text, text)
+
+
+@claim
+def search_finds_by_prefix_and_says_when_it_finds_nothing() -> None:
+    found = {it.orders[:8]: it.orders, it.orders[4:12]: it.orders, "ord": "alias/orders", "eu-": EU, "rea": "Reader"}
+    for text, name in (found | {"ali": "alice"}).items():
+        visit(f"search?q={text}")
+        equal(browser.texts("#hits a"), [name], text)
+    visit(f"search?q={US}", "#impact")
+    visit("search?q=nothing", ".empty", "No Region, alias, key, user or role begins with")
+
+
+@claim
+def deleting_a_user_or_role_asks_on_a_terminal_only() -> None:
+    for name in ("bob", "carol", "dora"):
+        it.cluster.run("identity", "user", "create", name)
+    for kind, name in [("user", "bob"), ("role", "Reader")]:
+        for typed, expected in [("no", 1), ("yes", 0)]:
+            code, shown = scene.on_terminal(it.cluster, typed, "identity", kind, "delete", name)
+            holds(code == expected and f"This deletes the {kind} {name}" in shown, f"{code}: {shown}")
+    equal(scene.on_terminal(it.cluster, "no", "identity", "user", "delete", "carol", "--yes")[0], 0)
+    equal(scene.attempt(BINARY, "identity", "user", "delete", "dora", "--port", str(it.cluster.base))[0], 0)
+
+
+@claim
 def open_pages_add_no_audit_records() -> None:
     def of_operators() -> int:
         return it.cluster.run("audit", "search", "--principal", "operator", "--output", "json").count("eventName")
@@ -212,6 +253,9 @@ def many_keys_come_in_pages() -> None:
         lambda: "creating" not in it.console.request("keys?state=Creating").text.split("</form>")[-1],
     )
     visit("", "#cryptography", "Can lose 2 Regions")
+    browser.shows(f"#region-{US} .chart .y", " ms")
+    browser.shows(f"#region-{US} .chart .latency[d^=M]")
+    it.single = single
     every_page()
 
 
@@ -224,7 +268,7 @@ def a_region_that_is_killed_by_keyboard_is_marked_within_five_seconds() -> None:
     eventually(
         "the Region is marked", lambda: browser.texts(f"#region-{US}.bad .badge") == ["no answer"], MARKED_SECONDS
     )
-    browser.shows(f"#region-{US}", "unknown since")
+    browser.shows(f"#region-{US}", "last known")
     browser.shows("#cryptography", "Can lose 1 Region")
     browser.shows("#changes", "No Region to spare")
     equal(browser.script(label), f"Kill {US}", "the focus after reloads")
@@ -238,6 +282,12 @@ def its_keys_move_away() -> None:
     visit("")
     browser.click("#attention .main")
     browser.shows("#confirm", f"Move the primary Region of {KEYS} keys away from {US}?")
+    first = browser.script("return document.querySelector('#plan dd a').title")
+    equal(browser.script("return document.querySelector('#plan dd a').search"), f"?id={first}")
+    it.kms[EU].create_alias(AliasName="alias/first", TargetKeyId=first)
+    browser.shows("#plan dd a", "alias/orders" if first == it.orders else "alias/first")
+    it.kms[EU].delete_alias(AliasName="alias/first")
+    visit(f"move?from={US}", "#confirm")
     plan = browser.script("return document.querySelector('[name=plan]').value")
     equal(it.console.request("apply", {"plan": plan, "confirm": EU}).status, 400)
     equal(it.console.request("apply", {"plan": "0", "confirm": US}).status, 409)
@@ -265,12 +315,19 @@ def it_is_restarted_and_its_keys_move_back() -> None:
     fault("restart", US)
     browser.shows("#cryptography", "Can lose 2 Regions")
     browser.shows("#changes", "Can lose 1 Region")
-    visit("move")
-    browser.click("#back button")
+    browser.shows("#attention", f"{US} is back, and can be the primary Region of {KEYS:,} keys again")
+    way_back = f"meridian promote --back-to {US}"
+    eventually(
+        "status offers it", lambda: way_back in scene.attempt(BINARY, "status", "--port", str(it.cluster.base))[1]
+    )
+    browser.click("#attention .main")
     browser.shows("#confirm", f"Move the primary Region of {KEYS} keys back to {US}?")
+    equal(browser.texts("#last"), [], "the result of the earlier move")
     confirm_move()
     browser.shows("#last", f"Move keys back to {US} done {KEYS:,} keys")
     eventually("every key is back", lambda: primaries() == [US] * KEYS)
+    visit("")
+    eventually("the offer ends", lambda: "is back" not in browser.texts("#attention")[0])
 
 
 @claim
@@ -295,7 +352,64 @@ def an_isolated_region_is_cut_off_until_it_is_healed() -> None:
 
 
 @claim
+def a_key_without_a_replica_needs_attention() -> None:
+    it.alone = create(it.kms[AP], MultiRegion=True)
+    it.kms[AP].create_alias(AliasName="alias/only-ap", TargetKeyId=it.orders)
+    visit("", "#attention", f"{AP} has 1 multi-Region key without a replica")
+    visit(f"region?name={AP}", "#impact", "2 aliases are in no other Region")
+
+
+@claim
+def a_dead_regions_keys_and_aliases_count_and_stay_in_the_lists() -> None:
+    visit("")
+    fault("kill", AP)
+    browser.shows("#cryptography.bad", "Stopped for 2 keys and 2 aliases")
+    browser.shows(
+        "#attention", f"Stopped with {AP}: 1 single-Region key; 1 multi-Region key without a replica; 2 aliases"
+    )
+    browser.resize(400, 800)
+    tops = browser.script(
+        "return ['attention', 'verdicts', 'cluster'].map(id => document.getElementById(id).offsetTop)"
+    )
+    equal(tops, sorted(tops), "in a narrow window, what needs attention comes first")
+    browser.resize(1280, 860)
+    browser.click("#attention .keys")
+    eventually("both keys", lambda: browser.texts("tbody code") == [it.single, it.alone])
+    equal(browser.texts("tbody td"), ["–", "–", "stopped"] * 2)
+    browser.shows("thead", "last known")
+    visit(f"region?name={AP}", "#impact", "1 single-Region keys stop")
+    browser.shows("#impact h2", "last known")
+    visit("key?id=alias/local", "#last-known", it.single)
+    visit("key?id=alias/only-ap", ".failed", f"Only {AP} has alias/only-ap")
+    browser.shows("#Aliases", "alias/only-aplast known")
+    visit("key?id=alias/nothing", ".failed", f"Whether {AP} has it is unknown")
+    every_page()
+
+
+@claim
+def a_console_that_never_saw_a_dead_region_is_not_green() -> None:
+    with scene.started(BINARY, "--port", str(it.cluster.base)) as late:
+        late.sign_in(browser)
+        browser.shows("#cryptography.bad", "whatever else it alone has, which could not be read")
+        browser.open("about:blank")
+
+
+@claim
+def without_a_majority_the_next_step_is_recover() -> None:
+    visit("", "#attention .main", "Move keys away")
+    fault("kill", US)
+    browser.shows("#attention .command", "meridian recover plan")
+    equal(browser.texts("#attention .main"), [], "buttons that need a majority")
+    visit(f"move?from={US}", "#obstacle", "meridian recover plan")
+    equal(browser.texts("#plan, #choices button:enabled"), [])
+    visit(f"key?id={it.orders}", "#regions")
+    equal(browser.texts("#regions .button"), [])
+    every_page()
+
+
+@claim
 def a_page_says_when_its_console_has_ended() -> None:
+    visit("")
     stack.close()
     browser.shows(".is-stale #stale", "The console does not answer")
     browser.open("about:blank")
@@ -303,11 +417,24 @@ def a_page_says_when_its_console_has_ended() -> None:
 
 
 @claim
-def a_read_only_console_changes_nothing() -> None:
+def a_cluster_that_is_starting_says_so() -> None:
     it.installed = stack.enter_context(Installed(BINARY, scene.HOSTS))
     for region in REGIONS:
         it.installed.configure(region, 'backup.recipients = ["any"]')
-    it.installed.start(*REGIONS)
+    with scene.started(BINARY, "--cluster", it.installed.file) as console:
+        console.sign_in(browser)
+        it.installed.launch(US)
+        browser.shows("#changes", f"Starting The cluster is starting, and waits for {EU}, {AP}.")
+        equal(browser.texts("#attention li"), [])
+        code, text = scene.attempt(BINARY, "status", "--cluster", it.installed.file)
+        holds(code == 69 and "The cluster is starting" in text and not re.search("recover|upgrade|extend", text), text)
+        browser.open("about:blank")
+    it.installed.start(EU, AP)
+    eventually(f"{US} is ready", lambda: it.installed.is_ready(US))
+
+
+@claim
+def a_read_only_console_changes_nothing() -> None:
     it.file, it.kms = it.installed.file, {region: it.installed.kms(region) for region in REGIONS}
     it.orders = scene.orders(it.kms)
     it.secrets = [it.installed.credentials()[1]]
@@ -360,6 +487,16 @@ def a_console_that_cannot_work_does_not_start() -> None:
     ]:
         done = subprocess.run([BINARY, "console", *arguments], capture_output=True, text=True, timeout=COMMAND_SECONDS)
         holds(done.returncode == code and re.search(text, done.stderr), f"{done.returncode}: {done.stderr}")
+
+
+@claim
+def a_revoked_certificate_is_refused_and_not_unanswered() -> None:
+    file = operator("failover")
+    it.installed.run("operator", "revoke", "failover", "--yes")
+    refusal = f"these Regions refuse this operator: {', '.join(REGIONS)}"
+    eventually("every Region refuses", lambda: refusal in scene.attempt(BINARY, "status", "--cluster", file)[1])
+    code, text = scene.attempt(BINARY, "status", "--cluster", file)
+    holds(code == 1 and "is revoked" in text and not re.search("answer|unreachable", text), f"{code}: {text}")
 
 
 @claim

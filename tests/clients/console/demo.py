@@ -104,7 +104,7 @@ def calls_continue_elsewhere_when_a_region_is_killed() -> None:
     browser.shows(f"#region-{US}.bad")
     # Only a failover sends these here.
     serves(EU, US, "Sign")
-    eventually("the console shows calls", lambda: browser.texts(f"#region-{EU} .numbers b")[0] not in ("0", "?"))
+    eventually("the console shows calls", lambda: browser.texts(f"#region-{EU} .chart b")[:1] not in ([], ["0"], ["–"]))
 
 
 @claim

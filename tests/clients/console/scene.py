@@ -2,11 +2,13 @@
 
 import http.client
 import json
+import os
+import pty
 import re
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -14,7 +16,7 @@ from urllib.parse import urlencode, urlsplit
 
 from harness.checks import eventually, fail
 from harness.cluster import COMMAND_SECONDS, Cluster, die_with_parent
-from harness.regions import ACCOUNT, AP, EU, US, client, create, replicate
+from harness.regions import ACCOUNT, AP, EU, US, client, create, replicate, session
 
 from .browser import Browser
 
@@ -22,6 +24,7 @@ BASE_PORT = 21000
 # The addresses of an installed cluster.
 HOSTS = {US: "127.0.0.11", EU: "127.0.0.12", AP: "127.0.0.13"}
 ALICE = f"arn:aws:iam::{ACCOUNT}:user/alice"
+READER = f"arn:aws:iam::{ACCOUNT}:role/Reader"
 POLICY = {
     "Version": "2012-10-17",
     "Statement": [
@@ -131,6 +134,45 @@ def alice(cluster: Cluster) -> tuple[Any, str]:
     kms = client(cluster.endpoint, US, key["access_key_id"], key["secret_access_key"])
     eventually("alice can encrypt", lambda: kms.encrypt(KeyId="alias/orders", Plaintext=b"x"))
     return kms, key["secret_access_key"]
+
+
+def reader(cluster: Cluster) -> Any:
+    """Creates the role Reader with POLICY, and returns a client with a session of it."""
+    statement = {"Effect": "Allow", "Principal": {"AWS": f"arn:aws:iam::{ACCOUNT}:root"}, "Action": "sts:AssumeRole"}
+    trust, policy = Path(cluster.work.name) / "trust.json", Path(cluster.work.name) / "policy.json"
+    trust.write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    policy.write_text(json.dumps(POLICY))
+    cluster.run("identity", "role", "create", "Reader", "--trust", str(trust))
+    cluster.run("identity", "policy", "put", "Reader", "use-keys", "--role", "--document", str(policy))
+    sts = session(US).client("sts", endpoint_url=cluster.endpoint)
+    assumed = eventually("the role can be assumed", lambda: sts.assume_role(RoleArn=READER, RoleSessionName="job"))
+    keys = [assumed["Credentials"][name] for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")]
+    names = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
+    return session(US).client("kms", endpoint_url=cluster.endpoint, **dict(zip(names, keys, strict=True)))
+
+
+def attempt(binary: str, *arguments: str) -> tuple[int, str]:
+    """Returns the exit code and all output of a command that may fail."""
+    options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True, "timeout": COMMAND_SECONDS}
+    done = subprocess.run([binary, *arguments], **options)
+    return done.returncode, done.stdout + done.stderr
+
+
+def on_terminal(cluster: Cluster, typed: str, *arguments: str) -> tuple[int, str]:
+    """Runs a command on a terminal at which this line is typed. Returns its exit code and what the terminal shows."""
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, f"{typed}\n".encode())
+        command = [cluster.binary, *arguments, "--port", str(cluster.base)]
+        done = subprocess.run(command, stdin=terminal, stdout=terminal, stderr=terminal, timeout=COMMAND_SECONDS)
+    finally:
+        os.close(terminal)
+    shown = b""
+    # Linux ends the output of a closed terminal with an error.
+    with open(keyboard, "rb", buffering=0) as screen, suppress(OSError):
+        while part := screen.read(4096):
+            shown += part
+    return done.returncode, shown.decode()
 
 
 def drill(cluster: Cluster, *arguments: str) -> subprocess.Popen[bytes]:

@@ -1,6 +1,6 @@
 """Renews the screenshots of the documentation: `python -m console.screenshots MERIDIAN DIRECTORY [--all]`.
 
-With `--all` it writes every page of an empty, a healthy and a broken cluster: light, dark and 400 pixels wide.
+With `--all` it writes every page of every state: light, dark and 400 pixels wide.
 """
 
 import contextlib
@@ -34,6 +34,8 @@ PAGES = {
     "access": f"access?{urlencode(QUESTION)}",
     "audit": "audit",
     "drills": "drills",
+    "search": "search?q=e",
+    "alias": "key?id=alias/build-cache",
 }
 # The state, the page and the colour scheme of each picture in the documentation.
 DOCUMENTED = {
@@ -55,12 +57,12 @@ def capture(state: str) -> None:
             continue
         browser.open(console.base + page)
         eventually("the page is whole", lambda: "Asking the Regions" not in browser.texts("main")[0])
-        if state != "empty" and name != "region":
+        if state in ("healthy", "broken") and name not in ("region", "alias"):
             eventually("no reading has failed", lambda: not browser.texts(".failed"))
         for scheme in schemes:
             browser.prefer(scheme)
             file = f"{state}-{name}-{scheme}.png" if is_all else f"console-{name}.png"
-            (directory / file).write_bytes(browser.screenshot(1240, 1300 if is_all else 900))
+            (directory / file).write_bytes(browser.screenshot(1240, 1300 if is_all else 1000))
         if is_all:
             (directory / f"{state}-{name}-narrow.png").write_bytes(browser.screenshot(400, 1500))
             (directory / f"{state}-{name}.html").write_text(console.request(page).text)
@@ -80,6 +82,7 @@ def fill(cluster: Cluster) -> None:
         scene.named_key(kms, name, regions)
     kms[AP].disable_key(KeyId=kms[AP].describe_key(KeyId="alias/exports")["KeyMetadata"]["KeyId"])
     create(kms[EU], Description="Signs releases", KeySpec="ECC_NIST_P256", KeyUsage="SIGN_VERIFY")
+    kms[US].create_alias(AliasName="alias/build-cache", TargetKeyId=create(kms[US]))
     alice, _ = scene.alice(cluster)
     scene.drill(cluster, "rotation", "--report", "rotation").wait()
     for region in kms.values():
@@ -106,7 +109,18 @@ if __name__ == "__main__":
             capture("healthy")
             cluster.run("chaos", "kill", US)
             browser.open(console.base)
-            browser.shows("#cryptography", "Can lose 1 Region")
+            browser.shows("#cryptography", "Stopped for 1 key and 1 alias")
             browser.shows("#changes", "No Region to spare")
             browser.shows("#attention .main")
             capture("broken")
+            if is_all:
+                cluster.run("promote", "--from", US, "--yes")
+                cluster.run("chaos", "restart", US)
+                browser.open(console.base)
+                browser.shows("#attention", "is back")
+                capture("returned")
+                for region in (EU, AP):
+                    cluster.run("chaos", "kill", region)
+                browser.open(console.base)
+                browser.shows("#attention", "recover plan")
+                capture("minority")

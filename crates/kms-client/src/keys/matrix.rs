@@ -1,10 +1,12 @@
 //! Pages of keys with the state of each key in every Region. The Regions filter and page.
 
+use crate::watch::Snapshot;
 use crate::{Client, ClientError, Result};
 use futures::future::try_join_all;
 use kms_proto::cluster::v1::{FindKeysRequest, FindKeysResponse, KeyFilter, KeySummary, KeyView};
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 
 /// Keys of a page.
 const PAGE: u32 = 50;
@@ -23,6 +25,8 @@ pub struct Matrix {
 pub struct Row {
     /// The view of each Region that has answered; `None` if it does not know the key.
     pub views: BTreeMap<String, Option<KeyView>>,
+    /// The silent Region that alone holds the key, and its last view of it.
+    pub last_known: Option<(String, KeyView)>,
 }
 
 /// The state of a key in one Region.
@@ -46,18 +50,21 @@ pub enum Cell {
     Absent,
 }
 
-/// Returns the keys after the key ID `after` that match the filter in at least one of these Regions.
+/// Returns the keys after the key ID `after` that match the filter in at least one Region. The keys that only a
+/// silent Region holds are the last known ones.
 ///
 /// # Errors
-/// Fails when one of these Regions does not answer.
-pub async fn page(client: &Client, regions: &[RegionName], filter: &KeyFilter, after: &str) -> Result<Matrix> {
+/// Fails when a Region has ceased to answer since the snapshot.
+pub async fn page(client: &Client, snapshot: &Snapshot, filter: &KeyFilter, after: &str) -> Result<Matrix> {
+    let regions = &snapshot.inspectable();
     if regions.is_empty() {
         return Err(ClientError::unavailable("no Region that holds keys answers"));
     }
     let (mut matrix, mut key_ids) = (Matrix { next_after: Some(after.to_owned()), ..Matrix::default() }, Vec::new());
     while let Some(after_key_id) = matrix.next_after.take_if(|_| key_ids.len() < PAGE as usize) {
         let request = FindKeysRequest { filter: Some(filter.clone()), after_key_id, limit: PAGE, key_ids: Vec::new() };
-        let pages = find(client, regions, &request).await?;
+        let mut pages = find(client, regions, &request).await?;
+        pages.extend(last_known_pages(snapshot, filter, &request.after_key_id));
         matrix.next_after = merge(&pages, &mut key_ids);
     }
     if key_ids.is_empty() {
@@ -67,10 +74,27 @@ pub async fn page(client: &Client, regions: &[RegionName], filter: &KeyFilter, a
     let pages = find(client, regions, &request).await?;
     for key_id in &request.key_ids {
         let view = |page: &FindKeysResponse| page.keys.iter().find(|view| id_of(view) == key_id).cloned();
-        let row = Row { views: regions.iter().map(ToString::to_string).zip(pages.iter().map(view)).collect() };
+        let last_known =
+            snapshot.silent().find_map(|it| Some((it.name.to_string(), it.inventory()?.keys.get(key_id)?.clone())));
+        let views = regions.iter().map(ToString::to_string).zip(pages.iter().map(view)).collect();
+        let row = Row { views, last_known };
         matrix.rows.extend(row.key().is_some().then_some(row));
     }
     Ok(matrix)
+}
+
+/// Returns what each silent Region would have answered. Its tags and backups are unknown, so those filters match nothing.
+fn last_known_pages(snapshot: &Snapshot, filter: &KeyFilter, after: &str) -> Vec<FindKeysResponse> {
+    let has_state = |view: &&KeyView| filter.state.is_empty() || view.key.iter().any(|it| it.key_state == filter.state);
+    let silent = snapshot.silent().filter(|_| filter.tag_key.is_empty() && !filter.without_backup);
+    let wanted = silent.filter(|it| filter.primary_region.is_empty() || it.name.as_str() == filter.primary_region);
+    let pages = wanted.filter_map(|region| {
+        let views = region.inventory()?.keys.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        // One key more than a page shows that another page follows.
+        let keys = views.map(|(_, view)| view).filter(has_state).take(PAGE as usize + 1).cloned().collect();
+        Some(FindKeysResponse { keys, next_after: String::new() })
+    });
+    pages.collect()
 }
 
 async fn find(client: &Client, regions: &[RegionName], request: &FindKeysRequest) -> Result<Vec<FindKeysResponse>> {
@@ -103,13 +127,15 @@ impl Row {
 
     /// Returns the views of the Regions that know the key.
     pub fn known(&self) -> impl Iterator<Item = &KeyView> {
-        self.views.values().flatten()
+        self.last_known.iter().map(|(_, view)| view).chain(self.views.values().flatten())
     }
 
     /// Returns the state of the key in a Region.
     pub fn cell(&self, region: &str) -> Cell {
         let Some(key) = self.key() else { return Cell::Absent };
-        let is_holder = key.primary_region == region || key.replica_regions.iter().any(|it| it == region);
+        let is_holder = key.primary_region == region
+            || key.replica_regions.iter().any(|it| it == region)
+            || self.last_known.iter().any(|(holder, _)| holder == region);
         let answer = self.views.get(region);
         let view = answer.and_then(Option::as_ref);
         let state = view.and_then(|view| view.key.as_ref()).map_or("", |key| &key.key_state);

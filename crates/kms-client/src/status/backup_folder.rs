@@ -4,9 +4,12 @@ use super::{RegionStatus, StatusAnswer};
 use crate::FolderState;
 use crate::text::time;
 
-/// Returns the sentences about all Regions that have answered.
-pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
-    answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).flat_map(of_region).collect()
+/// Returns the sentences about all Regions that have answered. In a cluster that is starting, every folder is being opened.
+pub(super) fn sentences(answers: &[StatusAnswer], is_starting: bool) -> Vec<String> {
+    let is_opening =
+        |status: &RegionStatus| status.backup_folder.as_ref().is_some_and(|it| it.state == FolderState::Opening);
+    let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    answered.filter(|status| !(is_starting && is_opening(status))).flat_map(of_region).collect()
 }
 
 /// Returns the problem of Regions that cannot write to their folders, or wait for changes from them.

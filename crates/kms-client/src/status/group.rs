@@ -83,6 +83,11 @@ impl Group {
         self.voters?.may_lose()
     }
 
+    /// Returns whether Regions answer, and too few of them take part in elections.
+    pub(super) fn lacks_majority(&self) -> bool {
+        self.voters.is_some() && self.spare().is_none()
+    }
+
     /// Returns the first problem of the group; `None` if there is none.
     pub(super) fn problem(&self) -> Option<String> {
         let Some(leader) = &self.leader else {
@@ -156,6 +161,13 @@ impl Group {
                 self.empty.join(", ")
             )),
             None => {}
+        }
+        if self.lacks_majority() && self.empty.is_empty() && !self.unknown.is_empty() {
+            sentences.push(format!(
+                "No key can move without a majority. Bring back {}. After a permanent loss, `meridian recover plan` shows \
+                 how the cluster continues.",
+                self.unknown.join(" or ")
+            ));
         }
         sentences
     }

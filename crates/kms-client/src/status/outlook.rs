@@ -41,6 +41,8 @@ pub(super) struct Outlook {
     receiving: Vec<String>,
     /// The format level in force and the highest one that a Region reads, while they differ.
     unfinished_upgrade: Option<(u32, u32)>,
+    /// The sentence that replaces both verdicts while the cluster is starting.
+    starting: Option<String>,
 }
 
 impl Outlook {
@@ -69,7 +71,15 @@ impl Outlook {
             backups: answered.iter().filter_map(|status| last_backup(status)).collect(),
             receiving: answered.iter().filter_map(|status| receiving(status)).collect(),
             unfinished_upgrade: unfinished_upgrade(&answered),
+            starting: None,
         }
+    }
+
+    /// Replaces the verdicts by `sentence`, and drops the warnings that every start has.
+    pub(super) fn excuse_start(&mut self, sentence: String) {
+        self.doubts.clear();
+        self.unconfirmed.clear();
+        (self.unfinished_upgrade, self.starting) = (None, Some(sentence));
     }
 
     /// Returns the first problem of the cluster; `None` if there is none. Regions that did not respond are reported
@@ -89,8 +99,10 @@ impl Outlook {
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
-        let mut sentences = vec![self.group.headline()];
-        sentences.extend(self.redundancy.sentences());
+        let mut sentences = match &self.starting {
+            Some(sentence) => vec![sentence.clone()],
+            None => [vec![self.group.headline()], self.redundancy.sentences()].concat(),
+        };
         sentences.extend(self.warnings());
         if self.single_region_keys > 0 {
             let count = self.single_region_keys;
@@ -102,7 +114,7 @@ impl Outlook {
 
     /// Returns the sentences about what needs attention, worst first.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut sentences = self.group.details();
+        let mut sentences = if self.starting.is_some() { Vec::new() } else { self.group.details() };
         for region in &self.untrusted {
             sentences.push(format!("{region} has new keys. Confirm them with `meridian region trust {region}`."));
         }
@@ -318,6 +330,28 @@ mod tests {
         }));
         let sentences = outlook.sentences().join("\n");
         assert!(sentences.contains("1 of 3 Regions take part") && sentences.contains("recover plan"), "{sentences}");
+    }
+
+    #[test]
+    fn without_a_majority_the_next_step_is_recover_and_not_promote() {
+        let mut answers = answers(|statuses| {
+            statuses[0].readable_format_level = Some(u32::MAX);
+            statuses[0].keys_by_unreachable_primary.insert(REGIONS[1].to_owned(), 2);
+            statuses[0].peers[0].reachable = false;
+            statuses[2].peers[1].reachable = false;
+        });
+        let text = |answers: &[StatusAnswer]| {
+            let status = crate::status::Status::with_copies(answers.to_vec(), Ok(Default::default()));
+            [status.outlook, status.notes].concat().join(" ")
+        };
+        answers[1].1 = Err(ClientError::unavailable("silent"));
+        let one_down = text(&answers);
+        assert!(one_down.contains("promote --from") && !one_down.contains("recover"), "{one_down}");
+        assert!(one_down.contains("Single-Region keys and aliases of eu-west-1"), "{one_down}");
+        answers[0].1.as_mut().unwrap().peers[1].reachable = false;
+        answers[2].1 = Err(ClientError::unavailable("silent"));
+        let two_down = text(&answers);
+        assert!(!two_down.contains("promote --from") && two_down.contains("recover plan"), "{two_down}");
     }
 
     #[test]

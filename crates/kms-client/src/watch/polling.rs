@@ -24,7 +24,12 @@ pub(super) async fn run(client: Client, region: RegionName, index: usize, state:
             Ok((status, detail)) => (Ok(status), detail),
             Err(error) => (Err(error), None),
         };
-        let rate = rate(&mut counters, detail.as_ref());
+        let reached = answer.iter().flat_map(|status| &status.peers).filter(|peer| peer.reachable);
+        let round_trip_us = reached.map(|peer| peer.round_trip_us).max();
+        let rate = rate(&mut counters, detail.as_ref()).map(|rate| Rate { round_trip_us, ..rate });
+        if let Ok(status) = &answer {
+            remember(&state.lock(), &region, status);
+        }
         if let Some(watched) = state.lock().regions.get_mut(index) {
             if answer.is_ok() != watched.answer.is_ok() {
                 watched.since_ms = now_ms();
@@ -38,6 +43,14 @@ pub(super) async fn run(client: Client, region: RegionName, index: usize, state:
         }
         tokio::time::sleep(PAUSE).await;
     }
+}
+
+fn remember(state: &State, region: &RegionName, status: &RegionStatus) {
+    let mut memory = state.memory.0.lock();
+    let known = memory.entry(region.clone()).or_default();
+    (known.at_ms, known.key_count) = (now_ms(), status.key_count);
+    known.single_region_key_count = status.single_region_key_count;
+    known.keys_without_backup = status.keys_without_backup;
 }
 
 /// Calls `Poll`, or `Status` after a refusal. A Region records a refusal for missing rights, so `Poll` is tried again
@@ -64,10 +77,15 @@ fn rate(last: &mut Option<(Instant, Rate)>, detail: Option<&PollResponse>) -> Op
     if detail.is_some() && last.is_some_and(|(at, _)| at.elapsed() < RATE_INTERVAL) {
         return None;
     }
-    let now = detail.map(|detail| (Instant::now(), Rate { calls: detail.calls, errors: detail.errors }));
+    let now =
+        detail.map(|detail| (Instant::now(), Rate { calls: detail.calls, errors: detail.errors, round_trip_us: None }));
     let ((then, before), (now, after)) = std::mem::replace(last, now).zip(now)?;
     let millis = u64::try_from((now - then).as_millis()).ok()?.max(1);
     // Rounded up, so that a single error is visible.
     let per_second = |before: u64, after: u64| Some(after.checked_sub(before)?.saturating_mul(1_000).div_ceil(millis));
-    Some(Rate { calls: per_second(before.calls, after.calls)?, errors: per_second(before.errors, after.errors)? })
+    Some(Rate {
+        calls: per_second(before.calls, after.calls)?,
+        errors: per_second(before.errors, after.errors)?,
+        round_trip_us: None,
+    })
 }

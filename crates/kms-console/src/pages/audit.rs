@@ -7,7 +7,8 @@ use crate::visit::{Fields, Visit};
 use askama::Template;
 use axum::response::Response;
 use kms_audit::{Event, WantedOutcome};
-use kms_client::watch::Watched;
+use kms_client::keys::{aliases, is_alias};
+use kms_client::watch::{Snapshot, Watched};
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::KeyRef;
 
@@ -47,6 +48,10 @@ struct Record {
     event: Event,
     /// The ID of its first key; empty if it has none.
     key: String,
+    /// The alias of that key, or else its ID.
+    key_name: String,
+    /// The caller without the part of its ARN that all share.
+    caller: String,
     outcome: Badge,
     /// The page that explains a denial.
     explanation: Option<String>,
@@ -57,7 +62,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let (query, all) = (&visit.query, &visit.snapshot.regions);
     let wanted = query.get("region");
     let regions: Vec<&Watched> = all.iter().filter(|it| wanted.is_empty() || it.name.as_str() == wanted).collect();
-    let Records { mut records, failures } = match filter(query) {
+    let Records { mut records, failures } = match filter(query, &visit.snapshot) {
         Ok(filter) => visit.connection.feeds.read(&visit.connection.client, &regions, &filter),
         Err(reason) => Records { records: Vec::new(), failures: vec![reason] },
     };
@@ -80,14 +85,14 @@ pub(crate) async fn show(visit: Visit) -> Response {
         region: Select::new("Region", "region", Some("all"), all.iter().map(|region| &region.name), wanted),
         logs: all.iter().map(log).collect(),
         failures,
-        records: records.into_iter().map(|(event, line)| record(event, &line)).collect(),
+        records: records.into_iter().map(|(event, line)| record(event, &line, &visit.snapshot)).collect(),
         older,
         command: visit.command(&arguments),
     };
     visit.page("Audit", "audit", &page)
 }
 
-fn filter(query: &Fields) -> Result<AuditFilter, String> {
+fn filter(query: &Fields, snapshot: &Snapshot) -> Result<AuditFilter, String> {
     let time = |name: &str| match query.get(name) {
         "" => Ok(None),
         text => match text.parse::<jiff::Timestamp>() {
@@ -97,7 +102,14 @@ fn filter(query: &Fields) -> Result<AuditFilter, String> {
     };
     let key_id = match query.get("key") {
         "" => String::new(),
-        text => key_id(text).ok_or_else(|| format!("{text} is neither a key ID nor a key ARN"))?,
+        alias if is_alias(alias) => {
+            let (mut targets, wanted) = (snapshot.targets_of(alias), query.get("region"));
+            targets.retain(|(region, _)| wanted.is_empty() || region == wanted);
+            aliases::only_key(alias, &targets).map_err(|error| error.to_string())?
+        }
+        text => {
+            key_id(text).ok_or_else(|| format!("{text} is not a key ID, a key ARN or an alias such as alias/orders"))?
+        }
     };
     let [principal, operation, outcome, request_id] =
         ["principal", "operation", "outcome", "request"].map(|name| query.get(name).to_owned());
@@ -135,12 +147,16 @@ fn log(region: &Watched) -> Log {
     }
 }
 
-fn record(event: Event, line: &str) -> Record {
+fn record(event: Event, line: &str, snapshot: &Snapshot) -> Record {
+    let key = event.resources.iter().find_map(|arn| key_id(arn)).unwrap_or_default();
+    let caller = event.principal.strip_prefix("arn:").and_then(|rest| rest.splitn(5, ':').nth(4));
     let is_denied = WantedOutcome::Denied.admits(event.error_code.as_deref()) && event.source.starts_with("kms.");
     Record {
         id: format!("{}-{}", event.region, event.head.sequence),
         time: date(event.time.millis()),
-        key: event.resources.iter().find_map(|arn| key_id(arn)).unwrap_or_default(),
+        key_name: snapshot.alias_of(&key).unwrap_or(&key).to_owned(),
+        key,
+        caller: caller.unwrap_or(&event.principal).to_owned(),
         outcome: event.error_code.as_ref().map_or_else(|| Badge::good("success"), Badge::bad),
         explanation: is_denied.then(|| explanation(&event, line)),
         lines: json::lines(line, None),

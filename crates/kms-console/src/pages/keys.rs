@@ -1,10 +1,11 @@
 //! The matrix of keys by Region.
 
-use crate::parts::{Badge, Command, Select, grouped, link, unknown_since};
+use crate::parts::{Badge, Command, Select, age_of_values, grouped, link};
 use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
 use kms_client::keys::matrix::{self, Row};
+use kms_client::watch::Snapshot;
 use kms_proto::cluster::v1::KeyFilter;
 
 const FILTERS: [&str; 5] = ["primary", "state", "tag", "alone", "unsaved"];
@@ -55,12 +56,11 @@ pub(crate) async fn show(visit: Visit) -> Response {
         (filter != KeyFilter::default(), filter.one_holder, filter.without_backup);
     let (client, refresh) =
         if is_filtered { (visit.client(), visit.when_keys_change()) } else { (visit.quick_client(), visit.always()) };
-    let (name, regions) = (format!("keys {filter:?} {after:?}"), snapshot.inspectable());
-    let reading =
-        visit.read(name, refresh, async move { matrix::page(&client, &regions, &filter, &after).await }).await;
+    let (name, seen) = (format!("keys {filter:?} {after:?}"), snapshot.clone());
+    let reading = visit.read(name, refresh, async move { matrix::page(&client, &seen, &filter, &after).await }).await;
     let holders = snapshot.regions.iter().filter(|region| !snapshot.is_witness(region.name.as_str()));
     let columns: Vec<_> = holders
-        .map(|it| (it.name.as_str(), if it.detail.is_some() { String::new() } else { unknown_since(it) }))
+        .map(|it| (it.name.as_str(), if it.detail.is_some() { String::new() } else { age_of_values(it) }))
         .collect();
     let page_after = |after: &str| {
         let mut parameters = FILTERS.map(|name| (name, query.get(name))).to_vec();
@@ -73,7 +73,9 @@ pub(crate) async fn show(visit: Visit) -> Response {
         total: if is_whole {
             format!("{keys} keys")
         } else {
-            format!("{keys} keys are known to the Regions that answer")
+            format!(
+                "{keys} keys are known to the Regions that answer. The list also has the last known keys of the others."
+            )
         },
         primary: Select::new(
             "Primary Region",
@@ -87,7 +89,10 @@ pub(crate) async fn show(visit: Visit) -> Response {
         is_alone,
         is_unsaved,
         is_filtered,
-        rows: reading.value.as_ref().map(|matrix| matrix.rows.iter().filter_map(|row| line(row, &columns)).collect()),
+        rows: reading
+            .value
+            .as_ref()
+            .map(|matrix| matrix.rows.iter().filter_map(|row| line(snapshot, row, &columns)).collect()),
         first: (!query.get("after").is_empty()).then(|| page_after("")),
         next: reading.value.as_ref().and_then(|matrix| matrix.next_after.as_deref()).map(page_after),
         columns,
@@ -98,15 +103,20 @@ pub(crate) async fn show(visit: Visit) -> Response {
     visit.page("Keys", "keys", &page)
 }
 
-fn line(row: &Row, columns: &[(&str, String)]) -> Option<Line> {
+fn line(snapshot: &Snapshot, row: &Row, columns: &[(&str, String)]) -> Option<Line> {
     let key = row.key()?;
     let aliases = row.known().filter_map(|view| view.key.as_ref()).map(|key| key.aliases.join(", "));
+    let aliases = aliases.chain(snapshot.alias_of(&key.key_id).map(str::to_owned));
     let name = aliases.chain(row.known().map(|view| view.description.clone())).find(|name| !name.is_empty());
+    let cell = |region: &str| match &row.last_known {
+        Some((holder, _)) if holder == region => Badge::of_silent_key(snapshot, region),
+        Some(_) | None => Badge::of_cell(row.cell(region)),
+    };
     Some(Line {
         id: key.key_id.clone(),
         name: name.unwrap_or_default(),
         spec: key.key_spec.clone(),
         is_rotating: !key.staged_material_id.is_empty(),
-        cells: columns.iter().map(|(region, _)| Badge::of_cell(row.cell(region))).collect(),
+        cells: columns.iter().map(|(region, _)| cell(region)).collect(),
     })
 }

@@ -1,8 +1,8 @@
 //! Moves the keys of a Region away, and back.
 
-use crate::actions::Offer;
+use crate::actions::{Offer, move_title};
 use crate::activity::Activity;
-use crate::parts::{Badge, Command, Facts, Figure, Figures, Select, grouped};
+use crate::parts::{Badge, Command, Figure, Figures, Prose, Select, grouped};
 use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
@@ -20,6 +20,8 @@ struct Page {
     from: Select,
     to: Select,
     back: Select,
+    /// Why no key can move now; `None` if they can.
+    obstacle: Option<Prose>,
     last: Option<Activity>,
     /// The heading of the plan; empty if none is asked for.
     heading: String,
@@ -31,7 +33,7 @@ struct Page {
 
 struct Shown {
     figures: Figures,
-    facts: Facts,
+    facts: Vec<(&'static str, Prose)>,
     region: String,
     /// Empty if no key is ready.
     question: String,
@@ -49,7 +51,8 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let (snapshot, [from, to, back]) = (&visit.snapshot, ["from", "to", "back"].map(|name| visit.query.get(name)));
     let regions = || snapshot.regions.iter().map(|region| region.name.as_str()).filter(|it| !snapshot.is_witness(it));
     let silent = snapshot.regions.iter().find(|region| region.answer.is_err()).map(|region| region.name.as_str());
-    let selected = [from, back].into_iter().find(|name| !name.is_empty()).or(silent).unwrap_or_default();
+    let returned = snapshot.regions.iter().find(|region| region.returning_keys > 0).map(|region| region.name.as_str());
+    let selected = [from, back].into_iter().find(|name| !name.is_empty()).or(silent).or(returned).unwrap_or_default();
     let (heading, arguments) = match (from, to, back) {
         ("", _, "") => (String::new(), vec![]),
         ("", _, _) => (format!("Plan: back to {back}"), vec!["promote", "--back-to", back]),
@@ -60,6 +63,12 @@ pub(crate) async fn show(visit: Visit) -> Response {
         from: Select::new("Region to leave", "from", None, regions(), selected),
         to: Select::new("Target", "to", Some("first that can take the key"), regions(), to),
         back: Select::new("Region that is back", "back", None, regions(), selected),
+        obstacle: (!snapshot.status.control_changes_work).then(|| {
+            let recovery = snapshot.status.warnings.iter().filter(|it| it.contains("`meridian recover plan`"));
+            let sentences: Vec<&str> =
+                snapshot.status.outlook.iter().take(1).chain(recovery).map(String::as_str).collect();
+            Prose::of(&sentences.join(" "))
+        }),
         last: visit.app.activities.last_move(),
         heading,
         note: String::new(),
@@ -67,7 +76,8 @@ pub(crate) async fn show(visit: Visit) -> Response {
         plan: None,
         command: visit.command(&arguments),
     };
-    if page.last.as_ref().is_some_and(|last| last.ended.is_none()) {
+    let is_moving = page.last.as_ref().is_some_and(|last| last.ended.is_none());
+    if is_moving || page.obstacle.is_some() {
         page.heading.clear();
     }
     if !page.heading.is_empty() {
@@ -79,6 +89,10 @@ pub(crate) async fn show(visit: Visit) -> Response {
         (page.note, page.has_failed) = (reading.note, reading.has_failed);
         page.plan = reading.value.map(|planned| shown(&visit, &planned));
     }
+    // The result of a move belongs above its own plan, until that has keys to move again.
+    let title = if from.is_empty() { move_title(false, back) } else { move_title(true, from) };
+    let has_work = page.plan.as_ref().is_some_and(|plan| !plan.question.is_empty());
+    page.last.take_if(|last| !is_moving && (last.title != title || (has_work && last.badge.kind == "good")));
     visit.page("Move keys", "move", &page)
 }
 
@@ -109,7 +123,7 @@ fn shown(visit: &Visit, Planned { plan, facts }: &Planned) -> Shown {
     }
     Shown {
         figures: Figures { figures },
-        facts: Facts { lines: facts.clone() },
+        facts: facts.iter().map(|(label, text)| (*label, Prose::with_keys(text, &visit.snapshot))).collect(),
         region: plan.region.clone(),
         question: if plan.ready.is_empty() { String::new() } else { plan.question() },
         number: visit.app.options.allow_changes.then(|| visit.app.offers.add(Offer::Move(Arc::clone(plan)))),

@@ -1,16 +1,16 @@
 //! The overview: the two verdicts, the Regions with their links, and what needs attention.
 
+use crate::chart::Chart;
 use crate::diagram::{Diagram, role};
-use crate::parts::{Badge, Command, Faults, Prose, RegionLink, grouped, span, unknown_since};
+use crate::parts::{Badge, Command, Faults, Prose, RegionLink, age_of_values, grouped, link, span};
 use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
-use kms_client::attention::{self, Urgency};
+use kms_client::attention::{self, Step, Urgency};
+use kms_client::impact::{self, Outage};
 use kms_client::status::Status;
-use kms_client::watch::{Rate, Watched, now_ms};
-
-/// Width and height of a chart of rates, in its own units.
-const CHART: (usize, u64) = (60, 20);
+use kms_client::text::counted;
+use kms_client::watch::{Snapshot, Watched, now_ms};
 
 #[derive(Template)]
 #[template(path = "overview.html")]
@@ -19,6 +19,7 @@ struct Overview {
     diagram: Diagram,
     cards: Vec<Card>,
     items: Vec<Item>,
+    is_starting: bool,
     command: Command,
 }
 
@@ -35,8 +36,7 @@ struct Card {
     /// Values with their labels.
     numbers: Vec<(String, &'static str)>,
     note: String,
-    /// Paths of the charts of calls and errors.
-    chart: Option<(String, String)>,
+    charts: Vec<Chart>,
     faults: Option<Faults>,
 }
 
@@ -44,37 +44,56 @@ struct Item {
     badge: Badge,
     text: Prose,
     command: Command,
-    region_to_leave: Option<String>,
+    /// The class, the label and the page of the next step.
+    step: Option<(&'static str, &'static str, String)>,
 }
 
 pub(crate) async fn show(visit: Visit) -> Response {
     let (snapshot, status) = (&visit.snapshot, &visit.snapshot.status);
-    let outdated =
-        if snapshot.are_copies_outdated && snapshot.key_count() > 2_000 { " Keys have changed since." } else { "" };
-    let verdict = |id, subject, badge, text: &str| Verdict { id, subject, badge, text: Prose::of(text) };
     let items = attention::list(snapshot, now_ms()).into_iter().map(|item| Item {
         badge: if item.urgency == Urgency::Now { Badge::bad("now") } else { Badge::warn("check") },
-        text: Prose::of(&item.text),
+        text: Prose::with_keys(&item.text, snapshot),
         command: visit.command(&item.command.split(' ').collect::<Vec<_>>()),
-        region_to_leave: item.region_to_leave,
+        step: item.step.map(|step| match step {
+            Step::Leave(region) => ("main", "Move keys away", link("move", &[("from", &region)])),
+            Step::Return(region) => ("main", "Move keys back", link("move", &[("back", &region)])),
+            Step::ReviewKeys(region) => {
+                ("keys", "Show the keys", link("keys", &[("primary", &region), ("alone", "1")]))
+            }
+        }),
     });
-    let sentences = status.cryptography.iter().map(|sentence| without_subject(sentence));
     let page = Overview {
-        verdicts: [
-            verdict(
-                "cryptography",
-                "Cryptography",
-                cryptography(status),
-                &format!("{}{outdated}", sentences.collect::<Vec<_>>().join(" ")),
-            ),
-            verdict("changes", "Shared changes", changes(status), status.outlook.first().map_or("", String::as_str)),
-        ],
+        verdicts: verdicts(snapshot),
         diagram: Diagram::of(snapshot),
         cards: snapshot.regions.iter().map(|region| card(&visit, region)).collect(),
         items: items.collect(),
+        is_starting: status.is_starting,
         command: visit.command(&["status"]),
     };
     visit.page("Overview", "./", &page)
+}
+
+fn verdicts(snapshot: &Snapshot) -> [Verdict; 2] {
+    let (status, outages) = (&snapshot.status, impact::outages(snapshot, now_ms()));
+    let headline = status.outlook.first().map_or("", String::as_str);
+    let mut sentences: Vec<String> = outages.iter().map(|outage| outage.sentence.clone()).collect();
+    sentences.extend(status.cryptography.iter().map(|sentence| without_subject(sentence)));
+    let answers = snapshot.regions.iter().filter_map(|region| region.answer.as_ref().ok());
+    let single: u64 = answers.map(|status| status.single_region_key_count).sum();
+    if single > 0 && outages.is_empty() {
+        sentences.push(format!("{} would stop with one Region.", counted(grouped(single), "single-Region key")));
+    }
+    if snapshot.are_copies_outdated && snapshot.key_count() > 2_000 {
+        sentences.push("Keys have changed since.".to_owned());
+    }
+    let verdict = |id, subject, badge, text: &str| {
+        let (badge, text) = if status.is_starting { (Badge::unknown("Starting"), headline) } else { (badge, text) };
+        Verdict { id, subject, badge, text: Prose::with_keys(text, snapshot) }
+    };
+    [
+        verdict("cryptography", "Cryptography", cryptography(status, &outages), &sentences.join(" ")),
+        verdict("changes", "Shared changes", changes(status), headline),
+    ]
 }
 
 /// Removes the word with which `status` begins each sentence about cryptography, because the heading has it.
@@ -83,11 +102,20 @@ fn without_subject(sentence: &str) -> String {
     rest.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(rest).collect()
 }
 
-fn cryptography(status: &Status) -> Badge {
+fn cryptography(status: &Status, outages: &[Outage]) -> Badge {
+    let down = || outages.iter().filter(|outage| outage.is_down);
+    let keys = down().map(|it| it.keys).sum::<u64>() + status.keys_without_usable_copy.unwrap_or_default();
+    let stopped = [(keys, "key"), (down().map(|it| it.aliases).sum(), "alias")];
+    let stopped: Vec<String> = stopped.iter().filter(|it| it.0 > 0).map(|it| counted(grouped(it.0), it.1)).collect();
+    if !stopped.is_empty() {
+        return Badge::bad(format!("Stopped for {}", stopped.join(" and ")));
+    }
+    if let Some(outage) = outages.first() {
+        return Badge::unknown(format!("Unknown in {}", outage.region));
+    }
     match (status.keys_without_usable_copy, status.keys_with_unknown_copies, status.can_lose_before_cryptography_stops)
     {
-        (Some(keys @ 1..), ..) => Badge::bad(format!("Stopped for {} keys", grouped(keys))),
-        (_, Some(keys @ 1..), _) => Badge::unknown(format!("Unknown for {} keys", grouped(keys))),
+        (_, Some(keys @ 1..), _) => Badge::unknown(format!("Unknown for {}", counted(grouped(keys), "key"))),
         (None, ..) => Badge::unknown("Unknown"),
         (.., None) => Badge::plain("No multi-Region key yet"),
         (.., Some(spare)) => can_lose(spare),
@@ -113,31 +141,21 @@ fn can_lose(spare: u64) -> Badge {
 fn card(visit: &Visit, region: &Watched) -> Card {
     let (snapshot, name) = (&visit.snapshot, region.name.as_str());
     let number = |number: Option<u64>| number.map_or_else(|| "?".to_owned(), grouped);
-    let (rate, own) = (region.rates.back(), region.answer.as_ref().ok());
     let outdated = region.detail.as_ref().and_then(|it| it.census.as_ref()?.outdated_ms).filter(|age| *age > 2_000);
-    let peak = region.rates.iter().map(|rate| rate.calls).max().unwrap_or_default().max(5);
     Card {
         region: RegionLink::of(snapshot, region),
         role: role(snapshot, name),
         numbers: vec![
-            (number(rate.map(|rate| rate.calls)), "calls/s"),
-            (number(rate.map(|rate| rate.errors)), "errors/s"),
-            (number(own.map(|status| status.key_count)), "keys"),
+            (number(region.last_known.as_ref().map(|known| known.key_count)), "keys"),
             (number(snapshot.census(name).map(|census| census.primary)), "primary"),
+            (number(region.rates.back().map(|rate| rate.errors)), "errors/s"),
         ],
         note: match (&region.detail, outdated) {
-            (None, _) => unknown_since(region),
+            (None, _) => age_of_values(region),
             (Some(_), Some(age)) => format!("keys counted {} ago", span(age)),
             (Some(_), None) => String::new(),
         },
-        chart: region.detail.as_ref().map(|_| (bars(region, peak, |it| it.calls), bars(region, peak, |it| it.errors))),
+        charts: Chart::of(region),
         faults: visit.may_cause_faults().then(|| Faults { region: name.to_owned() }),
     }
-}
-
-/// Returns an SVG path with one bar for each rate, the newest at the right.
-fn bars(region: &Watched, peak: u64, value: fn(&Rate) -> u64) -> String {
-    let (width, height) = CHART;
-    let bar = |(x, rate)| format!("M{x} {height}v-{}h.75V{height}z", value(rate).saturating_mul(height).div_ceil(peak));
-    (0..width).rev().zip(region.rates.iter().rev()).filter(|(_, rate)| value(rate) > 0).map(bar).collect()
 }

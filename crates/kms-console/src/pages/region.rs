@@ -1,8 +1,9 @@
 //! One Region, and what stops if it fails.
 
+use crate::chart::Chart;
 use crate::diagram::role;
 use crate::parts::{Badge, Command, Facts, Faults, Figure, Figures, RegionLink};
-use crate::parts::{date, grouped, link, round_trip, span, unknown_since};
+use crate::parts::{age_of_values, date, grouped, link, round_trip, span, unknown_since};
 use crate::visit::Visit;
 use askama::Template;
 use axum::http::StatusCode;
@@ -23,6 +24,9 @@ struct Page {
     figures: Figures,
     /// Names of aliases, with the IDs of their keys.
     lone_aliases: Vec<(String, String)>,
+    /// How old the figures are; empty if they are current.
+    age: String,
+    charts: Vec<Chart>,
     node: Facts,
     protection: Facts,
     links: Vec<(String, Badge, [String; 3])>,
@@ -37,7 +41,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     };
     let (name, status) = (region.name.as_str(), region.answer.as_ref().ok());
     let impact = impact::of(snapshot, name);
-    let (lone, lone_aliases) = lone_aliases(&visit, region).await;
+    let lone = impact::lone_aliases(snapshot, region);
     let mut node = vec![("Address", visit.connection.client.address_of(&region.name).unwrap_or_default().to_owned())];
     node.extend(status.map_or_else(|| vec![("Everything else", unknown_since(region))], node_facts));
     let page = Page {
@@ -49,8 +53,15 @@ pub(crate) async fn show(visit: Visit) -> Response {
             Some(false) => Badge::bad("No majority remains, so shared changes stop."),
             None => Badge::unknown("Whether a majority remains is unknown."),
         },
-        figures: figures(region, impact, lone),
-        lone_aliases,
+        figures: figures(
+            region,
+            impact,
+            lone.as_ref().map(|lone| lone.count as u64),
+            snapshot.status.control_changes_work,
+        ),
+        lone_aliases: lone.unwrap_or_default().first,
+        age: if region.answer.is_err() { age_of_values(region) } else { String::new() },
+        charts: Chart::of(region),
         node: Facts { lines: node },
         protection: Facts { lines: protection(&visit, region).await },
         links: status.iter().flat_map(|status| &status.peers).map(peer).collect(),
@@ -64,18 +75,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     visit.page(name, "", &page)
 }
 
-/// Returns the number of aliases that only this Region has, or why it is unknown, and the first of them.
-async fn lone_aliases(visit: &Visit, region: &Watched) -> (Result<u64, String>, Vec<(String, String)>) {
-    if region.detail.is_none() {
-        return (Err(unknown_since(region)), Vec::new());
-    }
-    let (client, name, others) = (visit.client(), region.name.clone(), visit.snapshot.inspectable());
-    let read = async move { impact::lone_aliases(&client, &name, &others).await };
-    let reading = visit.read(format!("aliases {}", region.name), visit.when_keys_change(), read).await;
-    reading.value.map_or((Err(reading.note), Vec::new()), |lone| (Ok(lone.count as u64), lone.first.clone()))
-}
-
-fn figures(region: &Watched, impact: Impact, lone: Result<u64, String>) -> Figures {
+fn figures(region: &Watched, impact: Impact, lone: Option<u64>, can_move: bool) -> Figures {
     let name = region.name.as_str();
     let figure = |count: Result<u64, String>, badge: fn(String) -> Badge, meaning: &str, link: String| match count {
         Ok(0) => Figure { badge: Badge::good("0"), meaning: meaning.to_owned(), link: String::new() },
@@ -89,12 +89,12 @@ fn figures(region: &Watched, impact: Impact, lone: Result<u64, String>) -> Figur
             known(impact.need_primary),
             Badge::warn,
             "keys need a new primary Region",
-            link("move", &[("from", name)]),
+            if can_move { link("move", &[("from", name)]) } else { String::new() },
         ),
         figure(known(impact.without_replica), Badge::bad, "multi-Region keys have no replica", keys("alone")),
         figure(known(impact.single_region), Badge::warn, "single-Region keys stop", keys("alone")),
         figure(known(impact.without_backup), Badge::bad, "keys are only here and in no backup", keys("unsaved")),
-        figure(lone, Badge::warn, "aliases are in no other Region that answers", String::new()),
+        figure(known(lone), Badge::warn, "aliases are in no other Region that answers", String::new()),
     ];
     Figures { figures }
 }

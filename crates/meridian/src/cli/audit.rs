@@ -15,6 +15,7 @@ use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::Format;
 use clap::{Args, Subcommand};
+use kms_client::keys::{aliases, is_alias};
 use std::path::PathBuf;
 
 /// Read audit logs, verify that they are unaltered, and reconcile all Regions.
@@ -114,7 +115,7 @@ enum AuditCommand {
     #[command(after_help = "Examples:
   meridian audit reconcile --from 2026-11-28 --cluster prod")]
     Reconcile {
-        /// Also list every use of this key (key ID or ARN).
+        /// Also list every use of this key (key ID, ARN or alias).
         #[arg(long, value_name = "KEY")]
         key: Option<String>,
         /// How many Regions must have countersigned each checkpoint except the newest ones. Default: one other Region,
@@ -130,7 +131,32 @@ enum AuditCommand {
     Archive(archive::ArchiveArgs),
 }
 
-pub(crate) fn run(args: AuditArgs) -> anyhow::Result<()> {
+/// Replaces an alias in `--key` by the ID of its key. Only the running Regions know it.
+fn resolve_alias(args: &mut AuditArgs) -> anyhow::Result<()> {
+    let (region, key) = match &mut args.command {
+        AuditCommand::Tail { filter, .. } | AuditCommand::Search { filter, .. } => {
+            (filter.region().map(str::to_owned), &mut filter.key)
+        }
+        AuditCommand::Reconcile { key, .. } => (None, key),
+        AuditCommand::Verify { .. } | AuditCommand::Archive(_) => return Ok(()),
+    };
+    let Some(alias) = key.as_mut().filter(|key| is_alias(key)) else { return Ok(()) };
+    if args.data_dir.is_some() {
+        return Err(
+            Failure::usage(format!("only running Regions know {alias}; with --data-dir, use the key's ID")).into()
+        );
+    }
+    let client = args.cluster.connect()?;
+    let regions = match region {
+        Some(region) => vec![client.known(&region)?],
+        None => client.regions().cloned().collect(),
+    };
+    *alias = super::runtime()?.block_on(aliases::resolve(&client, &regions, alias))?;
+    Ok(())
+}
+
+pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
+    resolve_alias(&mut args)?;
     let asks = args.online || args.cluster.names_file() && args.data_dir.is_none();
     let client = || args.cluster.connect();
     if args.data_dir.is_some() && args.cluster.has_option() {

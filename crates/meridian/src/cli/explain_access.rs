@@ -24,7 +24,7 @@ Key policies, tags, aliases and grants belong to one Region, so the answer is fo
 The request is assumed to use TLS. Add other condition keys with --fact, such as
 --fact aws:SourceIp=203.0.113.7.")]
 pub(crate) struct ExplainAccessArgs {
-    /// Name of a user; ARN of a user, a role or a role session; or an access key ID.
+    /// Name of a user or a role; ARN of a user, a role or a role session; or an access key ID.
     #[arg(long, value_name = "NAME|ARN|ACCESS_KEY")]
     principal: String,
     /// The action with its prefix, such as kms:Decrypt.

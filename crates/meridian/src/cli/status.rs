@@ -4,7 +4,13 @@ use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::Args;
-use kms_client::status::{self, RegionStatus, StatusAnswer};
+use kms_client::status::{self, RegionStatus, Status, StatusAnswer};
+use kms_client::{Client, Role, failover};
+use kms_types::Rights;
+use std::time::Duration;
+
+/// Longest wait for the keys that can move back. The rest of the status does not depend on them.
+const WAY_BACK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Show the state of every Region: role in the control log, position, keys, and the Regions that it reaches.
 #[derive(Debug, Args)]
@@ -15,7 +21,8 @@ Examples:
   meridian status --output json | jq '.regions[] | select(.reachable | not) | .region'
 
 The exit code is 0 when every Region answers, one leads and reaches all others in one group, none
-waits for `meridian region trust`, and none lacks key material that it is to install; 69 otherwise.")]
+waits for `meridian region trust`, and none lacks key material that it is to install; 69 otherwise.
+It is 1 when the Regions refuse the operator, whose certificate may be revoked.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -26,15 +33,42 @@ pub(crate) struct StatusArgs {
 
 pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
-    let status = super::runtime()?.block_on(status::read(&client))?;
+    let runtime = super::runtime()?;
+    let status = runtime.block_on(status::read(&client))?;
     match args.output {
         Format::Table => {
             print_table(&status.regions);
-            status.outlook.iter().chain(&status.notes).for_each(output::line);
+            if !status.is_refused() {
+                status.outlook.iter().chain(&status.notes).for_each(output::line);
+                runtime.block_on(ways_back(&client, &status)).iter().for_each(output::line);
+            }
         }
         Format::Json => output::sorted_json(&status)?,
     }
-    status.problem.map_or(Ok(()), |problem| Err(Failure::unavailable(problem).into()))
+    match &status.problem {
+        None => Ok(()),
+        Some(problem) if status.is_refused() => Err(Failure::failed(problem).into()),
+        Some(problem) => Err(Failure::unavailable(problem).into()),
+    }
+}
+
+/// Returns a sentence for each Region that can take back keys which have left it.
+async fn ways_back(client: &Client, status: &Status) -> Vec<String> {
+    // A Region would record the refusal of an operator that may not read plans.
+    if !status.control_changes_work || client.holder().is_none_or(|(_, rights)| *rights == Rights::Backup) {
+        return Vec::new();
+    }
+    let client = &client.with_timeout(client.answer_timeout().min(WAY_BACK_TIMEOUT));
+    let may_return = |it: &RegionStatus| {
+        it.role == Role::Full && it.multi_region_key_count > 0 && !status.cut_off_regions.contains(&it.region)
+    };
+    let regions = status.regions.iter().filter(|(_, answer)| answer.as_ref().is_ok_and(may_return));
+    let sentences = regions.map(|(region, _)| async move {
+        let keys = failover::plan_return(client, region).await.ok()?.ready.len();
+        let sentence = failover::return_sentence(region, keys);
+        (keys > 0).then(|| format!("{sentence} Move back: meridian promote --back-to {region}"))
+    });
+    futures::future::join_all(sentences).await.into_iter().flatten().collect()
 }
 
 fn material(status: &RegionStatus) -> String {
@@ -92,8 +126,9 @@ fn print_table(answers: &[StatusAnswer]) {
                 version(&status.version, status.commit.as_deref()),
             ]
         }
-        Err(_) => {
-            let mut row = vec![region.to_string(), "unreachable".to_owned()];
+        Err(error) => {
+            let mut row =
+                vec![region.to_string(), if error.is_refusal() { "refuses" } else { "unreachable" }.to_owned()];
             row.resize(15, "-".to_owned());
             row
         }

@@ -174,7 +174,7 @@ fn parse_key(text: &str) -> anyhow::Result<KeyId> {
         Ok(KeyRef::Id(key_id)) => Ok(key_id),
         Ok(KeyRef::Arn(arn)) => Ok(arn.key_id),
         Ok(KeyRef::Alias(_) | KeyRef::AliasArn(_)) | Err(_) => {
-            Err(Failure::usage(format!("{text} is neither a key ID nor a key ARN")).into())
+            Err(Failure::usage(format!("{text} is not a key ID, a key ARN or an alias")).into())
         }
     }
 }

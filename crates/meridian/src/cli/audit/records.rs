@@ -25,10 +25,10 @@ pub(super) struct FilterArgs {
     /// Only this Region.
     #[arg(long)]
     region: Option<String>,
-    /// Only records about this key (key ID or ARN).
+    /// Only records about this key (key ID, ARN or alias). An alias means the key that it points to now.
     #[arg(long)]
-    key: Option<String>,
-    /// Only requests of this caller: an ARN, a user name, a unique ID or an access key ID.
+    pub(super) key: Option<String>,
+    /// Only requests of this caller: an ARN, a user or role name, a unique ID or an access key ID.
     #[arg(long)]
     principal: Option<String>,
     /// Only this operation or event, such as Decrypt or RotateKey.

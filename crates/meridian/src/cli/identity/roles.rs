@@ -1,6 +1,6 @@
 //! Roles, and the keys that encrypt session tokens.
 
-use super::super::confirm::confirm;
+use super::super::confirm::{confirm, confirm_on_terminal};
 use super::documents::read;
 use super::view::{Listing, role_json, role_row};
 use super::{Target, tag, warn_if_forgotten};
@@ -58,6 +58,9 @@ pub(super) enum RoleCommand {
     Delete {
         /// Name.
         name: String,
+        /// Do not ask for confirmation. Without a terminal, the command never asks.
+        #[arg(long)]
+        yes: bool,
     },
     /// Replace the trust policy. Existing sessions stay valid.
     Trust {
@@ -129,7 +132,11 @@ impl Target {
             RoleCommand::Show { name } => self.show_role(&self.described_role(name).await?),
             RoleCommand::Disable { name } => self.enable_role(name, false).await,
             RoleCommand::Enable { name } => self.enable_role(name, true).await,
-            RoleCommand::Delete { name } => {
+            RoleCommand::Delete { name, yes } => {
+                confirm_on_terminal(
+                    &format!("This deletes the role {name} with its policies, and ends its sessions."),
+                    yes,
+                )?;
                 let request = self.role_name(name.clone());
                 let deleted = self.changed(self.roles.clone().delete_role(request)).await?;
                 warn_if_forgotten(deleted.forgotten);

@@ -1,5 +1,6 @@
 //! Users and their access keys.
 
+use super::super::confirm::confirm_on_terminal;
 use super::view::{Listing, key_json, key_table, user_json, user_row};
 use super::{Target, tag, warn_if_forgotten};
 use crate::output::{self, Format};
@@ -61,6 +62,9 @@ pub(super) enum UserCommand {
     Delete {
         /// Name.
         name: String,
+        /// Do not ask for confirmation. Without a terminal, the command never asks.
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -136,7 +140,8 @@ impl Target {
             }
             UserCommand::Disable { name } => self.enable_user(name, false).await,
             UserCommand::Enable { name } => self.enable_user(name, true).await,
-            UserCommand::Delete { name } => {
+            UserCommand::Delete { name, yes } => {
+                confirm_on_terminal(&format!("This deletes the user {name} with its access keys and policies."), yes)?;
                 let request = self.user_name(name.clone());
                 let deleted = self.changed(self.users.clone().delete_user(request)).await?;
                 warn_if_forgotten(deleted.forgotten);
