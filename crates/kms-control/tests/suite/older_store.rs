@@ -377,7 +377,7 @@ async fn a_leader_with_a_hold_commits_only_the_record_of_going_back() {
     let holds = [0, 1, 2].map(|index| cluster.node(index).hold_proposals());
     let held = cluster.node(1).propose(crate::harness::register(9));
     tokio::pin!(held);
-    assert!(tokio::time::timeout(ELECTION_MAX, &mut held).await.is_err());
+    tokio::time::timeout(ELECTION_MAX, &mut held).await.unwrap_err();
     let raise = kms_core::control::ControlBody::RaiseFormat(kms_core::control::FormatLevel::LATEST);
     drop(holds);
     held.await.unwrap();
