@@ -64,7 +64,7 @@ pub(crate) struct DevArgs {
     #[arg(long = "attestation-root", value_name = "FILE")]
     attestation_roots: Vec<PathBuf>,
     /// Identity provider whose tokens for sts.amazonaws.com become sessions of roles, with its keys as a JWK set:
-    /// https://ci.example.com=keys.json. May be repeated.
+    /// `https://ci.example.com=keys.json`. May be repeated.
     #[arg(long = "oidc-issuer", value_name = "URL=FILE", value_parser = OidcIssuer::parse)]
     oidc_issuers: Vec<OidcIssuer>,
     /// Send traces to an OpenTelemetry collector, as at http://127.0.0.1:4317.
