@@ -157,7 +157,12 @@ class Ledger:
         if cell.name == STATE and (cell.region, cell.subject) in self.destroyed:
             return {ABSENT}
         # An alias ends with its key.
-        return {write.value if write and write.value not in gone else ABSENT for write in self._candidates(cell)}
+        writes = self._candidates(cell)
+        allowed = {write.value if write and write.value not in gone else ABSENT for write in writes}
+        # Of a deletion whose date only the lost disk had, the control log knows that the key is not enabled.
+        lost = (write for write in writes if write and write.acknowledged and not self._is_firm(cell, write))
+        is_kept = cell.subject.startswith("mrk-") and any(write.value == PENDING_DELETION for write in lost)
+        return allowed | {DISABLED} if is_kept else allowed
 
     def _candidates(self, cell: Cell) -> list[Write | None]:
         """Returns the writes that may be in force, the latest first. None represents the time before the first one."""

@@ -85,6 +85,17 @@ class Judge(unittest.TestCase):
         self.write(POLICY, "after", 21)
         self.reports("is during", {KEY_STATE: DISABLED, POLICY: "during"})
 
+    def test_only_a_lost_deletion_of_a_multi_region_key_may_leave_it_disabled(self):
+        shared = Cell("eu", "mrk-1", STATE)
+        for cell in (KEY_STATE, shared):
+            self.write(cell, ENABLED, 2)
+            self.write(cell, PENDING_DELETION, 11, due=500)
+        reading = Reading("eu", 100, {"key", "mrk-1"}, {KEY_STATE: DISABLED, shared: DISABLED}, {})
+        self.assertEqual(len(self.ledger.differences(reading)), 2)
+        self.ledger.gaps.append(Gap("eu", 10, 20))
+        (difference,) = self.ledger.differences(reading)
+        self.assertIn("of key is Disabled", difference)
+
     def test_a_lost_majority_may_lose_an_access_key_but_not_its_revocation(self):
         self.write(USER, PRESENT, 11, shared=True)
         self.reports("is absent", {})
