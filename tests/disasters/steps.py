@@ -213,7 +213,7 @@ def lost_majority(run: Run, survivor: str) -> None:
     site.launch(*([survivor] if was_down else []), *(lost if keeps_machines else []))
     site.until("the nodes answer", lambda: all("doubt" in it for at, it in site.status().items() if at in site.nodes))
     if not keeps_machines:
-        site.until("the leader resigns", lambda: not site.has_leader())
+        site.until("the majority counts as lost", lambda: "recover apply" in site.command("recover", "plan").output)
         recover(run)
         for region in lost:
             replace(run, region)

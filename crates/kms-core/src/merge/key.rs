@@ -102,8 +102,10 @@ impl KeyCells {
                 .versions
                 .insert(material_id, Version { is_settled: !version.is_pending(), order, created_at, rotation });
             if let Some(ImportedMaterial { present, expires_at, description, .. }) = version.import.as_deref() {
-                let known =
-                    cells.imports.entry(material_id).or_insert(cell(stamps.of_import(*present), Import::default()));
+                let known = cells
+                    .imports
+                    .entry(material_id)
+                    .or_insert(cell(stamps.of_import(&key_id, *present), Import::default()));
                 known.value =
                     Import { is_present: *present, expires_at: *expires_at, description: description.clone() };
             }
@@ -190,7 +192,7 @@ impl KeyCells {
         for (id, cell) in &self.imports {
             // An import without a version in the resource was not taken over, so its stamp would be a false tombstone.
             let is_taken = record.has_material(id) == cell.value.is_present;
-            if is_taken && cell.stamp != stamps.of_import(cell.value.is_present) {
+            if is_taken && cell.stamp != stamps.of_import(&key_id, cell.value.is_present) {
                 stamps.own.insert(Property::Import(*id), cell.stamp);
             }
         }

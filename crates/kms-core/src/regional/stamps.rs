@@ -98,9 +98,13 @@ impl KeyStamps {
     }
 
     /// Returns the stamp of an import that has none of its own. Material that a lost disk took along has no stamp, so it
-    /// is no tombstone.
-    pub(crate) const fn of_import(&self, is_present: bool) -> Stamp {
-        if is_present { self.base } else { self.listed }
+    /// is no tombstone. Nor is the creation of a replica: a restore decides about the imports of an earlier one.
+    pub(crate) fn of_import(&self, key_id: &kms_types::KeyId, is_present: bool) -> Stamp {
+        match is_present {
+            true => self.base,
+            false if key_id.is_multi_region() && self.listed <= self.base => Stamp::UNKNOWN,
+            false => self.listed,
+        }
     }
 
     /// Bounds the row of a key whose callers keep inventing names of tags.

@@ -104,7 +104,7 @@ impl Restorer {
             if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
                 cell.take_properties(&own);
             }
-            self.settle_imports(cell, &own, (record, existing), present);
+            self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
             let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
             if existing.lifecycle == Lifecycle::Creating && is_later {
                 return Some(Step(Draft::Reconcile));
@@ -179,7 +179,8 @@ impl Restorer {
         &self,
         offered: &mut KeyCells,
         own: &KeyCells,
-        (saved, existing): (&KeyRecord, &KeyRecord),
+        (saved, listed): (&KeyRecord, Stamp),
+        existing: &KeyRecord,
         present: &Present<'_>,
     ) {
         let key_id = saved.key_id;
@@ -198,21 +199,26 @@ impl Restorer {
             }
         }
         let stamps = present.regional.stamps(existing);
+        // An import from before belongs to an earlier replica. A folder can have both replicas.
+        let began = stamps.listed.min(stamps.base).max(listed.min(Stamp::at(saved.created_at)));
         for (id, cell) in
             offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
         {
-            let Some(absent) = own.imports.get(id).filter(|absent| absent.stamp > cell.stamp) else { continue };
-            let (control, set) = (present.control, present.control.key_set(&key_id));
-            // An earlier replica had it, and no caller has deleted it from this one. Either that was the last copy, or the
-            // control log has lost that replica, which therefore no caller has deleted.
-            let is_inherited = saved.created_at < existing.created_at
-                && !stamps.own.contains_key(&Property::Import(*id))
-                && set
-                    .is_some_and(|set| self.no_other_has(set, id, control) || !self.has_given_up(&key_id, id, control));
-            if is_named {
-                cell.stamp = absent.stamp.replaced_at(present.now);
-            } else if is_inherited {
-                cell.stamp = absent.stamp;
+            let absent = own.imports.get(id).map_or(Stamp::UNKNOWN, |absent| absent.stamp);
+            let is_earlier = saved.is_multi_region() && cell.stamp < began;
+            // Either the earlier replica had the last copy, or the control log has lost it, so no caller has deleted it.
+            let is_inherited = || {
+                let set = present.control.key_set(&key_id);
+                set.is_some_and(|set| {
+                    self.no_other_has(set, id, present.control) || !self.has_given_up(&key_id, id, present.control)
+                })
+            };
+            if is_named && (absent > cell.stamp || is_earlier) {
+                cell.stamp = absent.max(began).replaced_at(present.now);
+            } else if is_earlier && !stamps.own.contains_key(&Property::Import(*id)) && is_inherited() {
+                cell.stamp = absent.max(began);
+            } else if is_earlier {
+                *cell = Cell { stamp: Stamp::UNKNOWN, value: Default::default() };
             }
         }
     }

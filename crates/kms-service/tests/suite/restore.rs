@@ -523,7 +523,14 @@ async fn a_replica_that_the_control_log_has_lost_gets_its_import_back_once_it_is
     after.settle().await;
     after.replicate(HERE, &key_id, THERE).await.unwrap();
     after.settle().await;
-    assert_eq!(restore_at(&after, THERE, &of_replica.0, &of_replica.1[0]).await.unwrap().imports, 1);
+    // A folder has both replicas.
+    let (mut folder, mut offered) = (kms_core::restore::FolderMerge::default(), of_replica.1[0].clone());
+    for OfferedKey { key, .. } in [&offered, &back_up_at(&after, THERE).await[0]] {
+        folder.add(kms_core::merge::Cells::of_key(key, key.stamps.as_ref().unwrap()));
+        folder.add_key_set(key.set.clone().unwrap());
+    }
+    offered.key = folder.finish().keys.remove(0);
+    assert_eq!(restore_at(&after, THERE, &of_replica.0, &offered).await.unwrap().imports, 1);
     assert_eq!(after.decrypt(THERE, &blob).await.unwrap(), "there");
 }
 
