@@ -69,15 +69,15 @@ pub struct Watched {
     pub returning_keys: usize,
 }
 
-/// Calls and errors per second, and the latency at that time.
+/// Calls and errors per second, and their latency.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rate {
     /// All calls.
     pub calls: u64,
     /// The failed ones.
     pub errors: u64,
-    /// The longest round trip to a Region that it reaches, in microseconds.
-    pub round_trip_us: Option<u64>,
+    /// The mean time of a call in microseconds; `None` without calls, and for a node of version 0.2.
+    pub latency_us: Option<u64>,
 }
 
 impl Watch {

@@ -30,7 +30,7 @@ impl Chart {
             return Vec::new();
         }
         let calls = |rate: &Rate| rate.calls;
-        let latency = |rate: &Rate| rate.round_trip_us.unwrap_or_default();
+        let latency = |rate: &Rate| rate.latency_us.unwrap_or_default();
         let top = |value: fn(&Rate) -> u64, least| round_up(region.rates.iter().map(value).fold(least, u64::max));
         let (calls_top, latency_top, newest) = (top(calls, 5), top(latency, 1_000), region.rates.back());
         let load = Self {
@@ -42,13 +42,13 @@ impl Chart {
                 ("errors", bars(region, calls_top, |it| it.errors)),
             ],
         };
-        let links = Self {
-            title: "slowest link",
-            now: newest.and_then(|rate| rate.round_trip_us).map_or_else(|| "–".to_owned(), round_trip),
+        let times = Self {
+            title: "mean latency",
+            now: newest.and_then(|rate| rate.latency_us).map_or_else(|| "–".to_owned(), round_trip),
             top: format!("{} ms", grouped(latency_top / 1_000)),
             series: vec![("latency", bars(region, latency_top, latency))],
         };
-        vec![load, links]
+        vec![load, times]
     }
 }
 

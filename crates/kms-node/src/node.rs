@@ -12,7 +12,7 @@ pub(crate) mod identity;
 pub(crate) mod key_hierarchy;
 pub(crate) mod keys;
 pub(crate) mod membership;
-mod metrics;
+pub(crate) mod metrics;
 mod ops;
 pub(crate) mod peers;
 mod process;

@@ -17,6 +17,21 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const RATE_INTERVAL: Duration = Duration::from_secs(2);
 const RATES_MAX: usize = 60;
 
+/// What a node has counted since its start.
+#[derive(Clone, Copy)]
+struct Counters {
+    read_at: Instant,
+    calls: u64,
+    errors: u64,
+    time_us: Option<u64>,
+}
+
+impl Counters {
+    fn of(detail: &PollResponse) -> Self {
+        Self { read_at: Instant::now(), calls: detail.calls, errors: detail.errors, time_us: detail.calls_time_us }
+    }
+}
+
 pub(super) async fn run(client: Client, region: RegionName, index: usize, state: Arc<Mutex<State>>) {
     let (mut refuses_poll, mut counters) = (false, None);
     loop {
@@ -24,9 +39,7 @@ pub(super) async fn run(client: Client, region: RegionName, index: usize, state:
             Ok((status, detail)) => (Ok(status), detail),
             Err(error) => (Err(error), None),
         };
-        let reached = answer.iter().flat_map(|status| &status.peers).filter(|peer| peer.reachable);
-        let round_trip_us = reached.map(|peer| peer.round_trip_us).max();
-        let rate = rate(&mut counters, detail.as_ref()).map(|rate| Rate { round_trip_us, ..rate });
+        let rate = rate(&mut counters, detail.as_ref().map(Counters::of));
         if let Ok(status) = &answer {
             remember(&state.lock(), &region, status);
         }
@@ -73,19 +86,39 @@ async fn ask(
 }
 
 /// Returns the rate since the counters `last`, if they are old enough, and replaces them.
-fn rate(last: &mut Option<(Instant, Rate)>, detail: Option<&PollResponse>) -> Option<Rate> {
-    if detail.is_some() && last.is_some_and(|(at, _)| at.elapsed() < RATE_INTERVAL) {
+fn rate(last: &mut Option<Counters>, now: Option<Counters>) -> Option<Rate> {
+    if last.zip(now).is_some_and(|(before, after)| after.read_at - before.read_at < RATE_INTERVAL) {
         return None;
     }
-    let now =
-        detail.map(|detail| (Instant::now(), Rate { calls: detail.calls, errors: detail.errors, round_trip_us: None }));
-    let ((then, before), (now, after)) = std::mem::replace(last, now).zip(now)?;
-    let millis = u64::try_from((now - then).as_millis()).ok()?.max(1);
+    let (before, after) = std::mem::replace(last, now).zip(now)?;
+    let millis = u64::try_from((after.read_at - before.read_at).as_millis()).ok()?;
     // Rounded up, so that a single error is visible.
-    let per_second = |before: u64, after: u64| Some(after.checked_sub(before)?.saturating_mul(1_000).div_ceil(millis));
+    let per_second = |count: u64| count.saturating_mul(1_000).div_ceil(millis);
+    let (calls, errors) = (after.calls.checked_sub(before.calls)?, after.errors.checked_sub(before.errors)?);
+    let time_us = after.time_us.zip(before.time_us).and_then(|(after, before)| after.checked_sub(before));
     Some(Rate {
-        calls: per_second(before.calls, after.calls)?,
-        errors: per_second(before.errors, after.errors)?,
-        round_trip_us: None,
+        calls: per_second(calls),
+        errors: per_second(errors),
+        latency_us: time_us.and_then(|time_us| time_us.checked_div(calls)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latency_is_the_mean_of_the_calls_since_the_last_rate() {
+        let (start, mut last) = (Instant::now(), None);
+        let mut read = |seconds, calls, time_us| {
+            let read_at = start + Duration::from_secs(seconds);
+            rate(&mut last, Some(Counters { read_at, calls, errors: 0, time_us })).map(|it| (it.calls, it.latency_us))
+        };
+        assert_eq!(read(0, 100, Some(900_000)), None);
+        assert_eq!(read(1, 105, Some(901_000)), None);
+        assert_eq!(read(2, 110, Some(905_000)), Some((5, Some(500))));
+        assert_eq!(read(4, 110, Some(905_000)), Some((0, None)), "no calls");
+        assert_eq!(read(6, 2, None), None, "a restart");
+        assert_eq!(read(8, 4, None), Some((1, None)), "version 0.2");
+    }
 }

@@ -7,6 +7,7 @@ use super::cluster::ClusterService;
 use super::status;
 use crate::node::api::Front;
 use crate::node::handles::Handles;
+use crate::node::metrics::CallMetrics;
 use census::CensusCache;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::inspection_server::Inspection;
@@ -37,7 +38,7 @@ impl Inspection for InspectionService {
         let (handles, region) = (&self.handles, self.handles.service.region());
         let revision = self.first_revision.wrapping_add(handles.service.published().revision());
         let (counts, census) = self.census.read(handles);
-        let (api, grpc) = (self.api.metrics.totals(), handles.requests.calls.totals());
+        let totals = CallMetrics::totals(&[&self.api.metrics, &self.api.xks_metrics, &handles.requests.calls]);
         let ends = handles.tls.certificate_ends().into_iter().map(|end| {
             (end.certificate.to_owned(), u64::try_from(end.ends_at).unwrap_or_default().saturating_mul(1_000))
         });
@@ -52,8 +53,9 @@ impl Inspection for InspectionService {
             status: Some(ClusterService::new(Arc::clone(handles)).report(&counts)),
             census: Some(census),
             revision,
-            calls: api.0.saturating_add(grpc.0),
-            errors: api.1.saturating_add(grpc.1),
+            calls: totals.calls,
+            errors: totals.errors,
+            calls_time_us: u64::try_from(totals.time.as_micros()).ok(),
             certificate_ends_ms: ends.collect(),
             countersigned_sequence: countersigned.map(|checkpoint| checkpoint.sequence),
             audit_breaks: breaks.collect(),

@@ -35,7 +35,7 @@ pub(crate) struct Front {
     pub(crate) api: Api,
     pub(crate) metrics: CallMetrics,
     xks: kms_aws::Xks,
-    xks_metrics: CallMetrics,
+    pub(crate) xks_metrics: CallMetrics,
     /// Absent when traces are off.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) admission: Arc<Admission>,

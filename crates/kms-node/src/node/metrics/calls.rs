@@ -22,6 +22,16 @@ pub(crate) struct CallMetrics {
     errors: AtomicU64,
 }
 
+/// The calls since the start.
+#[derive(Debug)]
+pub(crate) struct Totals {
+    pub(crate) calls: u64,
+    /// The calls that failed.
+    pub(crate) errors: u64,
+    /// The time that the calls took together.
+    pub(crate) time: Duration,
+}
+
 impl CallMetrics {
     pub(crate) fn of_api() -> Self {
         Self::new(
@@ -97,11 +107,21 @@ impl CallMetrics {
         }
     }
 
-    /// Returns the number of all calls since the start, and of those that failed.
-    pub(crate) fn totals(&self) -> (u64, u64) {
-        let errors = self.errors.load(Ordering::Relaxed);
-        let successes: u64 = self.successes.pin().values().map(|(successes, _)| successes.get()).sum();
-        (successes.saturating_add(errors), errors)
+    /// Adds up the calls of some protocols.
+    pub(crate) fn totals(protocols: &[&Self]) -> Totals {
+        let (mut calls, mut errors, mut seconds) = (0_u64, 0_u64, 0.0);
+        for protocol in protocols {
+            errors = errors.saturating_add(protocol.errors.load(Ordering::Relaxed));
+            for (successes, latency) in protocol.successes.pin().values() {
+                calls = calls.saturating_add(successes.get());
+                seconds += latency.get_sample_sum();
+            }
+        }
+        Totals {
+            calls: calls.saturating_add(errors),
+            errors,
+            time: Duration::try_from_secs_f64(seconds).unwrap_or_default(),
+        }
     }
 
     fn series_of(&self, operation: &str) -> (IntCounter, Histogram) {

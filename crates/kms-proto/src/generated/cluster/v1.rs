@@ -4120,7 +4120,7 @@ pub struct PollResponse {
     /// Changes with every change of a key, alias or residency rule, and with every start of the node.
     #[prost(uint64, tag = "3")]
     pub revision: u64,
-    /// Requests of the AWS API and recorded gRPC calls since the start, and those of them that failed.
+    /// Requests of the AWS API and the external key store and recorded gRPC calls since the start, and those that failed.
     #[prost(uint64, tag = "4")]
     pub calls: u64,
     #[prost(uint64, tag = "5")]
@@ -4134,6 +4134,9 @@ pub struct PollResponse {
     /// The last ten breaks that this Region has declared in its audit log, newest first.
     #[prost(message, repeated, tag = "8")]
     pub audit_breaks: ::prost::alloc::vec::Vec<DeclaredAuditBreak>,
+    /// The time that `calls` took together. Absent from a node of version 0.2.
+    #[prost(uint64, optional, tag = "9")]
+    pub calls_time_us: ::core::option::Option<u64>,
 }
 /// Counts that need a pass over all keys. After a pass, the next one waits 0.2 ms for each key.
 #[derive(Clone, PartialEq, ::prost::Message)]
