@@ -114,15 +114,15 @@ impl<'a> Copies<'a> {
         keys.filter(|(set, usable_in)| lost.contains(&set.primary) || usable_in.is_empty()).collect()
     }
 
-    /// Returns the members whose copies a plan counts on. A change that names them is refused if one of them has left
-    /// since, so that two Regions cannot each be removed because the other one has the keys.
+    /// Returns the members that stay in a plan. A change that names them is refused if one of them has left since, so that
+    /// two Regions cannot each be removed because the other one has the keys. A silent member counts too: it may replicate
+    /// a key to the departing Region, and then leave.
     #[must_use]
     pub fn relied_on(&self, departing: &RegionName) -> BTreeSet<u64> {
         if self.control.format_level() < FormatLevel::COPIES {
             return BTreeSet::new();
         }
-        let counts = |region: &RegionName| region != departing && self.inventories.contains_key(region);
-        self.control.staying_nodes().filter(|(_, region)| counts(region)).map(|(node_id, _)| node_id).collect()
+        self.control.staying_nodes().filter(|(_, region)| *region != departing).map(|(node_id, _)| node_id).collect()
     }
 
     /// Returns the commands that begin the removal of a node's Region, in order. `plan` is the plan of that departure,

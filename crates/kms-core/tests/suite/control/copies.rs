@@ -166,6 +166,13 @@ fn a_change_is_refused_if_a_region_that_its_plan_counts_on_has_left() {
 }
 
 #[test]
+fn a_plan_counts_on_a_silent_region_too() {
+    let log = log();
+    let inventories = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    assert_eq!(Copies { control: &log.state, inventories: &inventories }.relied_on(&a()), [2, 3].into());
+}
+
+#[test]
 fn a_recovery_names_the_keys_that_no_survivor_has_whole() {
     let log = log();
     let living = |inventories: &Inventories, lost: &[RegionName]| {
