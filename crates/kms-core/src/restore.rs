@@ -14,7 +14,7 @@ mod step;
 
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
-pub use source::{Batch, FolderMerge, Replay, Source};
+pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
 pub use step::{Action, Step};
 
 use crate::backup::{BackupOrigin, KeyBackup, SharedBackup};

@@ -28,6 +28,7 @@
 //! | 0x31 | key ID | Regions that a key has left |
 //! | 0x40 | | revision of the directory |
 //! | 0x50 | account, name | instance profile |
+//! | 0x51 | kind, ID | the last request that has opened or closed access |
 //!
 //! Numbers are big endian.
 

@@ -164,11 +164,12 @@ impl Identities {
             }
             // Instance profiles give no access.
             IdentityChange::PutProfile(_) | IdentityChange::DeleteProfile(_) => {}
-            // A former principal comes with the deletion of its user or role.
+            // A former principal and a switch come with the change of their subject.
             IdentityChange::PutFormer(_)
             | IdentityChange::PutRestoredAsOf(_)
             | IdentityChange::PutIamApi(_)
-            | IdentityChange::PutRevision(_) => {}
+            | IdentityChange::PutRevision(_)
+            | IdentityChange::PutSwitch(_) => {}
         }
     }
 

@@ -10,6 +10,7 @@ mod check;
 mod client;
 mod converge;
 mod departure;
+mod directory;
 mod event;
 mod excuse;
 mod failover;
@@ -34,6 +35,7 @@ mod told;
 mod work;
 
 pub(crate) use departure::Departing;
+pub use directory::Revocation;
 pub use event::Event;
 pub use excuse::{Excuse, Excused};
 pub(crate) use faults::Damage;
@@ -111,10 +113,12 @@ pub struct Left {
 }
 
 /// The control state after a command.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct View {
     pub(crate) index: u64,
     pub(crate) state: Arc<ControlState>,
+    /// The revocations that bind this state.
+    revoked: directory::Revoked,
 }
 
 /// The node of a Region with its disk.
@@ -138,6 +142,8 @@ pub(crate) struct Site {
     pub(crate) hurt: bool,
     /// Whether the node votes. One with a lost or older disk does not until a leader has filled it.
     pub(crate) votes: bool,
+    /// The last entry that the other members know the node to have had.
+    acknowledged: u64,
     /// Whether the node has ever voted.
     has_voted: bool,
     /// Whether the machine is lost, so that the node never starts again.
@@ -164,12 +170,16 @@ pub(crate) struct Disk {
     unreviewed: Option<(u64, Timestamp)>,
     /// Whether the node has evidence that this is a copy, which no review has corrected yet.
     is_copy: bool,
+    /// Whether this is an older image of which there is no such evidence, not even in the backup folder.
+    is_unnoticed: bool,
     /// When the store was closed for new material, because an operator gives it up.
     closed: Option<Timestamp>,
     /// When the store was created.
     since: Timestamp,
     /// What the store has of the files in its backup folder.
     files: BTreeMap<u64, Share>,
+    /// The versions that the store has had beyond their wait for a rotation.
+    settled: BTreeSet<ledger::Version>,
     /// The changes that bind the store.
     told: told::Told,
 }
@@ -295,6 +305,7 @@ impl World {
         if site.view.index < view.index {
             // Entries are on the disk before later ones arrive.
             site.disk.view = std::mem::replace(&mut site.view, view.clone());
+            site.acknowledged = site.acknowledged.max(view.index);
             site.votes |= view.index == self.latest.index;
             site.has_voted |= site.votes;
         }

@@ -4,7 +4,7 @@ use super::{Content, Opened};
 use crate::{Backup, FolderFile, ReadError, Signed};
 use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::regional::{RegionalChange, RegionalState};
-use kms_core::restore::{FolderMerge, Replay};
+use kms_core::restore::{FolderMerge, Replay, keep_latest};
 use kms_core::unstamped;
 use kms_crypto::KeyMaterial;
 use kms_proto::control_codec::{change_to_row, row_to_change};
@@ -161,11 +161,7 @@ impl Sum {
         let rows = rows.iter().filter_map(|(key, value)| Some(row_to_change(key, value.as_ref()?)));
         let state: SharedBackup =
             rows.collect::<Result<_, _>>().map_err(|error| ReadError::Damaged(error.to_string()))?;
-        self.shared.push(state);
-        self.shared.sort_by_key(|state| state.directory.revision());
-        self.shared.reverse();
-        self.shared.dedup_by_key(|state| state.directory.revision().map(|revision| revision.group_epoch));
-        self.shared.reverse();
+        keep_latest(&mut self.shared, state, |state| state);
         Ok(())
     }
 }

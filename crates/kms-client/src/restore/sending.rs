@@ -9,7 +9,8 @@ use kms_core::restore::{Batch, SharedItem};
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
-    DescribeSealingKeyRequest, ItemFate, RestoreKeysRequest, RestoreKeysResponse, SealedKey, SealedMaterial,
+    DescribeSealingKeyRequest, ItemFate, KeyFate, RestoreKeysRequest, RestoreKeysResponse, RestoredKey, SealedKey,
+    SealedMaterial,
 };
 use kms_types::{GrantId, NameEpoch, RegionName};
 use std::collections::BTreeSet;
@@ -48,10 +49,10 @@ impl Sending<'_> {
         self.ask(RestoreKeysRequest::default(), false).await?;
         for state in backup.shared.iter().rev().filter(|state| !keys_only && !state.is_empty()) {
             let probe = RestoreKeysRequest { landmarks: landmarks(state, []), ..Default::default() };
-            shared.extend(self.ask(probe, false).await?.needs_shared.then_some(state));
+            shared.push((state, self.ask(probe, false).await?.needs_shared));
         }
         // In a new cluster, the last directory decides whom the names in keys mean.
-        let directory = shared.first().copied().filter(|_| self.source.is_foreign);
+        let directory = shared.first().map(|(state, _)| *state).filter(|_| self.source.is_foreign);
         let batches = backup.source.batches(shared, &self.options.brought_back);
         let (mut sent, mut shown, mut taken) = (0, Instant::now(), None);
         for batch in batches.collect::<Vec<_>>() {
@@ -102,8 +103,12 @@ impl Sending<'_> {
         let mut keys = keys.into_iter().peekable();
         while keys.peek().is_some() {
             let (mut request, mut epochs, mut bytes) = (RestoreKeysRequest::default(), BTreeSet::new(), 0);
+            let mut destroyed = BTreeSet::new();
             while let Some((mut key, grants_after)) = keys.next_if(|_| bytes < BYTES_PER_CALL) {
                 let (all, key_id) = (key.grants.len(), key.record.key_id);
+                if self.source.backup.source.has_destroyed(&key) && !self.options.brought_back.contains(&key_id) {
+                    destroyed.insert(key_id.to_string());
+                }
                 key.grants.retain(|grant| directory.is_none_or(|(it, taken)| it.keeps_grantee(grant, taken)));
                 findings.grants_left_out += (all - key.grants.len()) as u64;
                 epochs.extend(key.grants.iter().map(|grant| grant.names).chain([key.record.policy_names]));
@@ -118,7 +123,11 @@ impl Sending<'_> {
                 request.destroyed_key_ids.extend(self.options.brought_back.get(&key_id).map(ToString::to_string));
             }
             request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
-            findings.add(self.ask(request, self.agreed.is_some()).await?);
+            let mut answer = self.ask(request, self.agreed.is_some()).await?;
+            // A plan is made before the Region has the tombstones. A destroyed key matters only if the Region has it.
+            let is_there = |key: &RestoredKey| matches!(key.fate(), KeyFate::Exists | KeyFate::Completes);
+            answer.keys.retain(|key| is_there(key) || !destroyed.contains(&key.key_id));
+            findings.add(answer);
         }
         Ok(())
     }

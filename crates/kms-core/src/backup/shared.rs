@@ -1,11 +1,14 @@
 //! What a backup has of the state that all Regions share, apart from key sets.
 
-use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId};
+use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId, Position};
 use crate::control::{ControlChange, ControlState, FormatLevel, ResidencyRules};
 use crate::regional::GrantRecord;
 use kms_types::NameEpoch;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// Most rows in a part whose rows do not depend on each other.
+const ROWS_PER_PART: usize = 100;
 
 /// Users with their access keys, roles, managed policies, deleted principals, the switch of the IAM API and residency
 /// rules, or a part of them. Session token keys are left out, so sessions end with their cluster.
@@ -63,10 +66,10 @@ impl SharedBackup {
     }
 
     /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
-    /// before is complete: deleted principals first, because they decide whom the names in all texts mean. The switch of
-    /// the IAM API and managed policies precede the users and roles whose permissions they decide.
+    /// before is complete: deleted principals first, because they decide whom the names in all texts mean. Switches, the
+    /// state of the IAM API and managed policies precede the users and roles whose permissions they decide.
     #[must_use]
-    pub fn stages(&self) -> [Vec<Self>; 3] {
+    pub fn stages(&self) -> [Vec<Self>; 4] {
         let (directory, part) = (&self.directory, |row| Self::from_iter([ControlChange::Identity(row)]));
         let former = directory.former_principals().map(|former| part(IdentityChange::PutFormer(Arc::clone(former))));
         let users = directory.principals().map(|user| {
@@ -80,9 +83,18 @@ impl SharedBackup {
         let profiles = directory.profiles().map(|profile| part(IdentityChange::PutProfile(Arc::clone(profile))));
         [
             former.collect(),
+            in_parts(directory.switches().cloned().map(IdentityChange::PutSwitch)),
             policies.chain(profiles).chain([switch]).collect(),
             users.chain(roles).chain(rules).collect(),
         ]
+    }
+
+    /// Returns the parts that can withdraw access from the cluster that made the backup: deletions, and what is disabled.
+    #[must_use]
+    pub fn withdrawals(&self) -> Vec<Self> {
+        let former = self.directory.former_principals().cloned().map(IdentityChange::PutFormer);
+        let closed = self.directory.switches().filter(|switch| switch.position != Position::On);
+        in_parts(former.chain(closed.cloned().map(IdentityChange::PutSwitch)))
     }
 
     /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the
@@ -103,6 +115,11 @@ impl SharedBackup {
             !is_gone && NameId::of_arn(arn).is_none_or(|id| !taken.contains(&id))
         })
     }
+}
+
+fn in_parts(rows: impl Iterator<Item = IdentityChange>) -> Vec<SharedBackup> {
+    let rows: Vec<ControlChange> = rows.map(ControlChange::Identity).collect();
+    rows.chunks(ROWS_PER_PART).map(|rows| rows.iter().cloned().collect()).collect()
 }
 
 impl FromIterator<ControlChange> for SharedBackup {

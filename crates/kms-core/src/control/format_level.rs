@@ -108,7 +108,9 @@ impl ControlBody {
         match self {
             Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.on_behalf_of.is_some() => FormatLevel::STAMPS,
             Self::Identity(
-                IdentityBody::Restore(IdentityChange::PutProfile(_) | IdentityChange::PutRevision(_))
+                IdentityBody::Restore(
+                    IdentityChange::PutProfile(_) | IdentityChange::PutRevision(_) | IdentityChange::PutSwitch(_),
+                )
                 | IdentityBody::Edit {
                     edit: DirectoryEdit::Put(IdentityChange::PutProfile(_)) | DirectoryEdit::DeleteProfile(_),
                     ..

@@ -9,6 +9,7 @@ mod revision;
 mod role;
 mod session_key;
 mod state;
+mod switch;
 
 pub use managed::{
     ATTACHED_MAX, DESCRIPTION_CHARS_MAX, ManagedPolicies, POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PolicyEntry,
@@ -21,6 +22,8 @@ pub use role::{CreateRole, RoleChange, RoleEntry};
 pub use session_key::{SESSION_KEY_KEPT, SESSION_KEY_PERIOD, SessionKeyEntry};
 pub use state::IdentityState;
 pub(super) use state::is_like;
+pub(crate) use switch::with_enabled;
+pub use switch::{Position, Switch, Switched};
 
 use super::{FormatLevel, SealedBox};
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, RoleId, Timestamp};
@@ -265,4 +268,6 @@ pub enum IdentityChange {
     DeleteProfile(ProfileId),
     /// The directory or the residency rules have changed. Needs [`FormatLevel::STAMPS`].
     PutRevision(Revision),
+    /// A request has opened or closed access. Needs [`FormatLevel::STAMPS`].
+    PutSwitch(Switch),
 }

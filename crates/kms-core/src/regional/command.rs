@@ -211,6 +211,13 @@ impl RegionalBody {
             Self::BeginDeletion(_) | Self::CancelDeletion(_) | Self::DestroyKey(_) | Self::ExpireMaterial { .. }
         )
     }
+
+    /// Returns whether its stamps take the earlier of the two clocks. No signature vouches for the wall clock of an
+    /// operator's request, and a stamp from the future would outrank the requests that follow.
+    #[must_use]
+    pub const fn needs_early_stamp(&self) -> bool {
+        matches!(self, Self::ResolveDates(..))
+    }
 }
 
 /// See [`RegionalBody::CreateKey`].

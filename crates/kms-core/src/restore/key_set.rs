@@ -23,8 +23,15 @@ impl Restorer {
         let (control, record) = (present.control, &rows.0);
         let Some(saved) = offer.key.set.as_deref() else {
             // The Region had yet to destroy its resource of a key that was gone.
-            report.fate = if control.key_set(&record.key_id).is_some() { Fate::Exists } else { Fate::Destroyed };
-            return None;
+            if control.key_set(&record.key_id).is_none() {
+                // In a new cluster, an earlier backup may still return the key.
+                let is_unknown = control.history(&record.key_id).is_none() && !self.is_destroyed(rows, present);
+                report.fate = if is_unknown { Fate::NoMaterial } else { Fate::Destroyed };
+                return None;
+            }
+            report.fate = Fate::Exists;
+            let existing = present.regional.key(&record.key_id)?;
+            return self.plan_rows(offer, rows, Some(existing), present, report).filter(|step| !step.needs_material());
         };
         let Some(set) = control.key_set(&record.key_id) else {
             return self.plan_lost_set(offer, saved, rows, present, report);
@@ -66,7 +73,9 @@ impl Restorer {
         });
         let merge = (holder.is_some() || joins).then(|| self.plan_rows(offer, rows, existing, present, report));
         if let Some(body) = addition {
-            return self.plan_addition(body, set, record, control, report);
+            // A refused version keeps no revocation from the key resource.
+            let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
+            return self.plan_addition(body, set, record, control, report).or(rows);
         }
         let Some(holder) = holder else {
             let is_only_here = |version: &MaterialVersion| self.was_only_here(set, &version.material_id, control);

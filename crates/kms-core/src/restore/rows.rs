@@ -97,6 +97,7 @@ impl Restorer {
         if !lists || offer.consent == Consent::NotAsked {
             cell.listed = Stamp::UNKNOWN;
         }
+        let mut state_waits = false;
         if let Some(existing) = existing {
             let own = KeyCells::of(existing, &regional.stamps(existing));
             // Without stamps, the control log has later properties of a multi-Region key than any file of its cluster.
@@ -106,8 +107,10 @@ impl Restorer {
             }
             self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
             let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
-            if existing.lifecycle == Lifecycle::Creating && is_later {
-                return Some(Step(Draft::Reconcile));
+            // A resource gets a key state only after its material. The other cells do not wait for that.
+            state_waits = existing.lifecycle == Lifecycle::Creating && is_later;
+            if state_waits {
+                cell.state = own.state;
             }
         }
         let until = key.grants.last().map(|grant| grant.grant_id).filter(|_| key.more);
@@ -146,12 +149,15 @@ impl Restorer {
             *report = KeyReport { obstacle: Some(Obstacle::Changed), ..KeyReport::new(record.key_id) };
             return None;
         }
+        if rows.is_empty() {
+            return state_waits.then_some(Step(Draft::Reconcile));
+        }
         let merge = Merge { cells, grants, materials: Vec::new() };
-        (!rows.is_empty())
-            .then(|| Step(Draft::Rows(Box::new(merge), materials.into_iter().map(|id| (record.key_id, id)).collect())))
+        Some(Step(Draft::Rows(Box::new(merge), materials.into_iter().map(|id| (record.key_id, id)).collect())))
     }
 
-    /// Plans the aliases of a key that does not return. They become tombstones, because they have left their earlier keys.
+    /// Plans the aliases that do not return, such as those of a deleted replica. They become tombstones, because they
+    /// have left their earlier keys.
     pub(super) fn plan_orphaned_aliases(
         &self,
         offer: &Offer<'_>,
@@ -159,11 +165,14 @@ impl Restorer {
         report: &mut KeyReport,
     ) -> Option<Step> {
         let is_wanted = self.terms.stamping == Stamping::Recorded && !self.terms.keys_only;
-        if !is_wanted || offer.key.aliases.is_empty() || present.regional.key(&report.key_id).is_some() {
-            return None;
-        }
+        let is_orphaned = |it: &&Arc<AliasRecord>| {
+            let known = present.regional.alias(&it.account, &it.name).filter(|known| known.updated_at >= it.updated_at);
+            known.is_none() || present.regional.key(&report.key_id).is_none()
+        };
+        let mut orphaned = offer.key.aliases.iter().filter(is_orphaned).peekable();
+        orphaned.peek().filter(|_| is_wanted)?;
         let removal = |it: &Arc<AliasRecord>| (Removal::Alias(it.account, it.name.clone()), Stamp::at(it.updated_at));
-        let cells = Cells::of_removals(offer.key.aliases.iter().map(removal));
+        let cells = Cells::of_removals(orphaned.map(removal));
         let rows = present.regional.merged_rows(&cells, GrantRange::default()).ok().filter(|rows| !rows.is_empty())?;
         if offer.consent != Consent::Given && rows.iter().any(|row| matches!(row, RegionalChange::DeleteAlias(..))) {
             report.obstacle =

@@ -1,13 +1,14 @@
-//! Users, roles, managed policies and residency rules in a restore. The control log orders their states ([`Revision`]).
+//! Users, roles, managed policies and residency rules in a restore.
 //!
-//! A new cluster gets the latest state, in whichever order the backups of the Regions are restored. A cluster that has
-//! lost changes with its majority gets their withdrawals, and the report names the others.
+//! Deletions and [`Switch`]es are merged from every source. For the rest, the control log orders the states
+//! ([`Revision`]). A new cluster gets the latest state, in whichever order the backups of the Regions are restored. In a
+//! cluster that has lost changes with its majority, the report names them.
 
 use super::Restorer;
 use crate::backup::SharedBackup;
 use crate::control::identity::{
     AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PolicyEntry, PolicyId,
-    PrincipalChange, PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleChange, RoleEntry,
+    Position, PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, Switch, Switched, with_enabled,
 };
 use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
 use kms_types::{AccessKeyId, Timestamp};
@@ -20,6 +21,8 @@ use std::time::Duration;
 pub enum SharedItem {
     /// A user or role.
     Principal(NameId),
+    /// A user or role that the cluster does not have, by its unique ID.
+    Absent(String),
     /// An access key.
     AccessKey(AccessKeyId),
     /// A managed policy.
@@ -37,6 +40,7 @@ impl fmt::Display for SharedItem {
         match self {
             Self::Principal(NameId::User(id)) => write!(f, "user {}/{}", id.account, id.name),
             Self::Principal(NameId::Role(id)) => write!(f, "role {}/{}", id.account, id.name),
+            Self::Absent(unique_id) => write!(f, "principal {unique_id}"),
             Self::AccessKey(id) => write!(f, "access key {id}"),
             Self::Policy(id) => write!(f, "managed policy {}/{}", id.account, id.name),
             Self::Profile(id) => write!(f, "instance profile {}/{}", id.account, id.name),
@@ -79,7 +83,7 @@ pub struct SharedPlan {
 }
 
 impl Restorer {
-    /// Returns whether the source's users, roles and residency rules can have anything for the cluster.
+    /// Returns whether the source's users, roles and residency rules can have more for the cluster than withdrawals.
     #[must_use]
     pub fn needs_shared(&self, control: &ControlState) -> bool {
         let revisions = control.identities().revision().zip(self.revision());
@@ -87,14 +91,47 @@ impl Restorer {
             || revisions.is_some_and(|(own, saved)| own.lacks(&saved)) && self.decides(control.identities())
     }
 
-    /// Plans one part of [`SharedBackup::stages`]. The commands must be proposed in order.
+    /// Plans one part of [`SharedBackup::stages`] or [`SharedBackup::withdrawals`]. The commands must be proposed in order,
+    /// except those for switches.
     #[must_use]
     pub fn plan_shared(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
-        if !self.needs_shared(control) {
-            return Vec::new();
-        }
         let (saved, directory) = (&part.directory, control.identities());
-        let mut plans: Vec<_> = saved.former_principals().map(|former| plan_former(former, directory)).collect();
+        let former = saved.former_principals().map(|former| plan_former(former, directory));
+        let mut plans: Vec<_> =
+            former.filter(|plan| self.terms.new_cluster || plan.fate == SharedFate::Deleted).collect();
+        plans.extend(saved.switches().filter_map(|switch| self.plan_switch(switch, directory)));
+        if self.terms.new_cluster {
+            plans.extend(self.plan_entries(part, control));
+        } else if self.needs_shared(control) {
+            plans.extend(self.plan_entries(part, control).into_iter().map(only_named));
+        }
+        plans
+    }
+
+    /// Plans a switch that is later than the cluster's. Only a new cluster gets one that opens access.
+    fn plan_switch(&self, switch: &Switch, directory: &IdentityState) -> Option<SharedPlan> {
+        if !switch.supersedes(directory.switch(&switch.of)) {
+            return None;
+        }
+        let item = match &switch.of {
+            Switched::AccessKey(id) => SharedItem::AccessKey(id.clone()),
+            Switched::Principal(unique_id) => directory
+                .named_by(unique_id)
+                .map_or_else(|| SharedItem::Absent(unique_id.clone()), SharedItem::Principal),
+            Switched::IamApi => SharedItem::IamApi(switch.position == Position::On),
+        };
+        let fate = match directory.effect_of(switch) {
+            None => SharedFate::Unchanged,
+            Some(IdentityChange::DeleteAccessKey(_)) => SharedFate::Deleted,
+            Some(_) => SharedFate::Replaced,
+        };
+        let plan = SharedPlan { item, fate, body: Some(restore(IdentityChange::PutSwitch(switch.clone()))) };
+        Some(if self.terms.new_cluster || switch.position != Position::On { plan } else { only_named(plan) })
+    }
+
+    /// Plans a part as if the cluster were new.
+    fn plan_entries(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
+        let (saved, directory, mut plans) = (&part.directory, control.identities(), Vec::new());
         plans.extend(saved.iam_api().and_then(|enabled| self.plan_iam_api(enabled, directory)));
         plans.extend(saved.policies().map(|policy| self.plan_policy(policy, directory)));
         plans.extend(saved.profiles().map(|profile| self.plan_profile(profile, directory)));
@@ -108,7 +145,7 @@ impl Restorer {
         }
         plans.extend(saved.roles().map(|role| self.plan_role(role, control)));
         plans.extend(part.rules.iter().map(|rules| self.plan_rules(rules, control)));
-        if self.terms.new_cluster { plans } else { plans.into_iter().map(|it| withdrawal(it, directory)).collect() }
+        plans
     }
 
     /// Returns the command that must precede the shared items, if the source is ahead of a control log that has gone back.
@@ -142,7 +179,8 @@ impl Restorer {
     /// Plans the switch of the IAM API, if the backup has it in the other position. A new cluster has it on, which would
     /// give new rights to principals whose cluster had it off.
     fn plan_iam_api(&self, enabled: bool, directory: &IdentityState) -> Option<SharedPlan> {
-        (enabled != directory.serves_iam() && self.decides(directory)).then(|| SharedPlan {
+        let differs = enabled != directory.serves_iam() && directory.switch(&Switched::IamApi).is_none();
+        (differs && self.decides(directory)).then(|| SharedPlan {
             item: SharedItem::IamApi(enabled),
             fate: SharedFate::Replaced,
             body: Some(restore(IdentityChange::PutIamApi(enabled))),
@@ -179,17 +217,31 @@ impl Restorer {
     }
 
     fn plan_user(&self, user: &Arc<PrincipalEntry>, directory: &IdentityState) -> SharedPlan {
-        let known = directory.principal(&user.id).map(|known| (known.unique_id == user.unique_id, known == user));
         let row = IdentityChange::PutPrincipal(Arc::clone(user));
+        let known = directory.principal(&user.id).map(|known| {
+            let is_equal = self.is_equal(row.clone(), IdentityChange::PutPrincipal(Arc::clone(known)), directory);
+            (known.unique_id == user.unique_id, is_equal)
+        });
         self.plan_principal(NameId::User(user.id.clone()), &user.unique_id, known, row, directory)
     }
 
     fn plan_role(&self, role: &RoleEntry, control: &ControlState) -> SharedPlan {
         let directory = control.identities();
         let role = Arc::new(RoleEntry { trust_names: self.names(role.trust_names, control), ..role.clone() });
-        let known = directory.role(&role.id).map(|known| (known.unique_id == role.unique_id, *known == role));
         let row = IdentityChange::PutRole(Arc::clone(&role));
+        let known = directory.role(&role.id).map(|known| {
+            (
+                known.unique_id == role.unique_id,
+                self.is_equal(row.clone(), IdentityChange::PutRole(Arc::clone(known)), directory),
+            )
+        });
         self.plan_principal(NameId::Role(role.id.clone()), &role.unique_id, known, row, directory)
+    }
+
+    /// Compares the rows of a user or role, apart from what its switch decides.
+    fn is_equal(&self, saved: IdentityChange, known: IdentityChange, directory: &IdentityState) -> bool {
+        let enabled = |row| with_enabled(row, |_, _| true);
+        if self.terms.new_cluster { directory.switched(saved) == known } else { enabled(saved) == enabled(known) }
     }
 
     /// Plans a user or role. `known` says whether the one with its name is the same principal, and whether it is equal.
@@ -221,8 +273,10 @@ impl Restorer {
     ) -> Vec<SharedPlan> {
         let plan =
             |key: &AccessKeyEntry, fate, body| SharedPlan { item: SharedItem::AccessKey(key.id.clone()), fate, body };
+        // An access key from before format level 8 has no history, so only the difference of two states shows one.
+        let has_history = |key: &AccessKeyEntry| directory.switch(&Switched::AccessKey(key.id.clone())).is_some();
         // Deletions come first, because a user has few access keys.
-        let deleted = directory.access_keys_of(&user.id);
+        let deleted = directory.access_keys_of(&user.id).filter(|key| !has_history(key));
         let deleted = deleted.filter(|key| key.created_at < self.as_of() && saved.access_key(&key.id).is_none());
         let deleted = deleted.map(|key| {
             let body = IdentityBody::DeleteAccessKey { id: key.id.clone() };
@@ -235,11 +289,12 @@ impl Restorer {
         };
         let offered = saved.access_keys_of(&user.id).map(|key| match directory.access_key(&key.id) {
             Some(known) if known.user != key.user => plan(key, SharedFate::Taken, None),
-            Some(known) if known.enabled == key.enabled => plan(key, SharedFate::Unchanged, None),
+            Some(known) if known.enabled == key.enabled || has_history(key) => plan(key, SharedFate::Unchanged, None),
             Some(_) => {
                 let body = IdentityBody::EnableAccessKey { id: key.id.clone(), enabled: key.enabled };
                 plan(key, SharedFate::Replaced, Some(ControlBody::Identity(body)))
             }
+            None if directory.has_deleted(&key.id) => plan(key, SharedFate::Skipped, None),
             // The older backup had it too, so it was deleted in this cluster.
             None if key.boxes.is_empty() || had_returned(key) => plan(key, SharedFate::Skipped, None),
             None => plan(key, SharedFate::Returns, Some(restore(IdentityChange::PutAccessKey(Arc::clone(key))))),
@@ -284,31 +339,13 @@ fn plan_former(former: &Arc<FormerPrincipal>, directory: &IdentityState) -> Shar
     SharedPlan { item: SharedItem::Principal(former.id.clone()), fate, body: body.map(ControlBody::Identity) }
 }
 
-/// Reduces a plan to what withdraws access. Anything else may have been changed since the recovery, so it is only named.
-fn withdrawal(plan: SharedPlan, directory: &IdentityState) -> SharedPlan {
-    use IdentityBody::{ChangePrincipal, ChangeRole, EnableAccessKey, Restore};
-    let disable = PrincipalChange::Enabled(false);
-    let body = match &plan.body {
-        _ if plan.fate == SharedFate::Deleted => return plan,
-        Some(ControlBody::Identity(
-            EnableAccessKey { enabled: false, .. } | Restore(IdentityChange::PutIamApi(false)),
-        )) => return plan,
-        Some(ControlBody::Identity(Restore(IdentityChange::PutPrincipal(user)))) if !user.enabled => {
-            let is_enabled = directory.principal(&user.id).is_some_and(|known| known.enabled);
-            is_enabled.then(|| ChangePrincipal { id: user.id.clone(), change: disable })
-        }
-        Some(ControlBody::Identity(Restore(IdentityChange::PutRole(role)))) if !role.enabled => {
-            let is_enabled = directory.role(&role.id).is_some_and(|known| known.enabled);
-            is_enabled.then(|| ChangeRole { id: role.id.clone(), change: RoleChange::Principal(disable) })
-        }
-        _ => None,
-    };
+/// Reduces a plan to its report. The cluster may have changed the item since its recovery.
+fn only_named(plan: SharedPlan) -> SharedPlan {
     let fate = match plan.fate {
-        _ if body.is_some() => SharedFate::Replaced,
         SharedFate::Returns | SharedFate::Replaced | SharedFate::Taken => SharedFate::Lost,
         _ => SharedFate::Unchanged,
     };
-    SharedPlan { item: plan.item, fate, body: body.map(ControlBody::Identity) }
+    SharedPlan { item: plan.item, fate, body: None }
 }
 
 const fn restore(row: IdentityChange) -> ControlBody {

@@ -49,26 +49,29 @@ impl Source {
     }
 
     /// Returns the batches of a restore. Principals come first, because they decide whom names mean. Tombstones precede
-    /// keys, so that an interrupted restore has granted nothing that the source shows as revoked. `brought_back` names
+    /// keys, so that an interrupted restore has granted nothing that the source shows as revoked. Each directory comes
+    /// with [`super::Restorer::needs_shared`]; without that need, only its withdrawals are offered. `brought_back` names
     /// the destroyed keys that an operator wants back.
     pub fn batches<'a>(
         &'a self,
-        shared: impl IntoIterator<Item = &'a SharedBackup>,
+        shared: impl IntoIterator<Item = (&'a SharedBackup, bool)>,
         brought_back: &BTreeSet<KeyId>,
     ) -> impl Iterator<Item = Batch<'a>> {
-        let shared = shared.into_iter().flat_map(|state| {
-            let stages = state.stages().into_iter();
+        let shared = shared.into_iter().flat_map(|(state, is_needed)| {
+            let stages = if is_needed { state.stages().into() } else { vec![state.withdrawals()] }.into_iter();
             let parts = stages.flat_map(|stage| stage.chunks(SHARED_PER_BATCH).map(<[_]>::to_vec).collect::<Vec<_>>());
-            parts.map(|parts| Batch::Shared(state, parts)).chain([Batch::EndOfShared(state)])
+            parts.map(|parts| Batch::Shared(state, parts)).chain(is_needed.then_some(Batch::EndOfShared(state)))
         });
         let is_alive = |key: &&KeyBackup| !self.has_destroyed(key) || brought_back.contains(&key.record.key_id);
-        let alive: Vec<&KeyBackup> = self.keys.iter().filter(is_alive).collect();
-        let ids: BTreeSet<KeyId> = alive.iter().map(|key| key.record.key_id).collect();
+        let ids: BTreeSet<KeyId> = self.keys.iter().filter(is_alive).map(|key| key.record.key_id).collect();
+        // An older copy may still have a destroyed key, and a caller may keep it. It then needs its last properties.
+        let offered: Vec<&KeyBackup> =
+            self.keys.iter().filter(|key| is_alive(key) || !key.record.is_multi_region()).collect();
         let is_void = |removal: &Removal| matches!(removal, Removal::Key(key_id) if ids.contains(key_id));
         let removals: Vec<_> =
             self.removals.iter().filter(|(it, _)| !is_void(it)).map(|(it, at)| (it.clone(), *at)).collect();
         let removals: Vec<_> = removals.chunks(REMOVALS_PER_BATCH).map(|some| Batch::Removals(some.to_vec())).collect();
-        let keys: Vec<Vec<&KeyBackup>> = alive.chunks(KEYS_PER_BATCH).map(<[_]>::to_vec).collect();
+        let keys: Vec<Vec<&KeyBackup>> = offered.chunks(KEYS_PER_BATCH).map(<[_]>::to_vec).collect();
         shared.chain(removals).chain(keys.into_iter().flat_map(|keys| key_batches(&keys)))
     }
 }
@@ -84,6 +87,16 @@ fn key_batches<'a>(keys: &[&KeyBackup]) -> Vec<Batch<'a>> {
         }
     }
     rounds.into_values().map(Batch::Keys).collect()
+}
+
+/// Adds a directory to those of a folder, of which the latest of each group stays, oldest first. Without a revision, the one
+/// that is added last decides.
+pub fn keep_latest<T>(all: &mut Vec<T>, new: T, state: impl Fn(&T) -> &SharedBackup) {
+    all.push(new);
+    all.sort_by_key(|it| state(it).directory.revision());
+    all.reverse();
+    all.dedup_by_key(|it| state(it).directory.revision().map(|revision| revision.group_epoch));
+    all.reverse();
 }
 
 /// The merge of a folder's files so far.

@@ -6,6 +6,7 @@ mod managed;
 mod profile;
 mod role;
 mod session_key;
+mod switch;
 
 use super::{Row, parts, row_key};
 use crate::format::{Format, VERSION, pairs, texts};
@@ -26,12 +27,11 @@ const USER: &[u8] = b"u";
 const ACCESS_KEY_PREFIX: u8 = 0x21;
 const RESTORED_PREFIX: u8 = 0x25;
 const IAM_API_PREFIX: u8 = 0x27;
-/// No command carries this row.
 pub(super) const REVISION_PREFIX: u8 = 0x40;
 
 /// Returns whether rows with this first byte belong to the directory.
 pub(super) const fn has_prefix(prefix: u8) -> bool {
-    matches!(prefix, PRINCIPAL_PREFIX..=IAM_API_PREFIX | profile::PREFIX)
+    matches!(prefix, PRINCIPAL_PREFIX..=IAM_API_PREFIX | profile::PREFIX | switch::PREFIX)
 }
 
 const PRINCIPAL: Format = Format("principal");
@@ -174,6 +174,7 @@ pub(super) fn to_row(change: &IdentityChange) -> Row {
             let message = pb::DirectoryRevision { format: VERSION, group_epoch: *group_epoch, at_ms, inherited_ms };
             Row { key: vec![REVISION_PREFIX], value: Some(message.encode_to_vec()) }
         }
+        IdentityChange::PutSwitch(it) => Row { key: switch::row_key(&it.of), value: Some(switch::encode(it)) },
         IdentityChange::PutRestoredAsOf(at) => {
             let message = pb::DirectoryRestored { format: VERSION, as_of_ms: at.millis() };
             Row { key: vec![RESTORED_PREFIX], value: Some(message.encode_to_vec()) }
@@ -204,6 +205,7 @@ pub(super) fn decode(prefix: u8, value: &[u8]) -> Result<IdentityChange, FormatE
         former::PREFIX => former::decode(value),
         managed::PREFIX => managed::decode(value),
         profile::PREFIX => profile::decode(value),
+        switch::PREFIX => switch::decode(value),
         IAM_API_PREFIX => {
             let message: pb::IamApiSwitch = IAM_API.message(value)?;
             IAM_API.version(message.format)?;

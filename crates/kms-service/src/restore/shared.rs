@@ -23,7 +23,7 @@ pub struct RestoredItem {
 }
 
 impl Restore<'_> {
-    /// Returns whether the source's users, roles and residency rules can have anything for the cluster.
+    /// Returns whether the source's users, roles and residency rules can have more for the cluster than withdrawals.
     #[must_use]
     pub fn needs_shared(&self) -> bool {
         self.service.published().read(|_, control| self.restorer.needs_shared(control))
@@ -48,20 +48,33 @@ impl Restore<'_> {
             let outcome = self.service.propose(&AuditDetails::default(), body).await?;
             outcome.map_err(|refusal| KmsError::service(format!("The restore could not begin: {refusal}.")))?;
         }
+        let restoring = self.shared_plans(part).into_iter().map(|plan| self.restore_item(plan, agreed));
+        if part.directory.switches().next().is_some() {
+            // Together, because a directory can have many, and their order does not matter.
+            return futures::future::try_join_all(restoring).await;
+        }
         let mut items = Vec::new();
-        for (mut restored, body) in self.shared_plans(part) {
-            let needs_consent = matches!(restored.fate, SharedFate::Replaced | SharedFate::Deleted);
-            if needs_consent && !agreed.contains(&restored.item.to_string()) {
-                restored.obstacle.get_or_insert(Obstacle::Changed);
-            }
-            if let (Some(body), None) = (body, &restored.obstacle) {
-                // The journal records each change with its index.
-                let outcome = self.service.propose(&AuditDetails::default(), self.with_secret(body)?).await?;
-                restored.obstacle = outcome.err().map(|refusal| Obstacle::Refused(refusal.to_string()));
-            }
-            items.push(restored);
+        for item in restoring {
+            items.push(item.await?);
         }
         Ok(items)
+    }
+
+    async fn restore_item(
+        &self,
+        (mut restored, body): (RestoredItem, Option<ControlBody>),
+        agreed: &BTreeSet<String>,
+    ) -> Result<RestoredItem, KmsError> {
+        let needs_consent = matches!(restored.fate, SharedFate::Replaced | SharedFate::Deleted);
+        if needs_consent && !agreed.contains(&restored.item.to_string()) {
+            restored.obstacle.get_or_insert(Obstacle::Changed);
+        }
+        if let (Some(body), None) = (body, &restored.obstacle) {
+            // The journal records each change with its index.
+            let outcome = self.service.propose(&AuditDetails::default(), self.with_secret(body)?).await?;
+            restored.obstacle = outcome.err().map(|refusal| Obstacle::Refused(refusal.to_string()));
+        }
+        Ok(restored)
     }
 
     /// Records that all shared items of the backup have returned.
@@ -82,9 +95,9 @@ impl Restore<'_> {
 
     fn shared_plans(&self, part: &SharedBackup) -> Vec<(RestoredItem, Option<ControlBody>)> {
         self.service.published().read(|_, control| {
-            let needs_upgrade = control.format_level() < FormatLevel::COPIES;
             let one = |SharedPlan { item, fate, body }| {
-                let obstacle = (needs_upgrade && body.is_some()).then_some(Obstacle::Upgrade);
+                let needs = body.as_ref().map(|body: &ControlBody| body.level().max(FormatLevel::COPIES));
+                let obstacle = (needs > Some(control.format_level())).then_some(Obstacle::Upgrade);
                 (RestoredItem { item, fate, obstacle }, body)
             };
             self.restorer.plan_shared(part, control).into_iter().map(one).collect()

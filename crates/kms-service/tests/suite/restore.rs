@@ -2,7 +2,7 @@
 
 use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
-use kms_core::control::identity::PrincipalChange;
+use kms_core::control::identity::{IdentityBody, PrincipalChange};
 use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
 use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
@@ -16,7 +16,8 @@ use kms_service::operations::schedule_key_deletion::ScheduleKeyDeletionRequest;
 use kms_service::operations::update_key_description::UpdateKeyDescriptionRequest;
 use kms_service::{AuditDetails, KmsError, Materials, NewPrincipal, OfferedKey, Progress, Service};
 use kms_types::{
-    AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId, Timestamp,
+    AccessKeyId, AccountId, ClusterId, GrantOperation, IamName, IamPath, KeyId, KeySpec, KeyState, PrincipalId,
+    Timestamp,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -598,4 +599,73 @@ async fn the_newest_backup_decides_about_users_and_names_keep_their_meaning() {
         after.at(HERE).delete_principal(user("bob")).await.unwrap();
         assert!(!restore_shared(&after, &newer).await.contains(&SharedFate::Returns));
     }
+}
+
+/// Returns whether an access key and its user are enabled; `None` if the access key does not exist.
+fn standing(cluster: &Cluster, id: &AccessKeyId) -> Option<(bool, bool)> {
+    let directory = shared(cluster.at(HERE)).directory;
+    let key = directory.access_key(id)?;
+    Some((key.enabled, directory.principal(&key.user).unwrap().enabled))
+}
+
+async fn user_with_key(cluster: &Cluster, name: &str) -> AccessKeyId {
+    create_user(cluster, name).await;
+    cluster.at(HERE).create_access_key(user(name), kms_service::AccessKeyKind::Api).await.unwrap().0.id.clone()
+}
+
+fn enable_key(cluster: &Cluster, id: &AccessKeyId, enabled: bool) {
+    assert!(cluster.propose(HERE, ControlBody::Identity(IdentityBody::EnableAccessKey { id: id.clone(), enabled })));
+}
+
+#[tokio::test]
+async fn a_later_backup_undoes_no_revocation_of_the_new_cluster() {
+    let before = two_regions(0);
+    let mut keys = Vec::new();
+    for name in ["deleted", "disabled", "locked", "paused"] {
+        keys.push(user_with_key(&before, name).await);
+    }
+    enable_key(&before, &keys[3], false);
+    before.advance_days(1);
+    let older = (in_new_cluster(&before), shared(before.at(HERE)));
+    enable_key(&before, &keys[3], true);
+    before.advance_days(1);
+    let newer = (in_new_cluster(&before), shared(before.at(HERE)));
+
+    let after = two_regions(3);
+    restore_shared(&after, &older).await;
+    after.at(HERE).delete_access_key(keys[0].clone()).await.unwrap();
+    enable_key(&after, &keys[1], false);
+    after.at(HERE).change_principal(user("locked"), PrincipalChange::Enabled(false)).await.unwrap();
+    for backup in [&newer, &older] {
+        restore_shared(&after, backup).await;
+        let found: Vec<_> = keys.iter().map(|id| standing(&after, id)).collect();
+        assert_eq!(found, [None, Some((false, true)), Some((true, false)), Some((true, true))]);
+    }
+}
+
+#[tokio::test]
+async fn withdrawals_return_from_a_source_that_is_older_than_the_directory() {
+    let lost = two_regions(0);
+    let keys = [user_with_key(&lost, "deleted").await, user_with_key(&lost, "locked").await];
+    let survivor = two_regions(0);
+    restore_shared(&survivor, &(in_new_cluster(&lost), shared(lost.at(HERE)))).await;
+    lost.advance_days(1);
+    lost.at(HERE).delete_access_key(keys[0].clone()).await.unwrap();
+    lost.at(HERE).change_principal(user("locked"), PrincipalChange::Enabled(false)).await.unwrap();
+    survivor.advance_days(2);
+    create_user(&survivor, "later").await;
+
+    let source = shared(lost.at(HERE));
+    let restore = survivor.at(HERE).restore_from(Terms { landmarks: Some(source.landmarks([])), ..terms(&lost) });
+    assert!(!restore.needs_shared(), "the revision shows nothing that the cluster lacks");
+    let merge = async || {
+        for part in source.withdrawals() {
+            let agreed = restore.plan_shared(&part).iter().map(|planned| planned.item.to_string()).collect();
+            restore.restore_shared(&part, &agreed).await.unwrap();
+        }
+        keys.each_ref().map(|id| standing(&survivor, id))
+    };
+    assert_eq!(merge().await, [None, Some((true, false))]);
+    survivor.at(HERE).change_principal(user("locked"), PrincipalChange::Enabled(true)).await.unwrap();
+    assert_eq!(merge().await, [None, Some((true, true))], "a later request stays");
 }

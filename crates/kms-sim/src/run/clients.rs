@@ -1,7 +1,7 @@
 //! The requests that clients send in a run.
 
 use super::Run;
-use crate::world::Request;
+use crate::world::{Request, Revocation};
 use kms_types::{KeyId, Origin};
 
 /// Most keys that exist at the same time.
@@ -41,6 +41,19 @@ impl Run {
                 Request::ChangeOperators => self.count("operators changed"),
                 _ => {}
             }
+        }
+        if self.random.percent(15) {
+            self.change_directory(&answering);
+        }
+    }
+
+    fn change_directory(&mut self, answering: &[usize]) {
+        use Revocation::{DeleteKey, DeleteUser, DisableKey, DisableUser};
+        let revocation = self.random.pick(&[DeleteKey, DeleteKey, DisableKey, DeleteUser, DisableUser]).unwrap();
+        let request = if self.random.percent(70) { Request::CreateAccessKey } else { Request::Revoke(revocation) };
+        let at = self.random.pick(answering).unwrap();
+        if self.world.request(at, request, None) && request != Request::CreateAccessKey {
+            self.note(at, "access key revoked");
         }
     }
 

@@ -31,8 +31,13 @@ impl Run {
             4..=7 => self.partition(),
             8..=9 if may_lose => self.lose(at, Damage::Disk),
             10..=15 if self.world.sites[at].copy.is_none() || self.random.percent(20) => {
-                self.world.copy_disk(at);
-                self.note(at, "disk copied");
+                if self.random.percent(40) {
+                    self.world.image_disk(at);
+                    self.note(at, "disk image");
+                } else {
+                    self.world.copy_disk(at);
+                    self.note(at, "disk copied");
+                }
             }
             10..=15 if may_lose && self.world.put_copy_back(at) => self.stop(at, "older disk"),
             16..=17 if sites.len() > 2 && self.world.sites.iter().all(|site| site.clock.wall == 0) => {

@@ -64,8 +64,10 @@ impl Run {
         }
         self.world.check_changes()?;
         let mut sources = self.world.backups.clone();
-        sources.extend(sites.filter_map(|at| self.world.read_folder(at).filter(|_| self.world.needs_restore(at))));
-        for _ in 0..ATTEMPTS {
+        for attempt in 0..ATTEMPTS {
+            let is_wanted =
+                |at: &usize| if attempt == 0 { self.world.needs_restore(*at) } else { self.world.lacks_files(*at) };
+            sources.extend(sites.clone().filter(is_wanted).filter_map(|at| self.world.read_folder(at)));
             sources.sort_by_cached_key(|_| self.random.number());
             for backup in std::mem::take(&mut sources) {
                 let is_complete = self.world.restore_to_end(backup.clone())?;

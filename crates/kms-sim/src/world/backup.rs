@@ -1,10 +1,12 @@
 //! The sources that operators keep: backup files, and copies of backup folders. No fault destroys them.
 
 use super::World;
+use super::directory::Saved;
 use super::ledger::Version;
 use super::losses::versions;
 use super::told::Told;
 use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::control::HoldingEnd;
 use kms_core::regional::KeyRecord;
 use kms_core::restore::Source;
 use kms_proto::backup_codec::{decode_key, decode_removals, encode_key, encode_removals};
@@ -25,6 +27,8 @@ pub(super) struct Signed {
     pub(super) cluster: u64,
     pub(super) origin: BackupOrigin,
     pub(super) source: Source,
+    /// The last directory of each group of the control log, oldest first.
+    pub(super) directories: Vec<Saved>,
     /// The changes that its stores had.
     pub(super) told: Told,
     /// The files of a folder that it was read from, with their lengths.
@@ -50,7 +54,8 @@ impl World {
     /// `meridian backup`.
     pub(crate) fn back_up(&mut self, at: usize) {
         let (cluster, origin, source) = (self.cluster, self.origin(at), self.full_backup(at));
-        let signed = Signed { cluster, origin, source, told: self.sites[at].disk.told.clone(), files: BTreeMap::new() };
+        let (directories, told) = (vec![Saved::of(&self.sites[at].view)], self.told_of_rows(at));
+        let signed = Signed { cluster, origin, source, directories, told, files: BTreeMap::new() };
         self.backups.push(Arc::new(Backup { at, parts: vec![signed] }));
     }
 
@@ -73,6 +78,18 @@ impl World {
         }
     }
 
+    /// Returns whether sources have a version, and none of them shares one with the key in the control log.
+    pub(super) fn is_unproven(&self, version: Version) -> bool {
+        let Some(set) = self.latest.state.key_set(&version.0).filter(|set| !set.materials.is_empty()) else {
+            return false;
+        };
+        let folders: Vec<_> = (0..self.sites.len()).filter_map(|at| self.read_folder(at)).collect();
+        let sources = self.backups.iter().chain(&folders).flat_map(|backup| &backup.parts);
+        let having: Vec<&Signed> = sources.filter(|signed| signed.versions().any(|it| it == version)).collect();
+        let is_shared = |(key_id, id): Version| key_id == set.key_id && set.material(&id).is_some();
+        !having.is_empty() && having.iter().all(|signed| !signed.versions().any(is_shared))
+    }
+
     /// Returns the versions that a site's backups must be able to return: those whose deletion no client has requested
     /// there.
     pub(super) fn backed_up(&self, at: usize) -> impl Iterator<Item = Version> {
@@ -80,7 +97,11 @@ impl World {
         let folder = self.sites[at].folder.iter().flat_map(|folder| folder.versions());
         kept.flat_map(Signed::versions).chain(folder).filter(move |version| {
             let (ledger, key_id) = (&self.ledger, version.0);
-            let set = self.latest.state.key_set(&key_id).filter(|set| !set.is_held_by(&self.sites[at].region));
+            let (state, region) = (&self.latest.state, &self.sites[at].region);
+            let mut holdings = state.history(&key_id).into_iter().flat_map(|history| &history.holdings);
+            let has_left =
+                holdings.any(|it| it.region == *region && matches!(it.ended, Some((_, HoldingEnd::ReplicaRemoved))));
+            let set = state.key_set(&key_id).filter(|set| has_left || !set.is_held_by(region));
             // The backup of a Region that has left returns nothing that the holders have deleted.
             let is_destroyed =
                 |site: usize| (site == at || set.is_some()) && ledger.destroyed.contains(&(site, *version));

@@ -30,10 +30,16 @@ excuses! {
     ActivationLost,
     /// The copy that the plan of this removal counted on has vanished since the node checked the consent.
     CopyLostAfterConsent,
+    /// Since that check, the node has lost the disk on which its store was closed, and has accepted new material.
+    FenceLost,
     /// A restore has returned this version since that check. The restore fails, and its backup must still return it.
     RestoredAfterConsent,
     /// No acknowledged ciphertext needs the material that is destroyed.
     UnusedMaterial,
+    /// Nothing shows that the store is an older image, so it carries out a date that only the lost disk has lifted.
+    ImageNotNoticed,
+    /// A source shares no material with the key that the control log has, so it could be made up.
+    NoSharedVersion,
     /// A key that has lost a version cannot become ready in every Region that holds it.
     KeyNotWhole,
     /// A Region lacks the current version while it recovers from a lost disk or waits for new boxes.
@@ -44,6 +50,8 @@ excuses! {
     NotReviewed,
     /// The store that had this withdrawal is gone, and the present one has merged no source that has it.
     WithdrawalOnLostDisk,
+    /// The key was given up in another Region, and the backup of a deleted replica has returned it. No tombstone is left.
+    DeletedReplicaWasLastCopy,
     /// A Region serves a replica until it learns that the replica was deleted.
     FormerReplica,
     /// An older copy has acknowledged a withdrawal for a deleted replica, which does not bind a later replica.

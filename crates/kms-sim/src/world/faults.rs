@@ -49,15 +49,25 @@ impl World {
         site.copy = Some(Arc::new(Disk { is_copy: true, ..site.disk.clone() }));
     }
 
+    /// Makes an image of a disk. The node finds out that it starts from it only if other members know of later entries.
+    pub(crate) fn image_disk(&mut self, at: usize) {
+        self.sites[at].copy = Some(Arc::new(self.sites[at].disk.clone()));
+    }
+
     /// Replaces a disk by its older copy. Returns `false` if there is none.
     pub(crate) fn put_copy_back(&mut self, at: usize) -> bool {
         let Some(copy) = self.sites[at].copy.clone() else { return false };
-        self.damage(&[at], |world| world.replace_disk(at, Disk::clone(&copy)));
+        let is_copy = copy.is_copy || copy.view.index < self.sites[at].acknowledged;
+        self.damage(&[at], |world| world.replace_disk(at, Disk { is_copy, ..Disk::clone(&copy) }));
+        self.sites[at].disk.is_unnoticed = !is_copy && !self.lacks_files(at);
         true
     }
 
     pub(super) fn replace_disk(&mut self, at: usize, disk: Disk) {
-        let last = self.last_proposal();
+        let (last, now, node_id) = (self.last_proposal(), self.now, self.sites[at].node_id);
+        if self.sites[at].disk.closed.is_some() {
+            self.ledger().fence_lost.insert(node_id, now);
+        }
         let site = &mut self.sites[at];
         (site.disk, site.disk_replaced, site.hurt, site.votes) = (disk, last, true, false);
         self.crash(at);

@@ -2,6 +2,7 @@
 //! `kms-node/src/node/backups/backup_folder/recorder.rs`, and `inspector.rs` beside it has the order of a survey.
 
 use super::backup::{Backup, Signed, settled};
+use super::directory::Saved;
 use super::ledger::Version;
 use super::told::Told;
 use super::{Disk, Restoring, SealingKey, World};
@@ -9,7 +10,7 @@ use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::behind;
 use kms_core::control::KeySet;
 use kms_core::regional::RegionalChange;
-use kms_core::restore::{FolderMerge, Replay};
+use kms_core::restore::{FolderMerge, Replay, keep_latest};
 use kms_proto::folder_codec::{FolderChange, decode_change, encode_change};
 use kms_types::{KeyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +57,7 @@ struct File {
     sets: Vec<Arc<KeySet>>,
     /// The last of them as the control state has it.
     last_sets: BTreeMap<KeyId, Arc<KeySet>>,
+    directory: Saved,
     told: Told,
 }
 
@@ -114,8 +116,10 @@ impl Folder {
                 merge.add(file.replay.cells(true));
                 told.extend(&file.told);
             }
+            let mut directories = Vec::new();
+            files.iter().for_each(|file| keep_latest(&mut directories, file.directory.clone(), |it| &it.state));
             let files = files.iter().map(|file| (file.id, file.length)).collect();
-            Signed { cluster: last.cluster, origin: last.origin, source: merge.finish(), told, files }
+            Signed { cluster: last.cluster, origin: last.origin, source: merge.finish(), directories, told, files }
         };
         let parts: Vec<Signed> = wanted.chunk_by(|a, b| a.signer == b.signer).rev().map(signed).collect();
         (!parts.is_empty()).then_some(Backup { at, parts })
@@ -153,9 +157,10 @@ impl World {
         }
         self.survey_folder(at);
         let (id, cluster, origin, source) = (self.draw(), self.cluster, self.origin(at), self.full_backup(at));
+        let told = self.told_of_rows(at);
         let (site, (replay, sets, last_sets)) = (&mut self.sites[at], Default::default());
-        let (signer, told) = (site.disk.sealing, site.disk.told.clone());
-        let mut file = File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, told };
+        let (signer, directory) = (site.disk.sealing, Saved::of(&site.view));
+        let mut file = File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, directory, told };
         source.keys.iter().for_each(|key| file.add_key(key));
         source.removals.into_iter().for_each(|(it, stamp)| file.replay.absorb(&RegionalChange::PutRemoval(it, stamp)));
         let (folder, disk) = (site.folder.as_mut().unwrap(), &mut site.disk);
@@ -221,10 +226,14 @@ impl World {
         }
     }
 
-    /// Writes the key sets of a Region's keys to its folder.
-    pub(super) fn record_key_sets(&mut self, at: usize) {
+    /// Writes the directory and the key sets of a Region's keys to its folder.
+    pub(super) fn record_shared(&mut self, at: usize) {
         let site = &mut self.sites[at];
         let Some(file) = site.folder.as_mut().and_then(|folder| folder.open_file()) else { return };
+        if file.directory.state.directory.revision() != site.view.state.identities().revision() {
+            (file.directory, file.length) = (Saved::of(&site.view), file.length + 1);
+            site.disk.files.entry(file.id).or_default().length = file.length;
+        }
         for set in site.disk.regional.multi_region_keys().filter_map(|key_id| site.view.state.key_set(key_id)) {
             if !file.last_sets.insert(set.key_id, Arc::clone(set)).is_some_and(|last| Arc::ptr_eq(&last, set)) {
                 file.sets

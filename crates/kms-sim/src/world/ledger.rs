@@ -7,7 +7,7 @@ use super::stored::Addition;
 use kms_core::control::{KeptProperties, ProposalId};
 use kms_core::copies::Loss;
 use kms_core::regional::RegionalBody;
-use kms_types::{KeyId, KeyMaterialId, Timestamp};
+use kms_types::{AccessKeyId, KeyId, KeyMaterialId, PrincipalId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,8 +32,6 @@ pub(super) struct Consent {
 pub(crate) struct Ledger {
     /// The versions with which acknowledged ciphertexts were encrypted.
     pub(super) ciphertexts: BTreeSet<Version>,
-    /// The versions that some store has had beyond their wait for a rotation.
-    pub(super) settled: BTreeSet<Version>,
     /// Deletions that were requested and not cancelled, by site and key, with the start of their waiting periods.
     pub(super) deletions: BTreeMap<(usize, KeyId), Timestamp>,
     /// When a client has last enabled a key.
@@ -62,12 +60,20 @@ pub(crate) struct Ledger {
     pub(super) consents: BTreeMap<ProposalId, Consent>,
     /// The consent of the last committed step of each node's departure. The leader completes a removal under it.
     pub(super) decided: BTreeMap<u64, Consent>,
+    /// When a node last lost the disk on which its store was closed for a departure.
+    pub(super) fence_lost: BTreeMap<u64, Timestamp>,
     /// Everything that clients have ever added to a key at a site.
     pub(super) added: BTreeSet<(usize, KeyId, Addition)>,
     /// The part of it that no client has removed, each with its key and its number.
     pub(super) additions: BTreeMap<(usize, Addition), (KeyId, u64)>,
     /// The access that clients have withdrawn, by site and key.
     pub(super) withdrawals: BTreeMap<(usize, KeyId), Vec<Withdrawn>>,
+    /// The proposals with which clients revoke access keys.
+    pub(super) revocations: BTreeSet<ProposalId>,
+    /// The access keys that they have revoked.
+    pub(super) revoked: BTreeSet<AccessKeyId>,
+    /// The users that they have deleted or disabled. No name is used twice.
+    pub(super) closed_users: BTreeSet<PrincipalId>,
 }
 
 impl World {

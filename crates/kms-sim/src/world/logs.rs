@@ -44,8 +44,8 @@ impl World {
             return false;
         }
         let time = if body.needs_passed_date() { self.earliest(at) } else { self.wall(at) };
-        let command = RegionalCommand { at: time, body };
-        let (now, site) = (self.stamp_time(at), &mut self.sites[at]);
+        let now = self.stamp_time(at, if body.needs_early_stamp() { self.earliest(at) } else { self.wall(at) });
+        let (command, site) = (RegionalCommand { at: time, body }, &mut self.sites[at]);
         let before = Arc::clone(&site.disk.regional);
         let checked =
             Arc::make_mut(&mut site.disk.regional).apply_checked(&command, now, regional_codec::readable_rows);
@@ -80,7 +80,7 @@ impl World {
             match change {
                 RegionalChange::PutKey(record) => {
                     self.touched.insert(record.key_id);
-                    self.ledger().settled.extend(settled(record));
+                    self.sites[at].disk.settled.extend(settled(record));
                 }
                 RegionalChange::PutGrant(grant) => self.touched.extend([grant.key_id]),
                 RegionalChange::DeleteGrant(key_id, _) => self.touched.extend([*key_id]),
@@ -94,8 +94,8 @@ impl World {
     }
 
     /// Returns the time for the stamps of a request.
-    pub(super) fn stamp_time(&self, at: usize) -> Timestamp {
-        kms_core::merge::stamp_time(self.wall(at), &self.sites[at].region, &self.sites[at].view.state)
+    pub(super) fn stamp_time(&self, at: usize, now: Timestamp) -> Timestamp {
+        kms_core::merge::stamp_time(now, &self.sites[at].region, &self.sites[at].view.state)
     }
 
     /// Returns whether a Region accepts a command. It accepts no new material while it cannot write its backup folder,
@@ -157,6 +157,7 @@ impl World {
                 }
             }
             ControlBody::DeleteKeySet { key_id } => drop(self.ledger().deleted.insert(*key_id)),
+            ControlBody::Identity(_) => self.check_directory(&before, sent)?,
             _ => {}
         }
         self.check_command(&before, sent)?;

@@ -118,7 +118,11 @@ impl World {
         }
         let consent = self.ledger.decided.get(node_id);
         let mut needed = lost.iter().filter(|version| self.ledger.ciphertexts.contains(version));
-        match needed.find(|version| !consent.is_some_and(|consent| self.covers(consent, state, version))) {
+        let is_covered = |consent: &Consent, version| {
+            self.covers(consent, state, version)
+                || self.excuse(Excuse::FenceLost, self.ledger.fence_lost.get(node_id) >= Some(&consent.checked_at))
+        };
+        match needed.find(|version| !consent.is_some_and(|consent| is_covered(consent, version))) {
             Some((key_id, id)) => Err(format!("loss: {id} of {key_id} goes with node {node_id} without consent")),
             None => Ok(()),
         }
@@ -169,11 +173,11 @@ impl World {
         before: &RegionalState,
         changes: &[RegionalChange],
     ) -> Result<(), String> {
-        let now = self.now;
+        let (now, is_unnoticed) = (self.now, self.sites[at].disk.is_unnoticed);
         let resource = |key_id: &KeyId| (at, *key_id, before.key(key_id).unwrap().created_at);
         match body {
             RegionalBody::DestroyKey(key_id) | RegionalBody::BeginDeletion(key_id) => {
-                if !self.may_delete(at, *key_id) {
+                if !self.may_delete(at, *key_id) && !self.excuse(Excuse::ImageNotNoticed, is_unnoticed) {
                     return Err(format!("the deletion of {key_id} was not requested, was cancelled, or is not due"));
                 }
                 self.ledger().released.insert(resource(key_id));
@@ -199,6 +203,10 @@ impl World {
                 matches!(body, RegionalBody::DeleteImportedMaterial { .. })
                     || self.has_ended(at, version)
                     || matches!(body, RegionalBody::Merge(_)) && self.was_deleted_for(at, version)
+                    || self.excuse(
+                        Excuse::ImageNotNoticed,
+                        is_unnoticed && matches!(body, RegionalBody::ExpireMaterial { .. }),
+                    )
                     || self.excuse(Excuse::UnusedMaterial, !self.ledger.ciphertexts.contains(&version))
             };
             if !is_allowed {
@@ -229,7 +237,8 @@ impl World {
             };
             let generated = self.latest.state.key_set(key_id).filter(|set| !set.is_external() && self.is_whole(set));
             let mut holders = generated.iter().flat_map(|set| set.holders.keys()).filter_map(|it| self.site(it));
-            if !(0..self.sites.len()).any(decrypts) || !holders.all(decrypts) {
+            let is_lost = !(0..self.sites.len()).any(decrypts) || !holders.all(decrypts);
+            if is_lost && !self.excuse(Excuse::NoSharedVersion, self.is_unproven((*key_id, *material_id))) {
                 return Err(format!("loss: {material_id} of {key_id} has survived, and does not decrypt"));
             }
         }

@@ -23,6 +23,7 @@ impl World {
             disk_replaced: ProposalId([0; 16]),
             hurt: true,
             votes: false,
+            acknowledged: 0,
             has_voted: false,
             is_dead: false,
             side: None,
@@ -74,7 +75,7 @@ impl World {
     }
 
     pub(super) fn empty_disk(&mut self) -> Disk {
-        let (view, sealing) = (View { index: 0, state: Arc::default() }, SealingKey(self.draw()));
+        let (view, sealing) = (View::default(), SealingKey(self.draw()));
         Disk {
             view,
             regional: Arc::default(),
@@ -82,9 +83,11 @@ impl World {
             sealing,
             unreviewed: None,
             is_copy: false,
+            is_unnoticed: false,
             closed: None,
             since: self.now,
             files: BTreeMap::new(),
+            settled: BTreeSet::new(),
             told: BTreeSet::new(),
         }
     }

@@ -67,7 +67,7 @@ impl World {
         let all: Vec<usize> = (0..self.sites.len()).collect();
         self.in_flight.clear();
         self.damage(&all, |world| {
-            world.latest = View { index: world.latest.index + 1, state: world.sites[leader].view.state.clone() };
+            world.latest = View { index: world.latest.index + 1, ..world.sites[leader].view.clone() };
             for at in all.iter().copied() {
                 if !survivors.contains(&world.sites[at].node_id) {
                     world.end_node(at);

@@ -1,6 +1,6 @@
 //! Requests of clients and operators, with the checks that the service makes before it uses the core.
 
-use super::{Keyring, World};
+use super::{Keyring, Revocation, World};
 use crate::cast;
 use crate::steps::{Boxes as _, encrypts_with};
 use kms_core::RotationSchedule;
@@ -52,6 +52,10 @@ pub enum Request {
     TakeBack,
     /// Creates or revokes an operator.
     ChangeOperators,
+    /// Creates an access key, or a user for it.
+    CreateAccessKey,
+    /// Revokes an access key.
+    Revoke(Revocation),
     /// `ScheduleKeyDeletion`.
     Delete,
     /// `CancelKeyDeletion`.
@@ -92,6 +96,8 @@ impl World {
             (Request::Join, ..) => self.join(at),
             (Request::TakeBack, ..) => self.take_back(at),
             (Request::ChangeOperators, ..) => self.change_operators(at),
+            (Request::CreateAccessKey, ..) => self.create_access_key(at),
+            (Request::Revoke(how), ..) => self.revoke_access_key(at, how),
             (Request::Leave, ..) => {
                 let (mut command, proposals) = (self.departing(at, Departure::Region, false), self.in_flight.len());
                 self.advance(&mut command) && self.advance(&mut command) && self.in_flight.len() > proposals

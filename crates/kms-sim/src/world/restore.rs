@@ -5,7 +5,8 @@ use super::backup::{Backup, Signed};
 use super::client::wrapped;
 use super::{Keyring, Request, World};
 use crate::steps::Boxes as _;
-use kms_core::backup::KeyBackup;
+use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::control::ControlBody;
 use kms_core::regional::{Removal, Stamp};
 use kms_core::restore::{Action, Batch, Consent, Fate, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms};
 use kms_types::{GrantId, KeyId};
@@ -39,9 +40,11 @@ enum By {
     },
 }
 
-/// A batch, with the steps that its keys have taken.
+/// A batch, with the steps that it has taken.
 #[derive(Clone, Debug)]
 enum Stage {
+    /// Parts of the directory with these landmarks; `None` once all have returned.
+    Shared(Box<SharedBackup>, Option<Vec<SharedBackup>>, u8),
     Removals(Vec<(Removal, Stamp)>),
     Keys(Vec<(KeyBackup, Option<GrantId>)>, u8),
 }
@@ -51,14 +54,26 @@ impl World {
     pub(crate) fn restoring(&self, backup: Arc<Backup>) -> Restoring {
         let mut stages = VecDeque::new();
         for (part, signed) in backup.parts.iter().enumerate() {
-            stages.extend(signed.source.batches([], &BTreeSet::new()).filter_map(|batch| match batch {
-                Batch::Removals(removals) => Some((part, Stage::Removals(removals))),
-                Batch::Keys(keys) => Some((part, Stage::Keys(keys, 0))),
-                Batch::Shared(..) | Batch::EndOfShared(_) => None,
+            let is_needed = |state: &SharedBackup| {
+                let terms = Terms { landmarks: Some(state.landmarks([])), ..self.terms(signed) };
+                let site = &self.sites[backup.at];
+                Restorer::new(&site.region, terms, &site.view.state).needs_shared(&site.view.state)
+            };
+            let directories = signed.directories.iter().rev().map(|saved| (&saved.state, is_needed(&saved.state)));
+            let shared = |state: &SharedBackup, parts| Stage::Shared(Box::new(state.landmarks([])), parts, 0);
+            stages.extend(signed.source.batches(directories, &BTreeSet::new()).map(|batch| match batch {
+                Batch::Shared(state, parts) => (part, shared(state, Some(parts))),
+                Batch::EndOfShared(state) => (part, shared(state, None)),
+                Batch::Removals(removals) => (part, Stage::Removals(removals)),
+                Batch::Keys(keys) => (part, Stage::Keys(keys, 0)),
             }));
         }
         let (start, without_material) = (self.sites[backup.at].starts, BTreeSet::new());
         Restoring { backup, stages, start, by: By::Operator, without_material, is_complete: true }
+    }
+
+    fn terms(&self, signed: &Signed) -> Terms {
+        Terms { new_cluster: signed.cluster != self.cluster, ..Terms::new(signed.origin, Stamping::Recorded) }
     }
 
     pub(super) fn restoring_itself(&self, backup: Backup, is_certain: bool) -> Restoring {
@@ -98,14 +113,26 @@ impl World {
         let signed = &backup.parts[part];
         let terms = Terms {
             is_certain: command.by != By::Region { is_certain: false },
-            new_cluster: signed.cluster != self.cluster,
-            ..Terms::new(signed.origin, Stamping::Recorded)
+            landmarks: if let Stage::Shared(landmarks, ..) = &stage { Some(*landmarks.clone()) } else { None },
+            ..self.terms(signed)
         };
         if is_ready {
             self.tell_of_destructions(at);
         }
         let restorer = Restorer::new(&self.sites[at].region, terms, &self.sites[at].view.state);
         match stage {
+            Stage::Shared(..) if !is_ready || command.by == (By::Region { is_certain: false }) => {
+                command.is_complete = false
+            }
+            Stage::Shared(_, None, _) if !command.is_complete => {}
+            Stage::Shared(landmarks, parts, steps) => {
+                let bodies = self.shared_commands(at, &restorer, parts.as_deref());
+                command.is_complete &= steps < STEPS_MAX;
+                if !bodies.is_empty() && steps < STEPS_MAX {
+                    bodies.into_iter().for_each(|body| self.propose_restored(at, body));
+                    command.stages.push_front((part, Stage::Shared(landmarks, parts, steps + 1)));
+                }
+            }
             Stage::Removals(removals) => {
                 if let Some(body) = restorer.plan_removals(&removals, &self.sites[at].disk.regional).1 {
                     command.is_complete &= self.submit(at, body);
@@ -124,6 +151,17 @@ impl World {
         true
     }
 
+    /// Returns the next commands of each part of a directory, or without parts the next one that ends its restore.
+    fn shared_commands(&self, at: usize, restorer: &Restorer, parts: Option<&[SharedBackup]>) -> Vec<ControlBody> {
+        let control = &self.sites[at].view.state;
+        let Some(parts) = parts else { return restorer.finish_shared(control).into_iter().take(1).collect() };
+        let next = |part: &SharedBackup| {
+            let at_once = if part.directory.switches().next().is_some() { usize::MAX } else { 1 };
+            restorer.plan_shared(part, control).into_iter().filter_map(|plan| plan.body).take(at_once)
+        };
+        restorer.begin_shared(control).map_or_else(|| parts.iter().flat_map(next).collect(), |body| vec![body])
+    }
+
     /// Takes the next step for a key. Returns whether another one may follow.
     fn restore_key(
         &mut self,
@@ -134,7 +172,8 @@ impl World {
     ) -> bool {
         let (at, site) = (command.backup.at, &self.sites[command.backup.at]);
         let (regional, control) = (&*site.disk.regional, &*site.view.state);
-        let present = Present { regional, control, now: self.stamp_time(at), in_principals_file: &|_| false };
+        let present =
+            Present { regional, control, now: self.stamp_time(at, self.wall(at)), in_principals_file: &|_| false };
         let KeyPlan { report, step } = restorer.plan(offer, &present);
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, signed.origin.taken_at));
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {

@@ -45,7 +45,7 @@ impl World {
     pub fn found(regions: usize, members: usize, with_witness: bool) -> Self {
         let mut world = Self {
             now: Timestamp::from_millis(1_000_000),
-            latest: View { index: 0, state: Arc::default() },
+            latest: View::default(),
             sites: Vec::new(),
             in_flight: Vec::new(),
             keys: Vec::new(),
@@ -72,7 +72,7 @@ impl World {
     /// Begins a new control log, and starts new nodes at the first sites.
     pub(super) fn found_with(&mut self, members: usize) {
         let founders: Vec<NewMember> = (0..members).map(|at| self.new_member(at)).collect();
-        (self.latest.state, self.cluster) = (Arc::default(), self.draw());
+        (self.latest, self.cluster) = (View { index: self.latest.index, ..View::default() }, self.draw());
         founders.iter().for_each(|member| self.start_node(member));
         let founding =
             [ControlBody::RaiseFormat(FormatLevel::LATEST), ControlBody::Membership(MembershipBody::Record(founders))];

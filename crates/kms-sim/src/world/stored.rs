@@ -73,19 +73,21 @@ impl World {
         }
     }
 
-    /// Returns whether an import still waited for its rotation when another store accepted a later one. As in AWS, only
+    /// Returns whether an import waits for its rotation in every source, and a store has accepted a later one. As in AWS, only
     /// one version of a key can wait.
     fn is_displaced(&self, at: usize, key_id: KeyId, addition: &Addition) -> bool {
         let Addition::Import(id) = addition else { return false };
         let is_later =
             |(site, key, other): &(usize, KeyId, Addition)| (*site, *key) == (at, key_id) && other > addition;
-        let waits = !key_id.is_multi_region() && !self.ledger.settled.contains(&(key_id, *id));
+        let version = (key_id, *id);
+        let is_settled = self.sites[at].disk.settled.contains(&version) || self.backed_up(at).any(|it| it == version);
+        let waits = !key_id.is_multi_region() && !is_settled;
         self.excuse(Excuse::SecondPendingImport, waits && self.ledger.added.iter().any(is_later))
     }
 
     /// Returns whether the control log has this version of a multi-Region key. It may have been withdrawn, or lost
     /// with the majority.
-    fn is_version(&self, key_id: &KeyId, material_id: &KeyMaterialId) -> bool {
+    pub(super) fn is_version(&self, key_id: &KeyId, material_id: &KeyMaterialId) -> bool {
         let set = self.latest.state.key_set(key_id);
         !key_id.is_multi_region() || set.is_some_and(|set| set.material(material_id).is_some())
     }

@@ -7,8 +7,9 @@
 use super::World;
 use super::access::Withdrawal;
 use super::backup::Backup;
+use super::stored::Addition;
 use kms_core::control::{HoldingEnd, KeptProperties};
-use kms_core::regional::Lifecycle;
+use kms_core::regional::{Lifecycle, Removal};
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 
@@ -34,13 +35,36 @@ impl World {
     /// alias leaves its key only with the rows of its new target, so it binds once the restore `has_ended`.
     pub(super) fn tell_of_key(&mut self, at: usize, key_id: KeyId, told: &Told, has_ended: bool) {
         let exists = self.resource(at, &key_id).is_some();
-        let is_due = |what: &Withdrawal| has_ended || !matches!(what, Withdrawal::Alias(_));
+        // A resource gets its key state together with its material.
+        let is_creating = self.resource(at, &key_id).is_some_and(|record| record.lifecycle == Lifecycle::Creating);
+        let is_due = |what: &Withdrawal| match what {
+            Withdrawal::Alias(_) => has_ended,
+            Withdrawal::Disabled => !is_creating,
+            _ => true,
+        };
         let mut changes = self.withdrawn(at, key_id, |what| is_due(what) && (exists || !what.is_property()));
-        let added =
-            self.ledger.additions.iter().filter(|((site, _), (key, _))| exists && (*site, *key) == (at, key_id));
+        // A restore skips an import that waited for a rotation of which the control log does not know.
+        let has_place =
+            |addition: &Addition| !matches!(addition, Addition::Import(id) if !self.is_version(&key_id, id));
+        let added = self.ledger.additions.iter();
+        let added = added.filter(|((site, it), (key, _))| exists && (*site, *key) == (at, key_id) && has_place(it));
         changes.extend(added.map(|(_, (_, number))| number));
         changes.retain(|number| told.contains(number));
         self.tell(at, key_id, &changes);
+    }
+
+    /// Returns the changes that a backup of a store has. It lacks the deletions of replicas that only the control log has
+    /// on record.
+    pub(super) fn told_of_rows(&self, at: usize) -> Told {
+        let (disk, mut told) = (&self.sites[at].disk, self.sites[at].disk.told.clone());
+        for key_id in
+            self.keys.iter().filter(|it| it.is_multi_region() && disk.regional.removal(&Removal::Key(**it)).is_none())
+        {
+            for number in self.withdrawn(at, *key_id, |what| *what == Withdrawal::Destroyed) {
+                told.remove(&number);
+            }
+        }
+        told
     }
 
     /// Binds a store to everything in a backup.
@@ -48,6 +72,7 @@ impl World {
         for key_id in self.keys.clone() {
             backup.parts.iter().for_each(|signed| self.tell_of_key(backup.at, key_id, &signed.told, true));
         }
+        backup.parts.iter().flat_map(|signed| &signed.directories).for_each(|saved| self.tell_of_directory(saved));
     }
 
     /// Releases a store from the properties of a key resource that it has destroyed.

@@ -21,7 +21,7 @@ impl World {
             let key_id = self.keys[key];
             busy |= key_id.is_multi_region() && self.step(at, &key_id);
         }
-        self.record_key_sets(at);
+        self.record_shared(at);
         self.encrypt(at);
         self.recovered(at);
         busy

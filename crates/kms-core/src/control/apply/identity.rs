@@ -29,7 +29,7 @@ impl ControlState {
             self.check_holds_keys(region)?;
         }
         let Mark { index, at } = mark;
-        let changes = match body {
+        let mut changes = match body {
             IdentityBody::CreatePrincipal(body) => self.create_principal(at, body),
             IdentityBody::ChangePrincipal { id, change } => self.change_principal(id, change),
             IdentityBody::DeletePrincipal { id } => self.delete_principal(index, id),
@@ -48,6 +48,9 @@ impl ControlState {
             IdentityBody::Edit { seen, edit } => self.edit_directory(index, *seen, edit),
             IdentityBody::Begin(level) => return self.begin_directory(*level),
         }?;
+        if self.format_level >= FormatLevel::STAMPS && !matches!(body, IdentityBody::Restore(_)) {
+            changes.extend(self.identities.switches_after(&changes, at));
+        }
         let changes = changes.into_iter().map(ControlChange::Identity).collect();
         Ok((changes, Vec::new()))
     }

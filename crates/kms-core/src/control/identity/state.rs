@@ -2,7 +2,7 @@
 
 use super::{
     AccessKeyEntry, FormerPrincipal, IdentityChange, ManagedPolicies, NameId, PolicyEntry, PolicyId, PolicyRef,
-    PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, SessionKeyEntry,
+    PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, SessionKeyEntry, Switch, Switched,
 };
 use kms_types::{AccessKeyId, AccountId, IamName, NameEpoch, PrincipalId, RoleId, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +25,7 @@ pub struct IdentityState {
     /// The time of the newest backup from which the directory has returned.
     restored_as_of: Option<Timestamp>,
     revision: Option<Revision>,
+    switches: BTreeMap<Switched, Switch>,
     /// Deletions by name; derived.
     pub(super) deletions: BTreeMap<NameId, BTreeSet<NameEpoch>>,
     /// Access keys by user; derived.
@@ -182,6 +183,17 @@ impl IdentityState {
         self.revision
     }
 
+    /// Returns what a request has last done to something; `None` if none has since [`crate::control::FormatLevel::STAMPS`].
+    #[must_use]
+    pub fn switch(&self, of: &Switched) -> Option<&Switch> {
+        self.switches.get(of)
+    }
+
+    /// Returns all switches.
+    pub fn switches(&self) -> impl Iterator<Item = &Switch> {
+        self.switches.values()
+    }
+
     /// Returns how many users an account has.
     pub(in crate::control) fn users_of(&self, account: &AccountId) -> usize {
         self.principals.keys().filter(|id| id.account == *account).count()
@@ -237,6 +249,9 @@ impl IdentityState {
             }
             IdentityChange::PutRestoredAsOf(at) => self.restored_as_of = Some(*at),
             IdentityChange::PutRevision(revision) => self.revision = Some(*revision),
+            IdentityChange::PutSwitch(switch) => {
+                self.switches.insert(switch.of.clone(), switch.clone());
+            }
             IdentityChange::PutFormer(former) => {
                 self.deletions.entry(former.id.clone()).or_default().insert(former.deleted);
                 self.former.insert(former.deleted, Arc::clone(former));
@@ -260,6 +275,7 @@ impl IdentityState {
             .chain(self.iam_api.map(IdentityChange::PutIamApi))
             .chain(self.profiles.values().map(|e| IdentityChange::PutProfile(Arc::clone(e))))
             .chain(self.revision.map(IdentityChange::PutRevision))
+            .chain(self.switches().cloned().map(IdentityChange::PutSwitch))
     }
 
     /// Checks the invariants of the directory, which must hold at every index.

@@ -250,8 +250,9 @@ impl Writer {
                 continue;
             }
             let at = if body.needs_passed_date() { self.clock.earliest() } else { self.clock.now() };
+            let now = if body.needs_early_stamp() { self.clock.earliest() } else { self.clock.now() };
             let command = RegionalCommand { at, body };
-            let now = self.published.read(|_, control| stamp_time(self.clock.now(), self.published.region(), control));
+            let now = self.published.read(|_, control| stamp_time(now, self.published.region(), control));
             let deleted = self.key_to_delete(&command);
             let (applied, changed_rows) = match self.state.apply_checked(&command, now, regional_codec::readable_rows) {
                 Ok(applied) => applied,

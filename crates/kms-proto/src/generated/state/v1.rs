@@ -374,6 +374,22 @@ pub struct DirectoryRevision {
     #[prost(uint64, tag = "101")]
     pub inherited_ms: u64,
 }
+/// Row 0x51, then "k" and the access key ID, "p" and the principal's ID, or nothing for the IAM API: the last request that
+/// has opened or closed access. Needs format level 8.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DirectorySwitch {
+    #[prost(uint32, tag = "1")]
+    pub format: u32,
+    #[prost(string, tag = "110")]
+    pub access_key_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "111")]
+    pub principal_id: ::prost::alloc::string::String,
+    /// Absent for a deleted access key.
+    #[prost(bool, optional, tag = "112")]
+    pub enabled: ::core::option::Option<bool>,
+    #[prost(uint64, tag = "113")]
+    pub at_ms: u64,
+}
 /// Changes the members of the cluster.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ChangeMembers {

@@ -1,8 +1,8 @@
-//! Samples and random values for stamps, tombstones and the revision of the directory.
+//! Samples and random values for stamps, tombstones and the revision and switches of the directory.
 
 use crate::state_formats::samples::{at, grant, initial, material, multi, single};
 use crate::state_formats::strategies;
-use kms_core::control::identity::{IdentityChange, Revision};
+use kms_core::control::identity::{IdentityChange, Position, Revision, Switch, Switched};
 use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
 use kms_core::regional::{KeyStamps, Property, RegionalChange, Removal, Stamp};
 use kms_types::{AliasName, GrantId, Timestamp};
@@ -30,7 +30,17 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
 
 pub(crate) fn control_rows() -> Vec<(&'static str, ControlChange)> {
     let revision = Revision { group_epoch: 2, at: at(3), inherited: at(1) };
-    vec![("directory-revision", ControlChange::Identity(IdentityChange::PutRevision(revision)))]
+    let switch = |of, position| ControlChange::Identity(IdentityChange::PutSwitch(Switch { of, position, at: at(3) }));
+    vec![
+        ("directory-revision", ControlChange::Identity(IdentityChange::PutRevision(revision))),
+        ("switch-of-access-key", switch(access_key(1), Position::Deleted)),
+        ("switch-of-principal", switch(Switched::Principal("AIDAEXAMPLE".to_owned()), Position::Off)),
+        ("switch-of-iam-api", switch(Switched::IamApi, Position::On)),
+    ]
+}
+
+fn access_key(number: u32) -> Switched {
+    Switched::AccessKey(kms_types::AccessKeyId::parse(&format!("AKIA{number:016}")).unwrap())
 }
 
 pub(crate) fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
@@ -61,11 +71,14 @@ pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
 }
 
 pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {
-    (any::<u64>(), (1..=u64::MAX).prop_map(Timestamp::from_millis), strategies::time()).prop_map(
-        |(group_epoch, at, inherited)| {
-            ControlChange::Identity(IdentityChange::PutRevision(Revision { group_epoch, at, inherited }))
-        },
-    )
+    let time = || (1..=u64::MAX).prop_map(Timestamp::from_millis);
+    let revision = (any::<u64>(), time(), strategies::time())
+        .prop_map(|(group_epoch, at, inherited)| IdentityChange::PutRevision(Revision { group_epoch, at, inherited }));
+    let of = prop_oneof![any::<u32>().prop_map(access_key), ".+".prop_map(Switched::Principal), Just(Switched::IamApi)];
+    let position = prop_oneof![Just(Position::On), Just(Position::Off), Just(Position::Deleted)];
+    let switch =
+        (of, position, time()).prop_map(|(of, position, at)| IdentityChange::PutSwitch(Switch { of, position, at }));
+    prop_oneof![revision, switch].prop_map(ControlChange::Identity)
 }
 
 pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {

@@ -3,8 +3,8 @@
 use super::{CERTIFICATE_BYTES_MAX, Changes, check_document, check_tags, check_unique_id};
 use crate::control::identity::{
     ATTACHED_MAX, AccessKeyEntry, DESCRIPTION_CHARS_MAX, FormerPrincipal, IdentityChange, ManagedPolicies, NameId,
-    POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PROFILES_PER_ACCOUNT_MAX, PolicyEntry, PrincipalEntry, ProfileEntry,
-    RoleEntry,
+    POLICIES_PER_ACCOUNT_MAX, POLICY_VERSIONS_MAX, PROFILES_PER_ACCOUNT_MAX, PolicyEntry, Position, PrincipalEntry,
+    ProfileEntry, RoleEntry, Switch, Switched,
 };
 use crate::control::{ControlState, Refusal};
 use kms_types::{AccountId, limits};
@@ -15,6 +15,9 @@ impl ControlState {
         match row {
             IdentityChange::PutPrincipal(user) => self.check_user_row(user)?,
             IdentityChange::PutRole(role) => self.check_role_row(role)?,
+            IdentityChange::PutAccessKey(key) if self.identities.has_deleted(&key.id) => {
+                return Err(Refusal::AccessKeyNotFound);
+            }
             IdentityChange::PutAccessKey(key) => self.check_new_access_key_row(key)?,
             IdentityChange::PutPolicy(policy) => self.check_policy_row(policy)?,
             IdentityChange::PutProfile(profile) => self.check_profile_row(profile)?,
@@ -28,9 +31,23 @@ impl ControlState {
                 let next = self.identities.revision().and_then(|own| own.after_end_of(ended));
                 return Ok(next.map(IdentityChange::PutRevision).into_iter().collect());
             }
+            IdentityChange::PutSwitch(switch) => return self.merge_switch(switch),
             _ => return Err(Refusal::Malformed),
         }
-        Ok(vec![row.clone()])
+        // A request may have been committed since the restore has planned this row.
+        Ok(vec![self.identities.switched(row.clone())])
+    }
+
+    fn merge_switch(&self, switch: &Switch) -> Changes {
+        match (&switch.of, switch.position) {
+            (Switched::AccessKey(_), _) | (Switched::IamApi, Position::On | Position::Off) => {}
+            (Switched::Principal(unique_id), Position::On | Position::Off) => check_unique_id(unique_id)?,
+            (Switched::Principal(_) | Switched::IamApi, Position::Deleted) => return Err(Refusal::Malformed),
+        }
+        if !switch.supersedes(self.identities.switch(&switch.of)) {
+            return Ok(Vec::new());
+        }
+        Ok(self.identities.effect_of(switch).into_iter().chain([IdentityChange::PutSwitch(switch.clone())]).collect())
     }
 
     pub(super) fn check_user_row(&self, user: &PrincipalEntry) -> Result<(), Refusal> {

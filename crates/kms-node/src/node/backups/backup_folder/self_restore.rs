@@ -89,7 +89,8 @@ impl Pass<'_> {
             let landmarks = shared.map(|state| state.landmarks([]));
             self.source.service.restore_from(Terms { is_certain: self.is_certain, landmarks, ..terms })
         };
-        let shared = backup.shared.iter().filter(|state| self.is_certain && restore(Some(state)).needs_shared());
+        let shared =
+            backup.shared.iter().filter(|_| self.is_certain).map(|state| (state, restore(Some(state)).needs_shared()));
         let (shared, keys, details): (Vec<_>, _, _) = (shared.collect(), restore(None), AuditDetails::default());
         for batch in backup.source.batches(shared, &BTreeSet::new()) {
             (self.progress)();
