@@ -132,14 +132,7 @@ impl Restorer {
                 _ => None,
             })
             .collect();
-        if record.origin == Origin::External {
-            let is_left_out = |id| !(materials.contains(id) || existing.is_some_and(|it| it.has_material(id)));
-            let imports = record.materials.iter().filter(|version| version.is_present());
-            (report.imports, report.imports_left_out) =
-                (materials.len(), imports.filter(|it| is_left_out(&it.material_id)).count());
-        } else if existing.is_some() && !record.is_multi_region() {
-            report.materials = materials.len();
-        }
+        count_materials(report, record, existing, &materials);
         let has_other = |alias: &&Arc<AliasRecord>| {
             let is_taken = regional.alias(&alias.account, &alias.name).is_some_and(|it| it.target != alias.target);
             lists && is_taken && !report.aliases.contains(&alias.name)
@@ -269,4 +262,21 @@ fn is_of_one_origin(saved: &KeyRecord, existing: Option<&Arc<KeyRecord>>) -> boo
     let Some(existing) = existing else { return true };
     let shares_a_version = saved.materials.iter().any(|version| existing.has_material(&version.material_id));
     shares_a_version || saved.is_multi_region() || saved.origin == Origin::External
+}
+
+/// Reports the versions that a merge brings, and the imports of the source that it leaves out.
+fn count_materials(
+    report: &mut KeyReport,
+    record: &KeyRecord,
+    existing: Option<&Arc<KeyRecord>>,
+    materials: &[KeyMaterialId],
+) {
+    if record.origin == Origin::External {
+        let is_left_out = |id| !(materials.contains(id) || existing.is_some_and(|it| it.has_material(id)));
+        let imports = record.materials.iter().filter(|version| version.is_present());
+        (report.imports, report.imports_left_out) =
+            (materials.len(), imports.filter(|it| is_left_out(&it.material_id)).count());
+    } else if existing.is_some() && !record.is_multi_region() {
+        report.materials = materials.len();
+    }
 }
