@@ -95,7 +95,7 @@ class Installed:
     def is_ready(self, region: str) -> bool:
         try:
             urllib.request.urlopen(f"http://{self.hosts[region]}:{OPERATIONS_PORT}/readyz", timeout=5).close()
-        except (urllib.error.URLError, ConnectionError):
+        except (urllib.error.URLError, ConnectionError, TimeoutError):
             return False
         return True
 
