@@ -77,6 +77,11 @@ impl FolderReader<'_> {
         let (mut folder, mut covered, mut opened) = (Folder::default(), Covered::new(), Vec::new());
         for &file in listed.iter().rev().filter(|file| file.kind != Kind::Restored && is_wanted(file)) {
             let name = self.files.name(file);
+            // The changes of the directory apply to the state in their full backup, so that is read with them.
+            let needs_base = |last: &Opened| last.file.generation == file.generation && last.file.kind == Kind::Changes;
+            if opened.last().is_some_and(needs_base) {
+                covered.remove(&name);
+            }
             match self.file(file, &covered, &mut folder) {
                 Ok(Some(read)) => {
                     let is_trusted = (self.is_own)(&read.signed) == Some(true);

@@ -49,7 +49,8 @@ pub struct Plan {
     pub findings: Findings,
     /// What was read, if it is a folder.
     pub folder: Option<FolderFacts>,
-    options: Options,
+    /// The options with which it was made.
+    pub options: Options,
     /// Newest first.
     sources: Vec<Source>,
 }

@@ -4,9 +4,12 @@ use super::*;
 use crate::file::tests::{SystemEntropy, header, key};
 use crate::{Position, with_identity};
 use kms_core::backup::KeyBackup;
+use kms_core::control::ControlChange;
+use kms_core::control::identity::{IdentityChange, Revision};
 use kms_core::regional::{KeyStamps, Lifecycle, Property, RegionalChange, Removal, Stamp};
 use kms_crypto::{BackupIdentity, BackupSealer};
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item};
+use kms_proto::control_codec::change_to_row;
 use kms_proto::folder_codec::encode_change;
 use kms_types::KeySpec;
 use std::sync::Arc;
@@ -151,7 +154,18 @@ fn a_covered_file_is_skipped_unless_it_has_grown_or_the_caller_asks_for_it() {
     assert_eq!((numbers(&folder.backups[0]), folder.signatures.len(), folder.backups[0].files.len()), (vec![2], 2, 4));
     assert_eq!(numbers(&site.read_with(&|_| None, true).backups[0]), [1, 2]);
     site.write_changes((1, 1), REGION, &[FolderChange::Key(site.key(3))]);
-    assert_eq!(site.keys(), [[2, 3]]);
+    assert_eq!(site.keys(), [[1, 2, 3]], "with the full backup before the changes");
+}
+
+#[test]
+fn changes_of_the_directory_are_read_although_their_full_backup_is_covered() {
+    let site = Site::new();
+    site.write_full((1, 1), REGION, &[1], false);
+    site.write_full((2, 1), REGION, &[1], true);
+    let revision = Revision { at: Timestamp::from_millis(2), ..Revision::default() };
+    let row = change_to_row(&ControlChange::Identity(IdentityChange::PutRevision(revision)));
+    site.write_changes((1, 1), REGION, &[FolderChange::Shared(row)]);
+    assert!(site.read().backups[0].shared.iter().any(|state| state.directory.revision() == Some(revision)));
 }
 
 #[test]

@@ -139,7 +139,9 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
 
 /// Returns everything that gives access as it did at the time of the backup: its name in JSON, a text, and names.
 fn revocable(plan: &Plan, found: &Findings) -> Vec<(&'static str, &'static str, Names)> {
-    let shared = found.items(ItemFate::Returns).chain(found.items(ItemFate::Replaced)).cloned().collect();
+    // In its own cluster, a backup only withdraws shared items.
+    let shared = found.items(ItemFate::Returns).chain(found.items(ItemFate::Replaced));
+    let shared = shared.filter(|_| plan.options.new_cluster).cloned().collect();
     let keys = found.returning.union(&found.replaced).cloned().collect();
     let mut all = vec![
         ("keys", "keys may have been disabled, scheduled for deletion, or given a stricter policy or other tags", keys),
