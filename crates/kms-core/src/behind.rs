@@ -110,6 +110,7 @@ pub(crate) fn later_in_log(regional: &RegionalState, record: &KeyRecord, holder:
     change(regional, Cells::of_kept(record, kept, kept.stamps.as_ref()?))
 }
 
-fn change(regional: &RegionalState, cells: Cells) -> Option<RegionalBody> {
+/// Returns the command that merges cells, unless it would change nothing.
+pub(crate) fn change(regional: &RegionalState, cells: Cells) -> Option<RegionalBody> {
     regional.merged_rows(&cells, GrantRange::default()).is_ok_and(|rows| !rows.is_empty()).then(|| cells.into())
 }

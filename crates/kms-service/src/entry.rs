@@ -32,7 +32,7 @@ pub struct KeyEntry {
     pub(crate) live: Arc<Live>,
     state: KeyState,
     /// Whether requests may use the key; see [`set_aside::is_held`].
-    pub(crate) is_held: bool,
+    pub is_held: bool,
 }
 
 /// The place of a Region's keys in their ARNs. All entries share it.

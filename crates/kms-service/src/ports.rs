@@ -92,8 +92,7 @@ pub trait RegionalLog: Send + Sync + std::fmt::Debug {
     /// [`RegionalLogError::Storage`] if the store fails.
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError>;
 
-    /// Waits until the Region's key resource exists and has the material installed; `false` if the deadline passes
-    /// first.
+    /// Waits until the Region has the key resource, as in [`Self::await_key`], with the material installed.
     fn await_material<'a>(
         &'a self,
         key_id: &'a KeyId,
@@ -101,7 +100,7 @@ pub trait RegionalLog: Send + Sync + std::fmt::Debug {
         deadline: Duration,
     ) -> PortFuture<'a, bool>;
 
-    /// Waits until the Region has the key resource; `false` if the deadline passes first.
+    /// Waits until the Region has the key resource, and has not set it aside; `false` if the deadline passes first.
     fn await_key<'a>(&'a self, key_id: &'a KeyId, deadline: Duration) -> PortFuture<'a, bool>;
 }
 

@@ -1,11 +1,12 @@
 //! The command for the next step of a multi-Region key. The caller only opens and seals boxes, and asks other Regions.
 
 use super::{Step, creation, forbidden_step, forbidding, next_allowed_step};
-use crate::behind::{Knowledge, later_in_log};
+use crate::behind::{Knowledge, change, later_in_log};
 use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
     RecoveryBody, RegionEntry, ReportImport,
 };
+use crate::merge::Cells;
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Stamp,
 };
@@ -207,11 +208,13 @@ impl Place<'_> {
         else {
             return Some(Task::SetAside(destroy));
         };
-        let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, self.properties(set, holder)?)
-        else {
+        let kept = self.properties(set, holder)?;
+        let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
-        Some(Task::SubmitOnceCertain(RegionalBody::RenewReplica { created_at, new }))
+        // The resource is usable as soon as it is renewed, so it takes later properties first.
+        let later = new.continues(record).then(|| change(self.regional, Cells::of_kept(record, &kept, &new.stamps)));
+        Some(Task::SubmitOnceCertain(later.flatten().unwrap_or(RegionalBody::RenewReplica { created_at, new })))
     }
 
     fn install(&self, set: &Arc<KeySet>, record: &KeyRecord, ids: Vec<KeyMaterialId>, complete: bool) -> Option<Task> {

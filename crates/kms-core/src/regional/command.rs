@@ -132,7 +132,8 @@ pub enum RegionalBody {
         /// When the resource was created.
         created_at: Timestamp,
     },
-    /// Replaces a resource that is set aside with a new one, which gets its material, but no alias and no grant.
+    /// Makes a resource that is set aside the one that the key set names. Unless the same replica returns, only its
+    /// material stays.
     RenewReplica {
         /// When the former resource was created.
         created_at: Timestamp,

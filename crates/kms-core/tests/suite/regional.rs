@@ -2,7 +2,7 @@
 
 mod amendments;
 mod folder;
-mod grants;
+pub(crate) mod grants;
 mod imports;
 mod laws;
 mod restored;

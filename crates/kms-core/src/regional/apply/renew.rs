@@ -1,14 +1,28 @@
 //! A new resource of a multi-Region key in place of one that is [set aside](crate::set_aside).
 
 use super::{Step, put};
-use crate::regional::{CreateReplica, KeyRecord, RegionalChange, RegionalState};
+use crate::regional::{CreateReplica, KeyRecord, Lifecycle, RegionalChange, RegionalState, Stamp};
 use kms_types::Timestamp;
 
+impl CreateReplica {
+    /// Returns whether this is the replica of a former resource, which the control log has added again. Any other replica
+    /// begins after that resource.
+    pub(crate) fn continues(&self, former: &KeyRecord) -> bool {
+        self.stamps.listed <= Stamp::at(former.created_at) && former.lifecycle != Lifecycle::Creating
+    }
+}
+
 impl RegionalState {
-    /// Destroys everything of the former resource but its material. With very many grants, it deletes only some of them.
+    /// A replica that returns keeps everything. Another one gets only the material of the former resource; with very many
+    /// grants, the command deletes only some of them.
     pub(super) fn renew_replica(&self, created_at: Timestamp, new: &CreateReplica) -> Step {
         let former = self.record(&new.key_id)?;
         let mut changes = self.destroy_replica(&new.key_id, created_at)?;
+        if new.continues(&former) {
+            // Without a row, the stamps would follow from the new creation time.
+            let stamps = RegionalChange::PutStamps(new.key_id, self.stamps(&former).into_owned().into());
+            return Ok(vec![put(KeyRecord { created_at: new.created_at, ..former }), stamps]);
+        }
         if changes.contains(&RegionalChange::DeleteKey(new.key_id)) {
             changes
                 .retain(|change| !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteMaterial(..)));

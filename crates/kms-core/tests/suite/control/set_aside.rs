@@ -1,11 +1,12 @@
 //! Only a caller's deletion destroys a replica at once.
 
 use super::*;
-use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial};
+use crate::regional::grants;
+use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody};
 use kms_core::reconcile::{Place, Task};
-use kms_core::regional::ImportMaterial;
+use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, SetAlias};
 use kms_core::set_aside::{Obstacle, return_command, returns_automatically};
-use kms_types::{DayLength, ImportType, KeyState};
+use kms_types::{AliasName, DayLength, ImportType, KeyState};
 
 /// One Region, and the control log.
 struct Site {
@@ -123,6 +124,37 @@ fn a_key_that_is_given_up_or_lost_is_set_aside_and_returns_as_it_was() {
 }
 
 #[test]
+fn a_replica_keeps_everything_if_another_region_has_returned_its_key_first() {
+    let (mut first, mut late) = (Site::new(a()), Site::new(b()));
+    let before = first.log.state.clone();
+    first.create(Origin::AwsKms);
+    first.settle();
+    first.log.replicate();
+    late.log = Log { state: first.log.state.clone(), now: first.log.now };
+    late.settle();
+    let (account, name) = (late.state.key(&key()).unwrap().account, AliasName::parse("alias/a").unwrap());
+    edit(&mut late.state, RegionalBody::CreateAlias(SetAlias { account, name, target: key(), alias_limit: 1 }));
+    edit(&mut late.state, grants::grant(NewGrant { key_id: key(), ..grants::new_grant(1) }));
+    edit(&mut late.state, RegionalBody::DisableKey(key()));
+    let store = late.state.clone();
+
+    first.log = Log { state: before, now: late.log.now };
+    first.log.does(&a(), first.return_command().unwrap());
+    first.settle();
+    late.log = first.log;
+    assert!(late.settle());
+    let Ok(ControlBody::Recovery(RecoveryBody::RestoreMaterial(mut body))) = late.return_command() else { panic!() };
+    body.on_behalf_of = Some(b());
+    late.log.does(&a(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)));
+    assert!(!late.settle());
+
+    let (former, record) = (store.key(&key()).unwrap(), late.state.key(&key()).unwrap());
+    assert_eq!(**record, KeyRecord { created_at: late.log.added_at(&b()), ..KeyRecord::clone(former) });
+    assert_eq!(late.state.stamps(record), store.stamps(former));
+    assert_eq!((late.state.aliases_of(&key()).count(), late.state.grant_count_of(&key())), (1, 1));
+}
+
+#[test]
 fn a_released_replica_is_set_aside_and_one_that_its_owner_deleted_is_destroyed() {
     for is_request in [true, false] {
         let mut site = Site::new(b());
@@ -151,6 +183,7 @@ fn imported_material_outlasts_a_control_state_that_lacks_the_replica_or_the_vers
     let without_version = site.log.state.clone();
     site.offer();
     site.import();
+    edit(&mut site.state, grants::grant(NewGrant { key_id: key(), ..grants::new_grant(1) }));
     site.log.state = without_version;
     assert!(!site.settle() && site.has_material());
     site.log.state = without_replica;
@@ -161,4 +194,5 @@ fn imported_material_outlasts_a_control_state_that_lacks_the_replica_or_the_vers
     assert!(!site.settle());
     let record = site.state.key(&key()).unwrap();
     assert_eq!((record.state(), record.created_at), (KeyState::Enabled, site.log.added_at(&b())));
+    assert_eq!(site.state.grant_count_of(&key()), 0, "a new replica has no grant of a former one");
 }

@@ -14,7 +14,7 @@ fn arn(name: &str) -> GrantPrincipal {
     GrantPrincipal::Arn(format!("arn:aws:iam::111122223333:role/{name}"))
 }
 
-pub(super) fn new_grant(n: u16) -> NewGrant {
+pub(crate) fn new_grant(n: u16) -> NewGrant {
     NewGrant {
         key_id: key(1),
         grant_id: grant_id(n),
@@ -33,7 +33,7 @@ fn named(n: u16) -> NewGrant {
     NewGrant { name: Some("again".to_owned()), ..new_grant(n) }
 }
 
-pub(super) fn grant(body: NewGrant) -> RegionalBody {
+pub(crate) fn grant(body: NewGrant) -> RegionalBody {
     RegionalBody::CreateGrant(Box::new(body))
 }
 

@@ -145,7 +145,7 @@ impl RegionalWriter {
     }
 
     fn is_installed(&self, key_id: &KeyId, material: &KeyMaterialId) -> bool {
-        self.published.key(key_id).is_some_and(|entry| entry.record.has_material(material))
+        self.published.key(key_id).is_some_and(|entry| entry.is_held && entry.record.has_material(material))
     }
 }
 
@@ -176,7 +176,7 @@ impl RegionalLog for RegionalWriter {
     }
 
     fn await_key<'a>(&'a self, key_id: &'a KeyId, deadline: Duration) -> PortFuture<'a, bool> {
-        Box::pin(self.until(deadline, move || self.published.key(key_id).is_some()))
+        Box::pin(self.until(deadline, move || self.published.key(key_id).is_some_and(|entry| entry.is_held)))
     }
 }
 

@@ -99,8 +99,12 @@ impl TestRegionalLog {
         }
     }
 
+    fn is_held(&self, key_id: &KeyId) -> bool {
+        self.published.key(key_id).is_some_and(|entry| entry.is_held)
+    }
+
     fn is_installed(&self, key_id: &KeyId, material: &KeyMaterialId) -> bool {
-        self.published.key(key_id).is_some_and(|entry| entry.record.has_material(material))
+        self.published.key(key_id).is_some_and(|entry| entry.is_held && entry.record.has_material(material))
     }
 }
 
@@ -137,10 +141,10 @@ impl RegionalLog for TestRegionalLog {
 
     fn await_key<'a>(&'a self, key_id: &'a KeyId, _: Duration) -> PortFuture<'a, bool> {
         Box::pin(async move {
-            if self.published.key(key_id).is_none() {
+            if !self.is_held(key_id) {
                 self.synchronise(key_id).await;
             }
-            self.published.key(key_id).is_some()
+            self.is_held(key_id)
         })
     }
 }
