@@ -69,6 +69,14 @@ pub enum Property {
     Import(KeyMaterialId),
 }
 
+impl Property {
+    /// The deletion of imported material in a store that knew no version of the key. No earlier import returns after it.
+    pub(crate) const ANY_IMPORT: Self = Self::Import(ANY_VERSION);
+}
+
+/// The ID in [`Property::ANY_IMPORT`]. No material has it, because IDs are hashes.
+pub(crate) const ANY_VERSION: KeyMaterialId = KeyMaterialId::from_bytes([0; 32]);
+
 /// The stamps of a key resource. The store has a row for them only if they differ from [`Self::since`] its creation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyStamps {

@@ -1,7 +1,7 @@
 //! What a restore changes in the key set of a multi-Region key.
 
 use super::step::Draft;
-use super::{Action, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Step};
+use super::{Action, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
     ResealMaterial, RestoreMaterial, SealedBox, Subject,
@@ -78,9 +78,12 @@ impl Restorer {
             return self.plan_addition(body, set, record, control, report).or(rows);
         }
         let Some(holder) = holder else {
-            let is_only_here = |version: &MaterialVersion| self.was_only_here(set, &version.material_id, control);
-            report.obstacle =
-                (set.is_external() && offered(saved, record).any(is_only_here)).then_some(Obstacle::NotHeld);
+            // Without an obstacle the source would count as merged, and a folder would drop it.
+            let is_alive = self.terms.stamping == Stamping::Recorded && !self.is_destroyed(rows, present);
+            let is_owed =
+                |id| self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control);
+            let mut imports = offered(saved, record).filter(|_| set.is_external());
+            report.obstacle = imports.any(|version| is_owed(&version.material_id)).then_some(Obstacle::NotHeld);
             return None;
         };
         self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control).or(merge.flatten())

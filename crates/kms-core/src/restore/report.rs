@@ -30,7 +30,7 @@ pub enum Obstacle {
     #[error("it can return once the upgrade is finished: run `meridian upgrade finish`, then repeat the restore")]
     Upgrade,
     /// Only a holder can get the material.
-    #[error("only this backup has some of its material: replicate the key to this Region, then repeat the restore")]
+    #[error("only a replica can take its material: replicate the key to this Region, then repeat the restore")]
     NotHeld,
     /// The existing key and the backup share no material, or are of different kinds.
     #[error("the existing key has other material than the backup, and nothing shows that they are the same key")]

@@ -7,7 +7,7 @@ use crate::control::ControlState;
 use crate::control::identity::{IdentityState, Meant};
 use crate::merge::{Cell, Cells, KeyCells, is_destroyed};
 use crate::regional::{
-    AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
+    ANY_VERSION, AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
     RegionalChange, RegionalState, Removal, Stamp,
 };
 use crate::unstamped;
@@ -203,6 +203,8 @@ impl Restorer {
         let stamps = present.regional.stamps(existing);
         // An import from before belongs to an earlier replica. A folder can have both replicas.
         let began = stamps.listed.min(stamps.base).max(listed.min(Stamp::at(saved.created_at)));
+        let any = [own, &*offered].map(|cells| cells.imports.get(&ANY_VERSION).map(|cell| cell.stamp));
+        let any = any.into_iter().flatten().max().unwrap_or_default();
         for (id, cell) in
             offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
         {
@@ -215,8 +217,10 @@ impl Restorer {
                     self.no_other_has(set, id, present.control) || !self.has_given_up(&key_id, id, present.control)
                 })
             };
-            if is_named && (absent > cell.stamp || is_earlier) {
-                cell.stamp = absent.max(began).replaced_at(present.now);
+            if is_named && (absent.max(any) > cell.stamp || is_earlier) {
+                cell.stamp = absent.max(any).max(began).replaced_at(present.now);
+            } else if any > cell.stamp {
+                *cell = Cell { stamp: any, value: Default::default() };
             } else if is_earlier && !stamps.own.contains_key(&Property::Import(*id)) && is_inherited() {
                 cell.stamp = absent.max(began);
             } else if is_earlier {
@@ -226,7 +230,7 @@ impl Restorer {
     }
 
     /// Returns whether the control log has on record that this Region ceased to have a version.
-    fn has_given_up(&self, key_id: &KeyId, id: &KeyMaterialId, control: &ControlState) -> bool {
+    pub(super) fn has_given_up(&self, key_id: &KeyId, id: &KeyMaterialId, control: &ControlState) -> bool {
         let mut holdings = control.history(key_id).into_iter().flat_map(|history| &history.holdings);
         holdings.any(|it| it.material_id == *id && it.region == self.region && it.ended.is_some())
     }

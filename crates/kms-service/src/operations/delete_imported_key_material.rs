@@ -46,6 +46,10 @@ impl Service {
         let current = entry.record.current_material().map(|m| m.material_id);
         if let Some(material_id) = request.key_material_id.or(current) {
             self.delete_material(&caller.details, &entry, material_id).await?;
+        } else {
+            // The store may lack an import. The request's stamp keeps a restore from returning it.
+            let body = RegionalBody::DeleteImportedMaterial { key_id: entry.record.key_id, material_id: None };
+            self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))?;
         }
         let deleted = request.key_material_id.or(current).and_then(|id| shown_id(&entry, id));
         let symmetric = entry.record.spec == KeySpec::SymmetricDefault;

@@ -535,6 +535,54 @@ async fn a_replica_that_the_control_log_has_lost_gets_its_import_back_once_it_is
     assert_eq!(after.decrypt(THERE, &blob).await.unwrap(), "there");
 }
 
+#[tokio::test]
+async fn a_source_is_not_merged_while_its_import_waits_for_a_replica() {
+    let before = two_regions(0);
+    let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
+    let import = async |cluster: &Cluster, at| {
+        cluster.door(at, &key_id).await.import(&[1; 32]).await.unwrap();
+        cluster.settle().await;
+    };
+    import(&before, HERE).await;
+    before.replicate(HERE, &key_id, THERE).await.unwrap();
+    before.settle().await;
+    import(&before, THERE).await;
+    let (terms, backup) = (terms(&before), back_up_at(&before, THERE).await);
+
+    // The control log has lost the replica.
+    let after = two_regions(1);
+    let created = before.control_commands().into_iter().find(|it| matches!(it.body, ControlBody::CreateKeySet(_)));
+    assert!(after.propose(HERE, created.unwrap().body));
+    after.settle().await;
+    import(&after, HERE).await;
+    let skipped = restore_at(&after, THERE, &terms, &backup[0]).await.unwrap();
+    assert_eq!((skipped.fate, skipped.obstacle), (Fate::Left, Some(Obstacle::NotHeld)));
+    after.replicate(HERE, &key_id, THERE).await.unwrap();
+    after.settle().await;
+    let restored = restore_at(&after, THERE, &terms, &backup[0]).await.unwrap();
+    assert_eq!((restored.imports, restored.obstacle), (1, None));
+}
+
+#[tokio::test]
+async fn a_deletion_in_a_store_that_knows_no_version_keeps_an_earlier_import_away() {
+    let before = two_regions(0);
+    let key_id = before.external_key(HERE, KeySpec::SymmetricDefault).await;
+    let without_import = (terms(&before), back_up(&before).await);
+    before.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+    let blob = before.encrypt(HERE, &key_id, "text").await.unwrap();
+    let (mut terms, backup) = (terms(&before), back_up(&before).await);
+
+    let after = two_regions(1);
+    restore(&after, &without_import.0, &without_import.1[0]).await.unwrap();
+    after.delete_import(HERE, &key_id, None).await.unwrap();
+    let report = restore(&after, &terms, &backup[0]).await.unwrap();
+    assert_eq!((report.imports, report.imports_left_out), (0, 1));
+    after.decrypt(HERE, &blob).await.unwrap_err();
+    terms.brought_back.insert(KeyId::parse(&key_id).unwrap());
+    assert_eq!(restore(&after, &terms, &backup[0]).await.unwrap().imports, 1);
+    assert_eq!(after.decrypt(HERE, &blob).await.unwrap(), "text");
+}
+
 fn user(name: &str) -> PrincipalId {
     PrincipalId { account: AccountId::parse(ACCOUNT).unwrap(), name: IamName::parse_principal(name).unwrap() }
 }

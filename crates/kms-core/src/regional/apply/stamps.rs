@@ -97,11 +97,7 @@ impl RegionalState {
             Body::ExpireMaterial { key_id, material_id } => (key_id, Property::Import(*material_id), Step),
             Body::DeleteImportedMaterial { key_id, material_id } => {
                 let current = || Some(self.key(key_id)?.current_material()?.material_id);
-                return material_id
-                    .or_else(current)
-                    .map(|id| (*key_id, Property::Import(id), Request))
-                    .into_iter()
-                    .collect();
+                (key_id, material_id.or_else(current).map_or(Property::ANY_IMPORT, Property::Import), Request)
             }
             Body::Tag(key_id, tags) => return tags.keys().map(|name| tag(key_id, name)).collect(),
             Body::Untag(key_id, names) => return names.iter().map(|name| tag(key_id, name)).collect(),
@@ -135,7 +131,8 @@ impl RegionalState {
             set.push((Property::State, Cause::Request));
         }
         for (property, cause) in set {
-            let last = stamps.of(&property);
+            let any = stamps.own.get(&Property::ANY_IMPORT).filter(|_| matches!(property, Property::Import(_)));
+            let last = stamps.of(&property).max(any.copied().unwrap_or_default());
             stamps.own.insert(property, if cause == Cause::Request { last.replaced_at(now) } else { last.next_step() });
         }
         if let RegionalBody::ForgetMaterial { material_id, .. } = body {

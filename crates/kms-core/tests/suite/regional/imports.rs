@@ -157,7 +157,8 @@ fn a_key_is_enabled_only_while_all_its_material_is_there() {
 #[test]
 fn deleted_material_leaves_the_store_and_deleting_it_again_only_stamps() {
     let mut region = symmetric();
-    assert_eq!(region.apply(delete(None)), (Ok(()), vec![]), "nothing was ever imported");
+    let (outcome, changes) = region.apply(delete(None));
+    assert!(outcome.is_ok() && matches!(changes[..], [RegionalChange::PutStamps(..)]), "nothing was ever imported");
     region.does(import(1, NEW));
     let (_, changes) = region.apply(delete(None));
     assert!(changes.contains(&RegionalChange::DeleteMaterial(key(1), material(1).material_id)));

@@ -88,7 +88,10 @@ impl Survey {
         let Some(kept) = fulls.last() else { return Vec::new() };
         let others: BTreeSet<_> =
             self.0.iter().filter(|it| it.standing != Standing::Written).map(|it| it.file).collect();
+        let lacking = self.lacking();
         let is_removable = |it: &&Entry| match (it.standing, it.file.kind) {
+            // The changes of the directory cannot be read without their full backup.
+            _ if lacking.contains_key(&it.file.generation) => false,
             (Standing::Merged(at), _) => now.since(at) >= MERGED_KEPT_FOR,
             _ if others.is_empty() => it.file < *kept,
             (_, Kind::Restored) => false,
@@ -151,6 +154,13 @@ mod tests {
         let merged = beside(Standing::Merged(Timestamp::default()));
         assert_eq!(removable(&merged, 6, true), []);
         assert_eq!(removable(&merged, 7, true), [(1, 1, Kind::Full), (1, 1, Kind::Changes)]);
+    }
+
+    #[test]
+    fn a_merged_full_backup_stays_while_the_store_lacks_the_changes_after_it() {
+        let mut earlier = pairs(1, 1..=1, Standing::Merged(Timestamp::default()));
+        earlier[1].standing = Standing::Lacking;
+        assert_eq!(removable(&[earlier, pairs(2, 1..=1, Standing::Written)], 1_000, true), []);
     }
 
     #[test]
