@@ -160,10 +160,11 @@ class Site(Installed):
         self.until("a leader, and current folders", is_healthy)
 
     def await_kept_keys(self) -> None:
-        """Waits until the control log has each Region's own keys, without which a Region cannot lose its disk."""
+        """Waits until each Region can lose its disk: the control log has its own keys, and its folder is current."""
         for region in REGIONS:
             arguments = ("region", "sealing-key", region, "--output", "json")
             self.until(f"the keys of {region} kept", lambda it=arguments: json.loads(self.insist(*it))["kept"])
+        self.await_health()
 
     def kill(self, *regions: str) -> None:
         self._check_processes()

@@ -30,6 +30,7 @@ async fn error_for(kms: &Kms, key_id: &str) -> String {
 async fn started(folder: &BackupFolder) -> Installed {
     let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
     cluster.until_keys_are_kept(US).await;
+    folder_becomes(&cluster, "current").await;
     cluster
 }
 

@@ -22,7 +22,7 @@ mod survey;
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::Generation;
 use kms_core::backup::SharedBackup;
-use kms_core::control::ControlChange;
+use kms_core::control::{ControlChange, FormatLevel};
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
 use kms_proto::control_codec;
@@ -78,6 +78,8 @@ struct Health {
     since: Instant,
     /// Why the last full backup could not be written.
     full_fault: Option<String>,
+    /// Whether the last complete full backup has stamps. The Region cannot restore itself from one without them.
+    has_stamps: bool,
     generation: Option<Generation>,
     /// Generations of this cluster that the store lacks, and those of another cluster.
     unrestored: Vec<Generation>,
@@ -132,6 +134,7 @@ impl BackupFolder {
             phase: Phase::Registering,
             since: Instant::now(),
             full_fault: None,
+            has_stamps: false,
             generation: None,
             unrestored: Vec::new(),
             foreign: Vec::new(),
@@ -163,11 +166,12 @@ impl BackupFolder {
     pub(crate) fn status(&self) -> BackupFolderStatus {
         let health = self.health.borrow().clone();
         let waits = self.waits(&health);
+        let needs_stamps = self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS);
         let (state, refusal) = match health.phase {
             Phase::Registering => ("opening", "the control log does not have this Region's signing key yet".to_owned()),
             Phase::Opening | Phase::Merging => ("opening", String::new()),
-            Phase::CatchingUp => ("catching up", String::new()),
-            Phase::Current => ("current", String::new()),
+            Phase::Current if health.has_stamps || !needs_stamps => ("current", String::new()),
+            Phase::CatchingUp | Phase::Current => ("catching up", String::new()),
             Phase::Failed(fault) => ("failed", fault),
         };
         BackupFolderStatus {

@@ -136,7 +136,8 @@ impl Keeper {
             }
         };
         let (file, taken_at) = (FolderFile { kind: Kind::Full, ..changes }, snapshot.header.origin.taken_at);
-        let removable = survey.removable(file, taken_at, snapshot.header.signing_key_id.is_some());
+        let is_stamped = snapshot.header.signing_key_id.is_some();
+        let removable = survey.removable(file, taken_at, is_stamped);
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
         let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).collect();
         let snapshot = snapshot.in_folder(covered, self.folder.config.self_restore);
@@ -145,7 +146,10 @@ impl Keeper {
             Ok(Full { file, bytes, made: Instant::now() })
         });
         let fault = written.as_ref().err().map(|error| format!("{error:#}"));
-        self.folder.update(|health| health.full_fault.clone_from(&fault));
+        self.folder.update(|health| {
+            health.full_fault.clone_from(&fault);
+            health.has_stamps |= is_stamped && fault.is_none();
+        });
         self.full = written.ok();
         self.folder.leave(&Phase::Opening, Phase::CatchingUp);
         if let Some(fault) = fault {
