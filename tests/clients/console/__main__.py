@@ -246,8 +246,8 @@ def many_keys_come_in_pages() -> None:
     visit(f"region?name={US}", "#impact", f"{KEYS:,} keys need a new primary Region")
     browser.shows("#impact", "A majority remains")
     it.kms[AP].create_alias(AliasName="alias/local", TargetKeyId=single)
-    visit(f"region?name={AP}", "#impact", "1 aliases are in no other Region")
-    browser.shows("#impact", "1 single-Region keys stop")
+    visit(f"region?name={AP}", "#impact", "1 alias is in no other Region")
+    browser.shows("#impact", "1 single-Region key stops")
     eventually(
         "every replica is ready",
         lambda: "creating" not in it.console.request("keys?state=Creating").text.split("</form>")[-1],
@@ -377,7 +377,7 @@ def a_dead_regions_keys_and_aliases_count_and_stay_in_the_lists() -> None:
     eventually("both keys", lambda: browser.texts("tbody code") == [it.single, it.alone])
     equal(browser.texts("tbody td"), ["–", "–", "stopped"] * 2)
     browser.shows("thead", "last known")
-    visit(f"region?name={AP}", "#impact", "1 single-Region keys stop")
+    visit(f"region?name={AP}", "#impact", "1 single-Region key stops")
     browser.shows("#impact h2", "last known")
     visit("key?id=alias/local", "#last-known", it.single)
     visit("key?id=alias/only-ap", ".failed", f"Only {AP} has alias/only-ap")

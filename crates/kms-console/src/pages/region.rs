@@ -77,10 +77,11 @@ pub(crate) async fn show(visit: Visit) -> Response {
 
 fn figures(region: &Watched, impact: Impact, lone: Option<u64>, can_move: bool) -> Figures {
     let name = region.name.as_str();
-    let figure = |count: Result<u64, String>, badge: fn(String) -> Badge, meaning: &str, link: String| match count {
-        Ok(0) => Figure { badge: Badge::good("0"), meaning: meaning.to_owned(), link: String::new() },
-        Ok(count) => Figure { badge: badge(grouped(count)), meaning: meaning.to_owned(), link },
-        Err(why) => Figure { badge: Badge::unknown("?"), meaning: format!("{meaning}: {why}"), link },
+    let figure = |count: Result<u64, String>, badge: fn(String) -> Badge, [one, many]: [&str; 2], link| match count {
+        Ok(0) => Figure { badge: Badge::good("0"), meaning: many.to_owned(), link: String::new() },
+        Ok(1) => Figure { badge: badge("1".to_owned()), meaning: one.to_owned(), link },
+        Ok(count) => Figure { badge: badge(grouped(count)), meaning: many.to_owned(), link },
+        Err(why) => Figure { badge: Badge::unknown("?"), meaning: format!("{many}: {why}"), link },
     };
     let known = |count: Option<u64>| count.ok_or_else(|| unknown_since(region));
     let keys = |filter| link("keys", &[("primary", name), (filter, "1")]);
@@ -88,13 +89,33 @@ fn figures(region: &Watched, impact: Impact, lone: Option<u64>, can_move: bool) 
         figure(
             known(impact.need_primary),
             Badge::warn,
-            "keys need a new primary Region",
+            ["key needs a new primary Region", "keys need a new primary Region"],
             if can_move { link("move", &[("from", name)]) } else { String::new() },
         ),
-        figure(known(impact.without_replica), Badge::bad, "multi-Region keys have no replica", keys("alone")),
-        figure(known(impact.single_region), Badge::warn, "single-Region keys stop", keys("alone")),
-        figure(known(impact.without_backup), Badge::bad, "keys are only here and in no backup", keys("unsaved")),
-        figure(known(lone), Badge::warn, "aliases are in no other Region that answers", String::new()),
+        figure(
+            known(impact.without_replica),
+            Badge::bad,
+            ["multi-Region key has no replica", "multi-Region keys have no replica"],
+            keys("alone"),
+        ),
+        figure(
+            known(impact.single_region),
+            Badge::warn,
+            ["single-Region key stops", "single-Region keys stop"],
+            keys("alone"),
+        ),
+        figure(
+            known(impact.without_backup),
+            Badge::bad,
+            ["key is only here and in no backup", "keys are only here and in no backup"],
+            keys("unsaved"),
+        ),
+        figure(
+            known(lone),
+            Badge::warn,
+            ["alias is in no other Region that answers", "aliases are in no other Region that answers"],
+            String::new(),
+        ),
     ];
     Figures { figures }
 }
