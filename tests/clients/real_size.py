@@ -5,15 +5,18 @@ with an empty disk, and restarts each node as an upgrade does. It fails if a cal
 be on a disk.
 """
 
+import re
 import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from console import scene
 from harness.alone import alone
 from harness.checks import equal, eventually, holds
 from harness.installed import Installed
@@ -37,6 +40,34 @@ def create(connection: Connection, _: int) -> str:
     for region in (EU, AP):
         ask(connection, "ReplicateKey", KeyId=key, ReplicaRegion=region)
     return key
+
+
+def create_while_planning(cluster: Installed, count: int) -> list[str]:
+    """Creates keys while the console shows the plan of a move. Prints how long that plan has lacked a key."""
+    times: list[float] = []
+    oldest = 0.0
+
+    def timed(connection: Connection, number: int) -> str:
+        key = create(connection, number)
+        times.append(time.monotonic())
+        return key
+
+    with scene.started(cluster.binary, "--cluster", cluster.file) as console, ThreadPoolExecutor(1) as pool:
+        console.cookie = console.request(console.link.removeprefix(console.base)).headers["Set-Cookie"].split(";")[0]
+
+        def planned() -> int:
+            figures = re.findall(r'class="badge \w+">([\d,]+)<', console.request(f"move?from={US}").text)
+            return sum(int(figure.replace(",", "")) for figure in figures)
+
+        settle(cluster)
+        until("the console has a plan", planned)
+        before, creation = planned(), pool.submit(for_each, cluster, US, range(count), timed)
+        while not creation.done():
+            lacking = times[max(0, planned() - before) :]
+            oldest = max(oldest, time.monotonic() - lacking[0] if lacking else 0)
+            time.sleep(0.5)
+    print(f"  the console's plan was at most {oldest:.1f} s old", flush=True)
+    return creation.result()
 
 
 def until(what: str, condition: Any) -> None:
@@ -95,7 +126,8 @@ def main() -> None:
         key = create(connect(cluster, US), 0)
         settle(cluster)
         with step(cluster, f"create {count} keys in three Regions", key, *HOSTS):
-            keys = for_each(cluster, US, range(count - 1), create)
+            keys = for_each(cluster, US, range(count - 1 - count // 50), create)
+            keys += create_while_planning(cluster, count // 50)
         with step(cluster, f"rotate {count // 10}", key, *HOSTS):
             for_each(cluster, US, keys[: count // 10], lambda it, key: ask(it, "RotateKeyOnDemand", KeyId=key))
         samples = for_each(

@@ -33,6 +33,7 @@ struct Figures {
     p50_us: u64,
     p90_us: u64,
     p99_us: u64,
+    p999_us: u64,
     max_us: u64,
     histogram: Vec<Bucket>,
 }
@@ -66,6 +67,7 @@ impl Figures {
             p50_us: latencies.value_at_quantile(0.5),
             p90_us: latencies.value_at_quantile(0.9),
             p99_us: latencies.value_at_quantile(0.99),
+            p999_us: latencies.value_at_quantile(0.999),
             max_us: latencies.max(),
             histogram: buckets.into_iter().map(|(up_to_us, requests)| Bucket { up_to_us, requests }).collect(),
         }
@@ -79,12 +81,13 @@ impl fmt::Display for Comparison {
         writeln!(f, "{operation}, {bytes} B, {protocol}, {rate}, connections: {}\n", pace.connections)?;
         let servers = [("node", node), ("floor", floor), ("empty handler", empty)].map(|(name, it)| {
             let mut row = vec![name.to_owned(), format!("{:.0}", it.requests_per_second), it.throttled.to_string()];
-            row.extend([it.p50_us, it.p90_us, it.p99_us, it.max_us].map(in_millis));
+            row.extend([it.p50_us, it.p90_us, it.p99_us, it.p999_us, it.max_us].map(in_millis));
             row.push(format!("{:.1} µs", it.cpu_us_per_request));
             row.push(format!("{:.2}", it.cpu_us_per_request / floor.cpu_us_per_request));
             row
         });
-        let header = ["SERVER", "REQUESTS/S", "THROTTLED", "P50", "P90", "P99", "MAX", "CPU/REQUEST", "× FLOOR"];
+        let header =
+            ["SERVER", "REQUESTS/S", "THROTTLED", "P50", "P90", "P99", "P99.9", "MAX", "CPU/REQUEST", "× FLOOR"];
         writeln!(f, "{}\n", output::table(&header, servers))?;
         let buckets = node.histogram.iter().map(|bucket| {
             let bar = (0..(bucket.requests * BAR_COLUMNS).div_ceil(node.requests)).map(|_| '#');
