@@ -119,7 +119,7 @@ mod tests {
         let text = Comparison::new(Operation::Decrypt, Protocol::Grpc, 32, pace, &tallies).to_string();
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(lines[3], "node 50 7 0.10 ms 0.10 ms 1.00 ms 1.00 ms 30.0 µs 1.50");
+        assert_eq!(lines[3], "node 50 7 0.10 ms 0.10 ms 1.00 ms 1.00 ms 1.00 ms 30.0 µs 1.50");
         assert_eq!(lines[8..], [format!("0.13 ms 96 {}", "#".repeat(48)), "1.02 ms 4 ##".to_owned()]);
     }
 }
