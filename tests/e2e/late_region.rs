@@ -11,25 +11,17 @@ async fn set_aside(cluster: &Installed) -> Vec<Value> {
     listed.as_array().unwrap().iter().map(|key| key["key_id"].clone()).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_replicas_aside() {
-    let mut cluster = Installed::make(&REGIONS, &[]);
-    cluster.serve_http();
-    cluster.start_all().await;
-    let (us, ap) = (cluster.kms(US), cluster.kms(AP));
-    let (wanted, unwanted) = (keys::create_primary(&us).await, keys::create_primary(&us).await);
+async fn copy_others(cluster: &mut Installed) {
     for region in [US, EU] {
         assert!(cluster.stop(region).0.success());
         let data = cluster.data_dir(region);
         assert!(Command::new("cp").arg("-a").args([&data, &data.with_extension("copy")]).status().unwrap().success());
         cluster.start_again(region).await;
     }
-    let own = keys::create_primary(&ap).await;
-    ap.create_alias().alias_name("alias/own").target_key_id(&own).send().await.unwrap();
-    let ciphertext = keys::encrypt(&ap, &own, b"late").await;
-    for key_id in [&wanted, &unwanted] {
-        keys::replicate(&us, &ap, key_id).await;
-    }
+}
+
+/// Lets the other Regions continue from their copies while the late one is away.
+async fn restore_others(cluster: &mut Installed) {
     for region in REGIONS {
         cluster.kill(region);
     }
@@ -40,6 +32,23 @@ async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_repl
         cluster.start_again(region).await;
     }
     drop(cluster.cli(&["region", "accept-restored", US, EU, "--yes"]).await.done());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_replicas_aside() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    cluster.serve_http();
+    cluster.start_all().await;
+    let (us, ap) = (cluster.kms(US), cluster.kms(AP));
+    let (wanted, unwanted) = (keys::create_primary(&us).await, keys::create_primary(&us).await);
+    copy_others(&mut cluster).await;
+    let own = keys::create_primary(&ap).await;
+    ap.create_alias().alias_name("alias/own").target_key_id(&own).send().await.unwrap();
+    let ciphertext = keys::encrypt(&ap, &own, b"late").await;
+    for key_id in [&wanted, &unwanted] {
+        keys::replicate(&us, &ap, key_id).await;
+    }
+    restore_others(&mut cluster).await;
     let later = keys::create_primary(&us).await;
 
     cluster.start_again(AP).await;
@@ -64,4 +73,36 @@ async fn a_late_region_follows_the_leader_returns_its_own_key_and_sets_lost_repl
         (status.code == 0 && late["keys_set_aside"] == 0 && late["key_count"] == 3).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rotation_that_only_the_late_region_has_reaches_the_others_and_outlasts_its_disk() {
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    cluster.serve_http();
+    cluster.start_all().await;
+    let (us, ap) = (cluster.kms(US), cluster.kms(AP));
+    let (held, set_aside) = (keys::create_primary(&us).await, keys::create_primary(&us).await);
+    keys::replicate(&us, &ap, &held).await;
+    copy_others(&mut cluster).await;
+    keys::replicate(&us, &ap, &set_aside).await;
+    let mut ciphertexts = Vec::new();
+    for key_id in [&held, &set_aside] {
+        keys::material_becomes(&ap, key_id, &keys::rotate(&us, key_id).await).await;
+        ciphertexts.push(keys::encrypt(&ap, key_id, b"late").await);
+    }
+    restore_others(&mut cluster).await;
+    keys::create_primary(&us).await;
+    let decrypts = async |kms: &aws_sdk_kms::Client, ciphertext: &[u8]| {
+        kms.decrypt().ciphertext_blob(ciphertext.to_vec().into()).send().await.ok()
+    };
+    assert!(decrypts(&us, &ciphertexts[0]).await.is_none());
+
+    cluster.start_again(AP).await;
+    for ciphertext in &ciphertexts {
+        eventually("the primary Region has the version", || decrypts(&us, ciphertext)).await;
+    }
+    cluster.kill(AP);
+    std::fs::remove_dir_all(cluster.data_dir(AP)).unwrap();
+    cluster.start_again(AP).await;
+    eventually("the late Region has it again", || decrypts(&ap, &ciphertexts[0])).await;
 }

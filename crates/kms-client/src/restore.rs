@@ -119,8 +119,7 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
     for source in &plan.sources {
         Sending { client, region, source, options, agreed }.send(&mut report).await?;
     }
-    // A later source was skipped for such a key before an earlier one brought its material.
-    for key_id in plan.findings.without_material.intersection(&plan.findings.returning) {
+    for key_id in &report.returned_late {
         report
             .obstacles
             .insert(key_id.clone(), "it lacks later changes from the folder: repeat the restore".to_owned());

@@ -6,7 +6,8 @@ pub use shared::SharedBackup;
 
 use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, KeySet};
 use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalChange, RegionalState};
-use kms_types::Timestamp;
+use crate::set_aside::{Boxes, is_set_aside, key_set_of};
+use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -37,15 +38,18 @@ pub struct KeyBackup {
 impl KeyBackup {
     /// Returns everything that a Region has of its keys, ordered by key ID. The rows are shared, not copied.
     #[must_use]
-    pub fn all(regional: &RegionalState, control: &ControlState) -> Vec<Self> {
+    pub fn all(region: &RegionName, regional: &RegionalState, control: &ControlState) -> Vec<Self> {
         let is_stamped = control.format_level() >= FormatLevel::STAMPS;
         let one = |record: &Arc<KeyRecord>| {
             let key_id = &record.key_id;
             let aliases = regional.aliases_of(key_id).filter_map(|name| regional.alias(&record.account, name));
+            // A restore needs the key set, which the control state lacks if the key is set aside.
+            let implied =
+                || is_set_aside(region, control, record).then(|| key_set_of(region, record, &Boxes::new()).into());
             Self {
                 record: Arc::clone(record),
                 stamps: is_stamped.then(|| regional.stamps(record).into_owned()),
-                set: control.key_set(key_id).cloned(),
+                set: control.key_set(key_id).cloned().or_else(implied),
                 aliases: aliases.cloned().collect(),
                 last_use: regional.last_use(key_id).cloned(),
                 grants: regional.grants_of(key_id, None).cloned().collect(),

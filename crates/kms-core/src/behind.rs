@@ -8,15 +8,15 @@
 use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::merge::Cells;
 use crate::reconcile::{Step, next_step};
-use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Stamp};
-use crate::set_aside::is_set_aside;
+use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
+use crate::set_aside::{deleted_in, is_set_aside};
 use crate::unstamped;
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Most dates in one command, whose rows the store writes as one batch.
-const DATES_PER_COMMAND: usize = 1_000;
+/// Most dates or tombstones in one command, whose rows the store writes as one batch.
+const ROWS_PER_COMMAND: usize = 1_000;
 
 /// Whether a Region has compared its store with the control log since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,28 @@ impl Baseline {
         }
         // The holds come first, because the other commands remove the evidence of a copy.
         let dates = self.dates.iter().filter(|_| is_copy || !later.is_empty());
-        hold(regional, dates.copied()).into_iter().chain(gone).chain(later).collect()
+        hold(regional, dates.copied())
+            .into_iter()
+            .chain(gone)
+            .chain(later)
+            .chain(self.tombstones(regional, control))
+            .collect()
+    }
+
+    /// Gives the store the destructions that only the control log has, so that its backups have them if the cluster is lost.
+    fn tombstones(&self, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
+        if control.format_level() < FormatLevel::STAMPS {
+            return Vec::new();
+        }
+        let recorded = control.destroyed_in(&self.region).into_iter().chain(deleted_in(&self.region, control));
+        let dropped = regional.removal(&Removal::Tombstones);
+        let is_lacking = |(key_id, at): &(KeyId, Timestamp)| {
+            let known = regional.removal(&Removal::Key(*key_id));
+            regional.key(key_id).is_none() && known.is_none() && dropped < Some(Stamp::at(*at))
+        };
+        let lacking: Vec<_> =
+            recorded.filter(is_lacking).map(|(id, at)| (Removal::Key(id), Stamp::end_of(at))).collect();
+        lacking.chunks(ROWS_PER_COMMAND).map(|some| Cells::of_removals(some.iter().cloned()).into()).collect()
     }
 
     /// Destroys the single-Region keys that exist here although the control log has their destruction on record.
@@ -98,7 +119,7 @@ impl Baseline {
 /// Returns the commands that hold dates of a store that may lack changes.
 pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = KeyDate>) -> Vec<RegionalBody> {
     let unheld: Vec<KeyDate> = dates.into_iter().filter(|it| regional.has_date(it) && !regional.is_held(it)).collect();
-    unheld.chunks(DATES_PER_COMMAND).map(|dates| RegionalBody::HoldDates(dates.into())).collect()
+    unheld.chunks(ROWS_PER_COMMAND).map(|dates| RegionalBody::HoldDates(dates.into())).collect()
 }
 
 /// Returns the merge of the properties that the control log keeps of a key resource, if any of them is later.

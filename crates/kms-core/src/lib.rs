@@ -34,6 +34,7 @@ pub mod behind;
 pub mod control;
 pub mod copies;
 pub mod lease;
+mod lost_versions;
 pub mod merge;
 pub mod orders;
 pub mod reconcile;

@@ -12,7 +12,7 @@ use crate::control::{
 };
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One step for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -142,12 +142,12 @@ fn next_allowed_step(
     }
     if record.lifecycle == Lifecycle::Creating {
         // The current material has no box yet that opens. This Region may still have the last copy of another version.
-        return reseal_step(region, set, record, may_hold);
+        return reseal_step(set, record, may_hold);
     }
     if holder.status != HolderStatus::Ready {
         return Some(Step::ReportReady);
     }
-    if let Some(step) = reseal_step(region, set, record, may_hold) {
+    if let Some(step) = reseal_step(set, record, may_hold) {
         return Some(step);
     }
     if let Some(step) = report_step(region, set, record) {
@@ -181,15 +181,10 @@ fn material_step(set: &KeySet, holder: &Holder, record: &KeyRecord) -> Option<St
     (complete || !materials.is_empty()).then_some(Step::Install { materials, complete })
 }
 
-/// Returns the first other Region that cannot open its boxes, with the versions that this Region can seal again.
-fn reseal_step(
-    region: &RegionName,
-    set: &KeySet,
-    record: &KeyRecord,
-    may_hold: &dyn Fn(&RegionName) -> bool,
-) -> Option<Step> {
-    let others = set.holders.iter().filter(|(other, _)| *other != region);
-    others.into_iter().find_map(|(other, holder)| {
+/// Returns the first Region that cannot open its boxes, with the versions that this Region can seal again. It is this Region
+/// itself if the control log has gone back to a time before it got the material.
+fn reseal_step(set: &KeySet, record: &KeyRecord, may_hold: &dyn Fn(&RegionName) -> bool) -> Option<Step> {
+    set.holders.iter().find_map(|(other, holder)| {
         let materials: Vec<_> = holder.unopened.iter().filter(|id| record.has_material(id)).copied().collect();
         (!materials.is_empty() && may_hold(other)).then(|| Step::Reseal { region: other.clone(), materials })
     })
@@ -212,6 +207,29 @@ pub fn withdrawn_report(
     let (region, registered_at) = (entry.region.clone(), entry.registered_at);
     let body = ResealMaterial { key_id: set.key_id, region, registered_at, boxes };
     Some(ControlBody::Recovery(RecoveryBody::ResealMaterial(body)))
+}
+
+/// Returns the report of boxes that do not open although the Region has their material. A control log that has gone back can
+/// have boxes for a former sealing key, and the Region would lose those versions with its disk.
+#[must_use]
+pub fn outdated_boxes(
+    entry: &RegionEntry,
+    (set, record): (&KeySet, &KeyRecord),
+    opens: impl Fn(&KeyMaterialId, &SealedBox) -> bool,
+) -> Option<ControlBody> {
+    let holder = set.holders.get(&entry.region).filter(|holder| holder.added_at == record.created_at)?;
+    // Material that was installed since the registration has come in a box for the present key.
+    let earlier = record.materials.iter().filter(|it| it.created_at < entry.registered_at).map(|it| it.material_id);
+    let is_outdated = |id: &KeyMaterialId| {
+        let sealed = set.material(id).and_then(|version| version.boxes.get(&entry.region));
+        !holder.unopened.contains(id) && sealed.is_some_and(|sealed| !opens(id, sealed))
+    };
+    let (added_at, materials): (_, BTreeSet<_>) = (holder.added_at, earlier.filter(is_outdated).collect());
+    (!materials.is_empty()).then_some(ControlBody::Recovery(RecoveryBody::ReportUnopened {
+        key_id: set.key_id,
+        added_at,
+        materials,
+    }))
 }
 
 fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {

@@ -8,8 +8,9 @@ use crate::control::{
     KeySet, Mark, MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, RestoreMaterial, SealedBox,
     SharedChange,
 };
+use crate::lost_versions::versions_of;
 use crate::regional::{KeyRecord, Lifecycle, LocalMaterial};
-use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, RotationType};
+use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -57,6 +58,16 @@ fn was_deleted(region: &RegionName, control: &ControlState, record: &KeyRecord, 
                 HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn => material_id == version.material_id,
                 HoldingEnd::KeyGivenUp => false,
             }
+    })
+}
+
+/// Returns the multi-Region keys that a Region no longer holds because a caller has deleted them there, each with the time.
+pub(crate) fn deleted_in(region: &RegionName, control: &ControlState) -> impl Iterator<Item = (KeyId, Timestamp)> {
+    control.histories().filter_map(move |history| {
+        let (mark, end) = history.holdings.iter().rfind(|it| it.region == *region)?.ended?;
+        let is_held = control.key_set(&history.key_id).is_some_and(|set| set.is_held_by(region));
+        let is_deleted = matches!(end, HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted) && !is_held;
+        (is_deleted && is_request(region, control, mark)).then_some((history.key_id, mark.at))
     })
 }
 
@@ -132,20 +143,18 @@ pub fn return_command(
 /// Returns the key set that a key resource implies, with the Region as its only holder. It has no rotation schedule.
 /// Versions without an entry in `boxes` get an empty box, as in a backup.
 #[must_use]
-pub fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> KeySet {
-    let version = |(place, local): (usize, &LocalMaterial)| {
+pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> KeySet {
+    let version = |mut version: MaterialVersion| {
         let empty = || BTreeMap::from([(region.clone(), SealedBox { source: region.clone(), bytes: Vec::new() })]);
-        let sealed = boxes.get(&local.material_id).cloned().unwrap_or_else(empty);
-        let is_staged = local.is_pending() && place > 0 && record.materials.last() == Some(local);
-        MaterialVersion {
-            material_id: local.material_id,
-            created_at: local.created_at,
-            rotation_type: (place > 0).then_some(RotationType::OnDemand),
-            boxes: if record.origin == Origin::External { BTreeMap::new() } else { sealed },
-            activation: (!is_staged).then(|| Activation { at: local.created_at, without: BTreeSet::new(), by: None }),
-            description: local.import.as_ref().map(|import| import.description.clone()).unwrap_or_default(),
-            imported_by: BTreeSet::new(),
+        if record.origin != Origin::External {
+            version.boxes = boxes.get(&version.material_id).cloned().unwrap_or_else(empty);
         }
+        let may_wait = version.rotation_type.is_some()
+            && record.materials.last().is_some_and(|last| last.material_id == version.material_id);
+        if !may_wait {
+            version.activation.get_or_insert(Activation { at: version.created_at, without: BTreeSet::new(), by: None });
+        }
+        version
     };
     let holder =
         Holder { kept: Some(properties(record)), ..Holder::new(record.created_at, InitialProperties::of(record)) };
@@ -161,7 +170,7 @@ pub fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> Key
         holders: BTreeMap::from([(region.clone(), holder)]),
         rotation: None,
         on_demand_rotations: 0,
-        materials: record.materials.iter().enumerate().map(version).collect(),
+        materials: versions_of(record).map(version).collect(),
     }
 }
 

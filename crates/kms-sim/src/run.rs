@@ -34,6 +34,8 @@ struct Run {
     kinds: Vec<Kind>,
     /// Whether more is destroyed than the cluster survives without an operator.
     has_disasters: bool,
+    /// Whether operators restore most Regions from copies, so that the control log goes back.
+    goes_back: bool,
     /// Whether operators make backup files, and copies of folders.
     has_files: bool,
     queue: BTreeMap<(Timestamp, u64), Next>,
@@ -126,6 +128,7 @@ impl Run {
             has_files,
             kinds: (0..3).filter_map(|_| random.pick(&all)).collect(),
             has_disasters: random.percent(60),
+            goes_back: random.percent(25),
             election: world.now,
             last_sent: world.last_proposal(),
             clocks: (0..regions).map(|_| Clock::new(members, world.now)).collect(),

@@ -8,6 +8,7 @@ use kms_core::reconcile::{self, Install};
 use kms_core::regional::{KeyRecord, NewMaterial, RegionalBody, RegionalState};
 use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp, limits};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// The sealing key of a Region.
 pub trait Boxes {
@@ -32,8 +33,8 @@ pub struct Place<'a, B> {
     pub knowledge: Knowledge,
     /// The Region's sealing key.
     pub boxes: &'a B,
-    /// The later time of the Region's two clocks, from which waiting periods are counted.
-    pub latest: Timestamp,
+    /// The earlier and the later time of the Region's two clocks.
+    pub clocks: [Timestamp; 2],
     /// The length of a day.
     pub day: DayLength,
 }
@@ -45,8 +46,12 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
+    /// Submit this command only after the days of `kms_core::set_aside`.
+    SetAside(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
+    /// Propose a command after a linearisable read that leads to the same task.
+    ProposeOnceCertain(ControlBody),
     /// Propose this command if every holder reports that it has the material.
     ActivateOnceInstalled(ActivateMaterial),
 }
@@ -55,29 +60,39 @@ impl<B: Boxes> Place<'_, B> {
     /// Returns the next task for a key. Returns `None` if the states agree, or if the Region has to wait for others.
     #[must_use]
     pub fn next_task(&self, key_id: &KeyId) -> Option<Task> {
-        let Self { region, control, regional, knowledge, boxes, latest, day } = *self;
+        let Self { region, control, regional, knowledge, boxes, clocks, day } = *self;
         let has_sealing_key = control.region(region).is_none_or(|entry| boxes.is_named_by(entry));
         let may_act = has_sealing_key && knowledge == Knowledge::Current;
-        let opens = |id: &KeyMaterialId, sealed: &SealedBox| may_act && boxes.open(sealed).as_ref() == Some(id);
-        let held = control.region(region).zip(control.key_set(key_id));
-        if let Some(body) = held.and_then(|(entry, set)| reconcile::withdrawn_report(entry, set, opens)) {
+        let opens = |id: &KeyMaterialId, sealed: &SealedBox| boxes.open(sealed).as_ref() == Some(id);
+        let corrected = |(entry, set): (&Arc<RegionEntry>, &Arc<KeySet>)| {
+            let outdated = || reconcile::outdated_boxes(entry, (set, regional.key(key_id)?), opens);
+            reconcile::withdrawn_report(entry, set, opens).or_else(outdated)
+        };
+        if let Some(body) = control.region(region).zip(control.key_set(key_id)).filter(|_| may_act).and_then(corrected)
+        {
             return Some(Task::Propose(body));
         }
         let default_policy = &|_: &_| String::new();
         let place =
-            reconcile::Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy };
+            reconcile::Place { region, control, regional, knowledge, has_sealing_key, clocks, day, default_policy };
         match place.next_task(key_id)? {
             reconcile::Task::Submit(body) => Some(Task::Submit(body)),
-            // The simulation takes the earliest end of the seven days: an operator's call at once.
-            reconcile::Task::SubmitOnceCertain(body) | reconcile::Task::SetAside(body) => {
-                Some(Task::SubmitOnceCertain(body))
-            }
+            reconcile::Task::SubmitOnceCertain(body) => Some(Task::SubmitOnceCertain(body)),
+            reconcile::Task::SetAside(body) => Some(Task::SetAside(body)),
             reconcile::Task::Propose(body) => Some(Task::Propose(body)),
             reconcile::Task::Install(install) => self.install(&install),
             reconcile::Task::Reseal { to, materials } => {
                 let boxes = materials.iter().map(|id| (*id, boxes.seal(&to, id))).collect();
                 let (key_id, region, registered_at) = (*key_id, to.region.clone(), to.registered_at);
                 recover(RecoveryBody::ResealMaterial(ResealMaterial { key_id, region, registered_at, boxes }))
+            }
+            reconcile::Task::ReturnVersions(mut body) => {
+                for version in &mut body.versions {
+                    for (to, sealed) in &mut version.boxes {
+                        *sealed = boxes.seal(control.region(to)?, &version.material_id);
+                    }
+                }
+                Some(Task::ProposeOnceCertain(ControlBody::Recovery(RecoveryBody::RestoreMaterial(body))))
             }
             reconcile::Task::ActivateOnceInstalled(set, material_id) => {
                 Some(Task::ActivateOnceInstalled(ActivateMaterial {

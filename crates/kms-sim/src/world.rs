@@ -29,6 +29,7 @@ mod requests;
 mod restore;
 mod review;
 pub mod scenarios;
+mod set_aside;
 mod start;
 mod stored;
 mod told;
@@ -71,6 +72,8 @@ pub struct World {
     pub(crate) now: Timestamp,
     /// The state after all committed commands.
     pub(crate) latest: View,
+    /// The index at which the control log has last gone back. A view from before may have entries that it lacks.
+    went_back_at: u64,
     pub(crate) sites: Vec<Site>,
     /// Proposals whose outcome is open.
     pub(crate) in_flight: Vec<Sent>,
@@ -176,6 +179,8 @@ pub(crate) struct Disk {
     closed: Option<Timestamp>,
     /// When the store was created.
     since: Timestamp,
+    /// The keys that are set aside, each with the end of its days.
+    set_aside: BTreeMap<KeyId, Timestamp>,
     /// What the store has of the files in its backup folder.
     files: BTreeMap<u64, Share>,
     /// The versions that the store has had beyond their wait for a rotation.

@@ -65,6 +65,8 @@ pub struct Findings {
     shared: BTreeMap<ItemFate, Names>,
     /// Keys for which the Region has steps to take, visible or not.
     pub(super) to_send: Names,
+    /// Keys that an earlier source returns after a later one was skipped: that one has no material, or has their destruction.
+    pub(super) returned_late: Names,
 }
 
 impl Findings {
@@ -116,7 +118,12 @@ impl Findings {
         // Another part or source of the key has had more effect.
         let has_changed = self.returning.contains(&key_id) || self.completing.contains(&key_id);
         match fate {
-            KeyFate::Returns => self.destroyed.remove(&key_id) | self.returning.insert(key_id),
+            KeyFate::Returns => {
+                if self.destroyed.remove(&key_id) || self.without_material.contains(&key_id) {
+                    self.returned_late.insert(key_id.clone());
+                }
+                self.returning.insert(key_id)
+            }
             _ if has_changed => false,
             KeyFate::Completes => self.existing.remove(&key_id) | self.completing.insert(key_id),
             KeyFate::Exists | KeyFate::Unspecified => self.existing.insert(key_id),

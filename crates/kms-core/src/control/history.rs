@@ -128,6 +128,21 @@ impl KeyHistory {
         self
     }
 
+    /// Records the withdrawal of a version also if no Region has reported its import. The primary Region has seen the
+    /// material, and a store that has it must not return it.
+    pub(super) fn with_withdrawal(mut self, primary: &RegionName, material_id: KeyMaterialId, mark: Mark) -> Self {
+        if !self.has_withdrawn(&material_id) {
+            let (region, ended) = (primary.clone(), Some((mark, HoldingEnd::Withdrawn)));
+            self.holdings.push(Holding { region, material_id, from: mark, installed: None, ended });
+            self.drop_oldest();
+        }
+        self
+    }
+
+    pub(super) fn has_withdrawn(&self, id: &KeyMaterialId) -> bool {
+        self.holdings.iter().any(|it| it.material_id == *id && matches!(it.ended, Some((_, HoldingEnd::Withdrawn))))
+    }
+
     /// Returns the holdings that have not ended.
     pub fn open(&self) -> impl Iterator<Item = &Holding> {
         self.holdings.iter().filter(|holding| holding.ended.is_none())

@@ -136,6 +136,24 @@ impl KeySet {
         self.materials.iter().find(|m| m.material_id == *id)
     }
 
+    /// Returns whether a version is later than all others, none of which is staged. Only such a version can be staged.
+    pub(crate) fn can_stage(&self, version: &MaterialVersion) -> bool {
+        self.staged().is_none() && self.current().is_some_and(|it| it.created_at <= version.created_at)
+    }
+
+    /// Adds a version in the order of creation, before a staged one.
+    pub(crate) fn insert(&mut self, version: MaterialVersion) {
+        let is_older = |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
+        let place = self.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
+        self.materials.insert(place, version);
+    }
+
+    /// Returns whether the key can have this many versions.
+    pub(crate) fn has_room_for(&self, versions: usize) -> bool {
+        versions.saturating_mul(self.holders.len()) <= BOXES_MAX
+            && (self.spec == KeySpec::SymmetricDefault || versions <= 1)
+    }
+
     /// Returns whether the material is imported, separately in each Region.
     #[must_use]
     pub fn is_external(&self) -> bool {

@@ -95,12 +95,28 @@ impl ControlState {
         if is_awaited || is_unknown { Stamp::UNKNOWN } else { Stamp::at(holder.added_at) }
     }
 
-    /// Returns whether a Region's backup may have versions that a key set lacks.
+    /// Returns whether a Region may have versions that a key set lacks. The control log may have lost its replica together
+    /// with them, so it is enough that a holder confirms its material.
     #[must_use]
     pub fn may_add_versions(&self, set: &KeySet, region: &RegionName) -> bool {
         let history = self.histories.get(&set.key_id);
         let has_held = history.is_some_and(|it| it.restored || it.holdings.iter().any(|it| it.region == *region));
-        has_held || set.is_held_by(region)
+        has_held || set.is_held_by(region) || !set.is_external() && !self.confirming_holders(set, region).is_empty()
+    }
+
+    /// Returns whether a version that a key set lacks has a place in it. An import that waits for its rotation has none if a
+    /// caller has withdrawn it, or if another version has taken its place.
+    pub(crate) fn may_return(&self, set: &KeySet, version: &MaterialVersion) -> bool {
+        let waits = set.is_external() && version.activation.is_none();
+        !waits
+            || self.format_level >= FormatLevel::STAMPS
+                && set.can_stage(version)
+                && !self.was_withdrawn(&set.key_id, &version.material_id)
+    }
+
+    /// Returns whether a caller has deleted an import that waited for its rotation.
+    pub(crate) fn was_withdrawn(&self, key_id: &KeyId, id: &KeyMaterialId) -> bool {
+        self.histories.get(key_id).is_some_and(|history| history.has_withdrawn(id))
     }
 
     /// Returns the holders of which one must confirm what a Region's backup adds to a key set. There is none if the

@@ -139,6 +139,11 @@ impl ControlState {
         self.histories.get(key_id)
     }
 
+    /// Returns the histories of all keys, deleted ones included.
+    pub(crate) fn histories(&self) -> impl Iterator<Item = &Arc<KeyHistory>> {
+        self.histories.values()
+    }
+
     /// Returns the latest changes of shared properties by index, at most [`super::JOURNAL_MAX`].
     pub fn journal(&self) -> impl ExactSizeIterator<Item = &Arc<JournalEntry>> {
         self.journal.values()

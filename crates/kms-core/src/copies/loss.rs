@@ -89,8 +89,10 @@ impl<'a> Copies<'a> {
                 let is_usable = |region| self.of(&set.key_id, material_id, region) == Availability::Usable;
                 !key.holders.iter().any(is_usable) && self.ends_with(set, material_id, departing, departure)
             };
-            let lost: BTreeSet<KeyMaterialId> = activated(set).filter(is_lost).copied().collect();
+            let mut lost: BTreeSet<KeyMaterialId> = activated(set).filter(is_lost).copied().collect();
             if !lost.is_empty() || (departure == Departure::Region && key.holders.is_empty()) {
+                // A rotation in progress may end before the departure does.
+                lost.extend(set.staged().map(|version| &version.material_id).filter(is_lost));
                 plan.loss.multi_region.insert(set.key_id, lost);
             }
             plan.keys.push(key);

@@ -4,13 +4,15 @@ use super::{Step, creation, forbidden_step, forbidding, next_allowed_step};
 use crate::behind::{Knowledge, change, later_in_log};
 use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
-    RecoveryBody, RegionEntry, ReportImport,
+    RecoveryBody, RegionEntry, ReportImport, RestoreMaterial,
 };
-use crate::merge::Cells;
+use crate::lost_versions;
+use crate::merge::{Cells, is_destroyed};
 use crate::regional::{
-    InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Stamp,
+    InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Removal, Stamp,
 };
 use crate::set_aside::is_set_aside;
+use crate::steady_clock::STEP;
 use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::sync::Arc;
 
@@ -27,8 +29,8 @@ pub struct Place<'a> {
     pub knowledge: Knowledge,
     /// Whether the Region has the sealing key that its entry names. Otherwise it can open no box.
     pub has_sealing_key: bool,
-    /// The later time of the Region's two clocks, from which waiting periods are counted.
-    pub latest: Timestamp,
+    /// The earlier and the later time of the Region's two clocks.
+    pub clocks: [Timestamp; 2],
     /// The length of a day.
     pub day: DayLength,
     /// Returns the key policy for a key whose own is lost.
@@ -61,6 +63,8 @@ pub enum Task {
         /// The versions, all of which are installed here.
         materials: Vec<KeyMaterialId>,
     },
+    /// Seal the material into the empty boxes and propose the command, after a linearisable read that leads to the same task.
+    ReturnVersions(Box<RestoreMaterial>),
     /// Activate the staged material if every holder reports that it has the material.
     ActivateOnceInstalled(Arc<KeySet>, KeyMaterialId),
     /// Do nothing, because the residency rule with this name forbids the key here.
@@ -108,8 +112,10 @@ impl Place<'_> {
 
     fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
         let (set, record) = (self.control.key_set(key_id), self.regional.key(key_id).map(AsRef::as_ref));
-        let may_hold =
-            |other: &RegionName| set.is_none_or(|set| forbidding(self.control, set, record, other).is_none());
+        let may_hold = |holder: &RegionName| {
+            (holder != self.region || self.has_sealing_key)
+                && set.is_none_or(|set| forbidding(self.control, set, record, holder).is_none())
+        };
         let step = next_allowed_step(self.region, set.map(AsRef::as_ref), record, &may_hold);
         let rule = step.as_ref().and_then(|step| forbidden_step(self.region, self.control, record, key_id, step));
         let is_held = record.is_some_and(|record| self.regional.is_deletion_held(record));
@@ -121,6 +127,17 @@ impl Place<'_> {
             && let Some(task) = self.exchange_properties(set, record)
         {
             return Some(task);
+        }
+        let may_return = |set: &KeySet, record| match step {
+            None | Some(Step::DriveRotation(_) | Step::ForgetMaterial(_)) => true,
+            Some(Step::Destroy) => !set.is_held_by(self.region) && is_set_aside(self.region, self.control, record),
+            Some(_) => false,
+        };
+        if let (Some(set), Some(record)) = (set, record)
+            && may_return(set, record)
+            && let Some(body) = lost_versions::return_command(self.region, self.control, (set, record), &may_hold)
+        {
+            return Some(if self.has_sealing_key { Task::ReturnVersions(Box::new(body)) } else { Task::Wait });
         }
         if let Some(rule) = rule {
             return Some(Task::Forbidden(rule.name.clone()));
@@ -134,6 +151,12 @@ impl Place<'_> {
     fn exchange_properties(&self, set: &KeySet, record: &KeyRecord) -> Option<Task> {
         let is_own = |holder: &&Holder| holder.status == HolderStatus::Ready && holder.added_at == record.created_at;
         let holder = set.holders.get(self.region).filter(is_own)?;
+        // A replica that was created again after its deletion gets that deletion back, with a date that is held.
+        let removal = Removal::Key(set.key_id);
+        let tombstone = self.regional.removal(&removal).map(|stamp| Cells::of_removals([(removal, stamp)]));
+        if let Some(deletion) = tombstone.and_then(|cells| change(self.regional, cells)) {
+            return Some(Task::Submit(deletion));
+        }
         let (stamps, level) = (self.regional.stamps(record), self.control.format_level());
         if holder.kept.as_ref().is_some_and(|kept| kept.match_record(record, &stamps, level)) {
             return None;
@@ -161,7 +184,7 @@ impl Place<'_> {
         Task::Submit(creation(set, holder.added_at, kept, listed))
     }
 
-    /// Returns `None` if the control state lacks something that the step needs.
+    /// Returns `None` if the step has to wait.
     fn task_for(
         &self,
         step: Step,
@@ -179,7 +202,10 @@ impl Place<'_> {
                 Task::Reseal { to: Arc::clone(self.control.region(&region)?), materials }
             }
             Step::StartDeletionClock { window_days } => {
-                let deletion_date = self.latest.plus(self.day.days(window_days));
+                // After a start of the machine both clocks can be behind, and no caller's signature confirms the time.
+                let [earliest, latest] = self.clocks;
+                let deletion_date =
+                    (latest.since(earliest) <= STEP).then(|| latest.plus(self.day.days(window_days)))?;
                 Task::Submit(RegionalBody::StartDeletionClock { key_id, deletion_date })
             }
             Step::DriveRotation(material_id) => Task::ActivateOnceInstalled(Arc::clone(set?), material_id),
@@ -187,7 +213,8 @@ impl Place<'_> {
             Step::SettleMaterial(material_id) => Task::Submit(RegionalBody::SettleMaterial { key_id, material_id }),
             Step::ForgetMaterial(material_id) => {
                 let created_at = record?.material(&material_id)?.created_at;
-                Task::SubmitOnceCertain(RegionalBody::ForgetMaterial { key_id, material_id, created_at })
+                let is_withdrawn = self.control.was_withdrawn(&key_id, &material_id);
+                Task::SubmitOnceCertain(RegionalBody::ForgetMaterial { key_id, material_id, created_at, is_withdrawn })
             }
             Step::ReportImport { material_id, present } => {
                 let report = ReportImport { key_id, added_at: holder?.added_at, material_id, present };
@@ -249,6 +276,9 @@ impl Place<'_> {
             },
             HolderStatus::Ready => self.lost_properties(set)?,
         };
+        // The control log has gone back to before a deletion that this store has carried out.
+        let state = kept.stamps.as_ref().map_or(Stamp::UNKNOWN, |stamps| stamps.of(&Property::State));
+        kept.enabled &= !is_destroyed(state, self.regional.removal(&Removal::Key(set.key_id)));
         // Earlier versions refuse a store with a disabled key that waits for an import.
         kept.enabled |= set.is_external() && self.control.format_level() < FormatLevel::COPIES;
         Some(kept)

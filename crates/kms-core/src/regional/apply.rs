@@ -74,7 +74,7 @@ impl RegionalState {
             RegionalBody::ExpireMaterial { key_id, material_id } => self.expire_material(at, key_id, material_id),
             RegionalBody::ExpectMaterial(body) => self.expect_material(body),
             RegionalBody::SettleMaterial { key_id, material_id } => self.settle_material(key_id, material_id),
-            RegionalBody::ForgetMaterial { key_id, material_id, created_at } => {
+            RegionalBody::ForgetMaterial { key_id, material_id, created_at, .. } => {
                 self.forget_material(key_id, material_id, *created_at)
             }
             RegionalBody::EnableKey(key_id) => self.edit(key_id, Op::EnableKey, |r| r.lifecycle = Lifecycle::Enabled),

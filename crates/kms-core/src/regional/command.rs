@@ -74,6 +74,8 @@ pub enum RegionalBody {
         material_id: KeyMaterialId,
         /// When the version was added to the key set.
         created_at: Timestamp,
+        /// Whether a caller has deleted it. Otherwise it leaves no tombstone, so that a restore can return it.
+        is_withdrawn: bool,
     },
     /// `EnableKey`.
     EnableKey(KeyId),

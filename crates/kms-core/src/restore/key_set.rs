@@ -7,6 +7,7 @@ use crate::control::{
     ResealMaterial, RestoreMaterial, SealedBox, Subject,
 };
 use crate::copies::{Absence, Availability, Report, availability};
+use crate::lost_versions;
 use crate::regional::{InstallMaterial, KeyRecord, KeyStamps, Lifecycle, Property, RegionalBody, Stamp};
 use kms_types::{KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +34,9 @@ impl Restorer {
             let existing = present.regional.key(&record.key_id)?;
             return self.plan_rows(offer, rows, Some(existing), present, report).filter(|step| !step.needs_material());
         };
-        let Some(set) = control.key_set(&record.key_id) else {
+        let set = control.key_set(&record.key_id).map(AsRef::as_ref);
+        let saved = &*lost_versions::completed(saved, record, set);
+        let Some(set) = set else {
             return self.plan_lost_set(offer, saved, rows, present, report);
         };
         if (set.account, set.spec, set.usage, set.origin) != (record.account, record.spec, record.usage, record.origin)
@@ -59,7 +62,7 @@ impl Restorer {
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition(saved, set, record, kept(rows, control).filter(|_| joins), control);
+        let addition = self.addition(saved, set, rows, kept(rows, control).filter(|_| joins), present);
         report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
@@ -124,7 +127,7 @@ impl Restorer {
 
     /// Returns whether an addition has imported material that other holders lack.
     fn must_others_import(&self, body: &RestoreMaterial, set: &KeySet) -> bool {
-        let is_new = |version: &MaterialVersion| set.material(&version.material_id).is_none();
+        let is_new = |it: &MaterialVersion| it.activation.is_some() && set.material(&it.material_id).is_none();
         set.is_external() && set.holders.keys().any(|it| *it != self.region) && body.versions.iter().any(is_new)
     }
 
@@ -227,19 +230,22 @@ impl Restorer {
         &self,
         saved: &KeySet,
         set: &KeySet,
-        record: &KeyRecord,
+        (record, stamps): &(KeyRecord, KeyStamps),
         joining_with: Option<KeptProperties>,
-        control: &ControlState,
+        Present { regional, control, .. }: &Present<'_>,
     ) -> Option<RestoreMaterial> {
         let (is_held, joins) = (set.is_held_by(&self.region), joining_with.is_some());
         let joining = || joins.then_some(&self.region);
         let is_allowed = |region: &&RegionName| forbidding(control, saved, record, region).is_none();
+        let own = regional.key(&set.key_id).map(|existing| regional.stamps(existing));
+        let is_deleted = |import: &_| own.as_ref().and_then(|own| own.own.get(import)) > Some(&stamps.of(import));
         let mut versions = Vec::new();
         for version in offered(saved, record) {
             let id = &version.material_id;
             let Some(known) = set.material(id) else {
-                // Staged imported material has no ciphertext, and may have been withdrawn since.
-                if !set.is_external() || (version.activation.is_some() && (is_held || joins)) {
+                // A new cluster knows of a withdrawal only from the tombstone in a later backup.
+                let is_withdrawn = version.activation.is_none() && is_deleted(&Property::Import(*id));
+                if !set.is_external() || (is_held || joins) && control.may_return(set, version) && !is_withdrawn {
                     versions.push(self.addressed(version, set, set.holders.keys().filter(is_allowed).chain(joining())));
                 }
                 continue;

@@ -96,9 +96,17 @@ impl Restorer {
     #[must_use]
     pub fn plan_shared(&self, part: &SharedBackup, control: &ControlState) -> Vec<SharedPlan> {
         let (saved, directory) = (&part.directory, control.identities());
-        let former = saved.former_principals().map(|former| plan_former(former, directory));
-        let mut plans: Vec<_> =
-            former.filter(|plan| self.terms.new_cluster || plan.fate == SharedFate::Deleted).collect();
+        // A record under a name that is in use would take the access of that principal. Without the record, a backup of an
+        // earlier cluster could return the deleted one.
+        let is_wanted = |former: &FormerPrincipal, plan: &SharedPlan| {
+            let is_free = match &former.id {
+                NameId::User(id) => directory.principal(id).is_none(),
+                NameId::Role(id) => directory.role(id).is_none(),
+            };
+            self.terms.new_cluster || plan.fate == SharedFate::Deleted || is_free && plan.body.is_some()
+        };
+        let former = saved.former_principals().map(|former| (former, plan_former(former, directory)));
+        let mut plans: Vec<_> = former.filter(|(former, plan)| is_wanted(former, plan)).map(|(_, plan)| plan).collect();
         plans.extend(saved.switches().filter_map(|switch| self.plan_switch(switch, directory)));
         if self.terms.new_cluster {
             plans.extend(self.plan_entries(part, control));

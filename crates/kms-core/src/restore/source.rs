@@ -2,7 +2,7 @@
 
 use crate::backup::{KeyBackup, SharedBackup};
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
-use crate::merge::{Cells, is_destroyed, keep_greater};
+use crate::merge::{Cells, KeyCells, is_destroyed, keep_greater};
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,24 +64,29 @@ impl Source {
         });
         let is_alive = |key: &&KeyBackup| !self.has_destroyed(key) || brought_back.contains(&key.record.key_id);
         let ids: BTreeSet<KeyId> = self.keys.iter().filter(is_alive).map(|key| key.record.key_id).collect();
-        // An older copy may still have a destroyed key, and a caller may keep it. It then needs its last properties.
-        let offered: Vec<&KeyBackup> =
-            self.keys.iter().filter(|key| is_alive(key) || !key.record.is_multi_region()).collect();
+        // The aliases of a destroyed key have left their earlier keys.
+        let orphaned = self.keys.iter().filter(|key| !is_alive(key)).flat_map(|key| &key.aliases);
+        let orphaned = orphaned.map(|it| (Removal::Alias(it.account, it.name.clone()), Stamp::at(it.updated_at)));
         let is_void = |removal: &Removal| matches!(removal, Removal::Key(key_id) if ids.contains(key_id));
-        let removals: Vec<_> =
-            self.removals.iter().filter(|(it, _)| !is_void(it)).map(|(it, at)| (it.clone(), *at)).collect();
+        let removals: Vec<_> = self
+            .removals
+            .iter()
+            .filter(|(it, _)| !is_void(it))
+            .map(|(it, at)| (it.clone(), *at))
+            .chain(orphaned)
+            .collect();
         let removals: Vec<_> = removals.chunks(REMOVALS_PER_BATCH).map(|some| Batch::Removals(some.to_vec())).collect();
-        let keys: Vec<Vec<&KeyBackup>> = offered.chunks(KEYS_PER_BATCH).map(<[_]>::to_vec).collect();
-        shared.chain(removals).chain(keys.into_iter().flat_map(|keys| key_batches(&keys)))
+        // An older copy may still have a destroyed key, and a caller may keep it. It then needs its last properties.
+        shared.chain(removals).chain(self.keys.chunks(KEYS_PER_BATCH).flat_map(key_batches))
     }
 }
 
 /// Returns the first parts of all keys, then the second ones, and so on.
-fn key_batches<'a>(keys: &[&KeyBackup]) -> Vec<Batch<'a>> {
+fn key_batches<'a>(keys: &[KeyBackup]) -> Vec<Batch<'a>> {
     let mut rounds: BTreeMap<u32, Vec<_>> = BTreeMap::new();
     for key in keys {
         let mut after = None;
-        for part in KeyBackup::clone(key).into_parts() {
+        for part in key.clone().into_parts() {
             let last = part.grants.last().map(|grant| grant.grant_id);
             rounds.entry(part.part).or_default().push((part, std::mem::replace(&mut after, last)));
         }
@@ -108,26 +113,36 @@ pub struct FolderMerge {
 
 /// A full backup with the changes after it, as the store has applied them.
 #[derive(Clone, Debug, Default)]
-pub struct Replay(RegionalState);
+pub struct Replay {
+    rows: RegionalState,
+    /// The keys as they were at their deletion. A restore may return one with older properties afterwards.
+    deleted: Cells,
+}
 
 impl Replay {
     /// Applies a row. A deleted key stays: its tombstone says whether it may return.
     pub fn absorb(&mut self, change: &RegionalChange) {
-        if !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteStamps(_)) {
-            self.0.absorb(change);
+        match change {
+            RegionalChange::DeleteKey(key_id) => {
+                let cells = self.rows.key(key_id).map(|record| KeyCells::of(record, &self.rows.stamps(record)));
+                cells.into_iter().for_each(|cells| self.deleted.merge_key(cells));
+            }
+            RegionalChange::DeleteStamps(_) => {}
+            other => self.rows.absorb(other),
         }
     }
 
     /// Returns the rows.
     #[must_use]
     pub const fn state(&self) -> &RegionalState {
-        &self.0
+        &self.rows
     }
 
     /// Returns the cells. Without the full backup, the changes list only some aliases and grants of each key.
     #[must_use]
     pub fn cells(&self, has_full: bool) -> Cells {
-        let mut cells = Cells::of_state(&self.0);
+        let mut cells = Cells::of_state(&self.rows);
+        cells.merge(self.deleted.clone());
         cells.keys.values_mut().filter(|_| !has_full).for_each(|key| key.listed = Stamp::UNKNOWN);
         cells
     }
@@ -156,10 +171,7 @@ impl FolderMerge {
             let empty = |region: &RegionName| (region.clone(), SealedBox { source: region.clone(), bytes: Vec::new() });
             let boxes = set.holders.keys().filter(|_| !set.is_external()).map(empty).collect();
             set.materials.retain(|known| known.material_id != version.material_id);
-            let is_older =
-                |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
-            let place = set.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
-            set.materials.insert(place, MaterialVersion { boxes, imported_by: BTreeSet::new(), ..version.clone() });
+            set.insert(MaterialVersion { boxes, imported_by: BTreeSet::new(), ..version.clone() });
         }
         self.sets.absorb(&ControlChange::PutKeySet(set));
     }

@@ -118,7 +118,7 @@ impl Log {
     }
 }
 
-fn a() -> RegionName {
+pub(crate) fn a() -> RegionName {
     RegionName::parse("us-east-1").unwrap()
 }
 

@@ -1,10 +1,10 @@
-//! Recovers the material of a Region that has lost its disk and its root key: other Regions seal it again.
+//! Seals material again: for a Region that has lost its disk and its root key, and for a control log that has gone back.
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
 use kms_core::behind::Knowledge;
-use kms_core::control::{ControlBody, KeySet, RecoveryBody, RegionEntry, ResealMaterial};
-use kms_core::reconcile;
+use kms_core::control::{ControlBody, KeySet, RecoveryBody, RegionEntry, ResealMaterial, RestoreMaterial};
+use kms_core::reconcile::{self, Task};
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,14 +46,18 @@ impl Service {
         reported
     }
 
-    /// Returns the command that withdraws the report of boxes which do open.
-    pub(super) fn withdrawn_report(&self, key_id: &KeyId) -> Option<ControlBody> {
-        let (set, line) = self.published().read(|_, control| {
-            Some((Arc::clone(control.key_set(key_id)?), Arc::clone(control.region(self.region())?)))
+    /// Returns the command that corrects what the control log says about this Region's boxes.
+    pub(super) fn corrected_report(&self, key_id: &KeyId) -> Option<ControlBody> {
+        let (set, line, record) = self.published().read(|regional, control| {
+            let (set, line) = (control.key_set(key_id)?, control.region(self.region())?);
+            Some((Arc::clone(set), Arc::clone(line), regional.key(key_id).cloned()))
         })?;
-        let may_act = || self.published().knowledge() == Knowledge::Current && self.has_own_sealing_key();
-        let opens = |id: &_, sealed: &_| may_act() && self.keyring().open(key_id, id, set.spec, sealed).is_ok();
+        if self.published().knowledge() != Knowledge::Current || !self.has_own_sealing_key() {
+            return None;
+        }
+        let opens = |id: &_, sealed: &_| self.keyring().open(key_id, id, set.spec, sealed).is_ok();
         reconcile::withdrawn_report(&line, &set, opens)
+            .or_else(|| reconcile::outdated_boxes(&line, (&set, &*record?), opens))
     }
 
     /// Seals material again for a Region whose boxes do not open.
@@ -71,6 +75,27 @@ impl Service {
         let body =
             ResealMaterial { key_id: *key_id, region: to.region.clone(), registered_at: to.registered_at, boxes };
         self.shared(&AuditDetails::default(), ControlBody::Recovery(RecoveryBody::ResealMaterial(body))).await
+    }
+
+    /// Returns versions to a key set that has lost them. A control state that lags looks the same, so this reads it first.
+    pub(super) async fn return_versions(&self, mut body: Box<RestoreMaterial>) -> Result<Progress, KmsError> {
+        let key_id = body.key_id;
+        if self.catch_up().await.is_err() {
+            return Ok(Progress::Waiting);
+        }
+        if !matches!(self.next_task(&key_id), Some(Task::ReturnVersions(now)) if now == body) {
+            return Ok(Progress::Quiet);
+        }
+        for version in &mut body.versions {
+            for (region, sealed) in &mut version.boxes {
+                let to = self.published().read(|_, control| control.region(region).cloned());
+                let (to, material) =
+                    (to.ok_or(KmsError::Internal)?, self.keyring().material(&key_id, &version.material_id)?);
+                *sealed = self.keyring().seal(&key_id, &material, region, &to.sealing_public_key)?;
+            }
+        }
+        tracing::warn!(%key_id, versions = body.versions.len(), "key material that the control log has lost is returned");
+        self.shared(&AuditDetails::default(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(body))).await
     }
 
     /// Returns the multi-Region keys with material whose box this Region cannot open.

@@ -37,7 +37,7 @@ impl Service {
             return Ok(Some(Progress::Quiet));
         }
         for _ in 0..STEPS_MAX {
-            let task = self.withdrawn_report(key_id).map(Task::Propose).or_else(|| self.next_task(key_id));
+            let task = self.corrected_report(key_id).map(Task::Propose).or_else(|| self.next_task(key_id));
             let rule = if let Some(Task::Forbidden(rule)) = &task { Some(rule.as_str()) } else { None };
             self.published().note_refused_residency(*key_id, rule);
             let Some(task) = task else { return Ok(Some(Progress::Quiet)) };
@@ -61,10 +61,11 @@ impl Service {
 
     pub(super) fn next_task(&self, key_id: &KeyId) -> Option<Task> {
         let (knowledge, has_sealing_key) = (self.published().knowledge(), self.has_own_sealing_key());
-        let (region, latest, day) = (self.region(), self.clock().latest(), self.config().day_length);
+        let (region, day) = (self.region(), self.config().day_length);
+        let clocks = [self.clock().earliest(), self.clock().latest()];
         let default_policy = &|account: &_| kms_policy::default_key_policy(self.partition(), account);
         self.published().read(|regional, control| {
-            Place { region, control, regional, knowledge, has_sealing_key, latest, day, default_policy }
+            Place { region, control, regional, knowledge, has_sealing_key, clocks, day, default_policy }
                 .next_task(key_id)
         })
     }
@@ -76,6 +77,7 @@ impl Service {
             Task::Propose(body) => self.shared(&AuditDetails::default(), body).await,
             Task::Install(install) => self.install(&install).await,
             Task::Reseal { to, materials } => self.reseal(key_id, &to, &materials).await,
+            Task::ReturnVersions(body) => self.return_versions(body).await,
             Task::ActivateOnceInstalled(set, material) => self.drive_rotation(&set, material).await,
             Task::SetAside(_) | Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
         }

@@ -61,7 +61,7 @@ async fn back_up_at(cluster: &Cluster, at: &str) -> Vec<SealedKey> {
     let (service, here) = (cluster.at(at), region(at));
     let cluster_id = ClusterId::parse("test-cluster").unwrap();
     let mut sealed = Vec::new();
-    for mut key in service.published().read(KeyBackup::all) {
+    for mut key in service.published().read(|regional, control| KeyBackup::all(&here, regional, control)) {
         let materials = service.material_for_backup(&mut key).await.unwrap().unwrap();
         let key_id = key.record.key_id;
         let seal_one = |material: &KeyMaterial| {

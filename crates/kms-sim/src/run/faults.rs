@@ -21,6 +21,9 @@ impl Run {
     pub(super) fn begin_fault(&mut self) {
         let sites: Vec<usize> = self.world.members().filter(|at| !self.world.sites[*at].is_dead).collect();
         let Some(at) = self.random.pick(&sites) else { return };
+        if self.goes_back && self.random.percent(30) {
+            return self.restore_or_copy_all(at, &sites);
+        }
         let may_lose = self.world.can_spare(at) || self.has_disasters && self.random.percent(50);
         match self.random.below(if self.has_disasters { 21 } else { 18 }) {
             0 if self.world.set_folder_away(at, true) => {
@@ -57,6 +60,17 @@ impl Run {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Restores all members from their copies while one is away, or else makes those copies.
+    fn restore_or_copy_all(&mut self, late: usize, sites: &[usize]) {
+        if self.world.restore_all_but(late) {
+            self.begin_group();
+            self.stop(late, "log went back");
+        } else {
+            sites.iter().for_each(|at| self.world.copy_disk(*at));
+            self.world.trace(|_| "all disks copied".to_owned());
         }
     }
 

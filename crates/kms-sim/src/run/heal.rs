@@ -26,6 +26,7 @@ impl Run {
         self.restore_everything()?;
         self.world.converge()?;
         self.world.check_status()?;
+        self.world.check_pending_imports()?;
         for _ in 0..4 {
             self.world.now = self.world.now.plus(World::day().days(8));
             self.world.settle()?;
@@ -65,6 +66,10 @@ impl Run {
         self.world.check_changes()?;
         let mut sources = self.world.backups.clone();
         for attempt in 0..ATTEMPTS {
+            for at in sites.clone() {
+                self.world.return_all_set_aside(at);
+                self.world.settle()?;
+            }
             let is_wanted =
                 |at: &usize| if attempt == 0 { self.world.needs_restore(*at) } else { self.world.lacks_files(*at) };
             sources.extend(sites.clone().filter(is_wanted).filter_map(|at| self.world.read_folder(at)));

@@ -37,6 +37,9 @@ impl Run {
             if self.random.percent(20) && self.world.resolve_held_dates(at) {
                 self.note(at, "held dates resolved");
             }
+            if self.random.percent(20) && self.world.return_all_set_aside(at) {
+                self.note(at, "keys set aside");
+            }
         }
         self.back_up_or_restore(at);
         if self.random.percent(15) {
@@ -122,12 +125,16 @@ impl Run {
             Recovery::Group => "majority lost",
             Recovery::NewCluster => "cluster lost",
         });
+        self.begin_group();
+        Ok(true)
+    }
+
+    /// Nothing of the former group is committed or delivered any more, and its commands have failed.
+    pub(super) fn begin_group(&mut self) {
         self.set_all_clocks();
-        // Nothing of the former group is committed or delivered any more, and its commands have failed.
         self.leader = None;
         self.unfinished.clear();
         self.log.clear();
         self.queue.retain(|_, next| !matches!(next, Next::Arrive(_) | Next::Follow(..) | Next::Operate(_)));
-        Ok(true)
     }
 }

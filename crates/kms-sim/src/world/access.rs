@@ -3,8 +3,7 @@
 
 use super::stored::Addition;
 use super::{Excuse, World};
-use kms_core::control::HoldingEnd;
-use kms_core::regional::{KeyRecord, Removal};
+use kms_core::regional::KeyRecord;
 use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
 
 /// A change that makes a key less accessible.
@@ -100,7 +99,7 @@ impl World {
     /// Checks that a key which a Region serves has every withdrawal that binds it.
     pub(super) fn check_access(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         let site = &self.sites[at];
-        if record.state_at(self.latest_time(at)) != KeyState::Enabled {
+        if record.state_at(self.latest_time(at)) != KeyState::Enabled || self.served(at, &record.key_id).is_none() {
             return Ok(());
         }
         let is_undone = |what: &Withdrawal| match what {
@@ -112,20 +111,11 @@ impl World {
                 record.material(id).is_some_and(|it| it.is_present() && !it.is_pending() && it.expires_at().is_none())
             }
         };
-        let was_given_up = || {
-            let mut holdings = self.latest.state.history(&record.key_id).into_iter().flat_map(|it| &it.holdings);
-            site.disk.regional.removal(&Removal::Key(record.key_id)).is_none()
-                && holdings.any(|it| it.region != site.region && matches!(it.ended, Some((_, HoldingEnd::KeyGivenUp))))
-        };
         let is_excused = |withdrawn: &Withdrawn| {
             let binds = site.disk.told.contains(&withdrawn.number);
             self.excuse(Excuse::NotReviewed, !binds && site.baseline.is_some())
                 || self.excuse(Excuse::FormerReplica, self.resource(at, &record.key_id).is_none())
                 || self.excuse(Excuse::WithdrawalOnLostDisk, !binds)
-                || self.excuse(
-                    Excuse::DeletedReplicaWasLastCopy,
-                    withdrawn.what == Withdrawal::Destroyed && was_given_up(),
-                )
         };
         let mut all = self.ledger.withdrawals.get(&(at, record.key_id)).into_iter().flatten();
         match all.find(|it| is_undone(&it.what) && !is_excused(it)) {

@@ -35,8 +35,8 @@ pub(super) struct Signed {
     pub(super) files: BTreeMap<u64, usize>,
 }
 
-/// Returns the versions that a key resource has, except imported material that waits for its rotation. A restore skips
-/// that, because it may have been withdrawn.
+/// Returns the versions that a key resource has, except imported material that waits for its rotation. That has
+/// encrypted nothing.
 pub(super) fn settled(record: &KeyRecord) -> impl Iterator<Item = Version> {
     versions(record).filter(|(_, id)| record.material(id).is_some_and(|it| !it.is_pending()))
 }
@@ -44,7 +44,7 @@ pub(super) fn settled(record: &KeyRecord) -> impl Iterator<Item = Version> {
 impl Signed {
     /// Returns the versions that a restore must be able to return.
     pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
-        // A restore skips a key that had been given up when the backup was made.
+        // Without its key set, the key had been deleted when the backup was made.
         let keys = self.source.keys.iter().filter(|key| key.set.is_some() || !key.record.is_multi_region());
         keys.flat_map(|key| settled(&key.record))
     }
@@ -54,7 +54,7 @@ impl World {
     /// `meridian backup`.
     pub(crate) fn back_up(&mut self, at: usize) {
         let (cluster, origin, source) = (self.cluster, self.origin(at), self.full_backup(at));
-        let (directories, told) = (vec![Saved::of(&self.sites[at].view)], self.told_of_rows(at));
+        let (directories, told) = (vec![Saved::of(&self.sites[at].view)], self.sites[at].disk.told.clone());
         let signed = Signed { cluster, origin, source, directories, told, files: BTreeMap::new() };
         self.backups.push(Arc::new(Backup { at, parts: vec![signed] }));
     }
@@ -66,7 +66,8 @@ impl World {
     /// Returns a Region's keys and tombstones after they have passed the codec of a backup file.
     pub(super) fn full_backup(&mut self, at: usize) -> Source {
         let (regional, control) = (&self.sites[at].disk.regional, &self.sites[at].view.state);
-        let parts = KeyBackup::all(regional, control).into_iter().flat_map(KeyBackup::into_parts);
+        let parts =
+            KeyBackup::all(&self.sites[at].region, regional, control).into_iter().flat_map(KeyBackup::into_parts);
         let keys: Result<_, _> = parts.map(|part| decode_key(&encode_key(&part))).collect();
         let removals: Vec<_> = regional.removals().map(|(removal, stamp)| (removal.clone(), stamp)).collect();
         match (keys, decode_removals(&encode_removals(&removals))) {
@@ -95,7 +96,8 @@ impl World {
     pub(super) fn backed_up(&self, at: usize) -> impl Iterator<Item = Version> {
         let kept = self.backups.iter().filter(move |backup| backup.at == at).flat_map(|backup| &backup.parts);
         let folder = self.sites[at].folder.iter().flat_map(|folder| folder.versions());
-        kept.flat_map(Signed::versions).chain(folder).filter(move |version| {
+        let store = self.sites[at].disk.regional.keys_after(None).flat_map(|record| settled(record));
+        kept.flat_map(Signed::versions).chain(folder).chain(store).filter(move |version| {
             let (ledger, key_id) = (&self.ledger, version.0);
             let (state, region) = (&self.latest.state, &self.sites[at].region);
             let mut holdings = state.history(&key_id).into_iter().flat_map(|history| &history.holdings);

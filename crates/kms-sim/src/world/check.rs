@@ -66,10 +66,8 @@ impl World {
         if !record.is_multi_region() || record.origin == Origin::External {
             return Ok(());
         }
-        let history = self.latest.state.history(&record.key_id).ok_or("the key was never in the control log")?;
-        let here = history.holdings.iter().filter(|held| held.region == self.sites[at].region);
-        let sealed: Vec<_> = here.map(|held| held.material_id).collect();
-        if let Some(stray) = record.materials.iter().find(|local| !sealed.contains(&local.material_id)) {
+        let is_sealed = |id| self.ledger.sealed.contains(&(at, (record.key_id, id)));
+        if let Some(stray) = record.materials.iter().find(|local| !is_sealed(local.material_id)) {
             return Err(format!("{} was never sealed to this Region", stray.material_id));
         }
         self.check_encryption(at, &record.key_id)
@@ -80,7 +78,8 @@ impl World {
     fn check_encryption(&self, at: usize, key_id: &KeyId) -> Result<(), String> {
         let Some(material_id) = self.encrypts_with(at, key_id) else { return Ok(()) };
         let Some(set) = self.latest.state.key_set(key_id) else { return Ok(()) };
-        if self.resource(at, key_id).is_none() {
+        let is_late = || self.excuse(Excuse::NotReviewed, self.sites[at].view.index < self.went_back_at);
+        if self.resource(at, key_id).is_none() || is_late() {
             return Ok(());
         }
         let activation = set.material(&material_id).and_then(|version| version.activation.as_ref());
@@ -122,6 +121,9 @@ impl World {
                 return Err(format!("{key_id}: from epoch {} to {}", old.epoch, new.epoch));
             }
             for at in 0..self.sites.len() {
+                let sealed = new.iter().flat_map(|set| &set.materials);
+                let sealed: Vec<_> = sealed.filter(|it| it.boxes.contains_key(&self.sites[at].region)).collect();
+                self.ledger().sealed.extend(sealed.iter().map(|it| (at, (key_id, it.material_id))));
                 let [was, is] = [old, new].map(|set| set?.holders.get(&self.sites[at].region));
                 match (was, is.map(|holder| &holder.status)) {
                     (Some(holder), None) if matches!(body, ControlBody::Membership(_)) => {

@@ -107,7 +107,8 @@ impl World {
             let region = &site.region;
             let held = state.key_sets().filter(|set| set.is_held_by(region)).map(|set| set.key_id);
             let held: Vec<KeyId> = held.collect();
-            if !held.iter().copied().eq(site.disk.regional.multi_region_keys().copied()) {
+            let stored = site.disk.regional.multi_region_keys().filter(|it| !site.disk.set_aside.contains_key(it));
+            if !held.iter().eq(stored) {
                 return Err(format!("{region} has other keys than it holds"));
             }
             if !self.takes_part(at) {

@@ -26,14 +26,16 @@ excuses! {
     Consent,
     /// That operator has agreed to lose the single-Region keys of a node that could not list them.
     UnlistedKeys,
-    /// That operator has agreed to lose the key, and no plan could name this version: `recover` has lost its activation.
-    ActivationLost,
     /// The copy that the plan of this removal counted on has vanished since the node checked the consent.
     CopyLostAfterConsent,
     /// Since that check, the node has lost the disk on which its store was closed, and has accepted new material.
     FenceLost,
+    /// The Region's repeated report of a box that does not open has arrived after the new box, and is not withdrawn yet.
+    ReportOutdated,
     /// A restore has returned this version since that check. The restore fails, and its backup must still return it.
     RestoredAfterConsent,
+    /// A key was set aside for seven days, and no operator has returned it.
+    NotReturnedInTime,
     /// No acknowledged ciphertext needs the material that is destroyed.
     UnusedMaterial,
     /// Nothing shows that the store is an older image, so it carries out a date that only the lost disk has lifted.
@@ -50,8 +52,6 @@ excuses! {
     NotReviewed,
     /// The store that had this withdrawal is gone, and the present one has merged no source that has it.
     WithdrawalOnLostDisk,
-    /// The key was given up in another Region, and the backup of a deleted replica has returned it. No tombstone is left.
-    DeletedReplicaWasLastCopy,
     /// A Region serves a replica until it learns that the replica was deleted.
     FormerReplica,
     /// An older copy has acknowledged a withdrawal for a deleted replica, which does not bind a later replica.

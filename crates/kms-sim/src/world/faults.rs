@@ -59,6 +59,7 @@ impl World {
         let Some(copy) = self.sites[at].copy.clone() else { return false };
         let is_copy = copy.is_copy || copy.view.index < self.sites[at].acknowledged;
         self.damage(&[at], |world| world.replace_disk(at, Disk { is_copy, ..Disk::clone(&copy) }));
+        self.sites[at].disk.set_aside.retain(|_, _| !is_copy);
         self.sites[at].disk.is_unnoticed = !is_copy && !self.lacks_files(at);
         true
     }

@@ -157,7 +157,7 @@ impl World {
         }
         self.survey_folder(at);
         let (id, cluster, origin, source) = (self.draw(), self.cluster, self.origin(at), self.full_backup(at));
-        let told = self.told_of_rows(at);
+        let told = self.sites[at].disk.told.clone();
         let (site, (replay, sets, last_sets)) = (&mut self.sites[at], Default::default());
         let (signer, directory) = (site.disk.sealing, Saved::of(&site.view));
         let mut file = File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, directory, told };

@@ -44,8 +44,12 @@ pub(crate) struct Ledger {
     pub(super) import_ends: BTreeMap<(usize, Version), Timestamp>,
     /// Versions that a site has destroyed on request, or has imported with an expiry.
     pub(super) destroyed: BTreeSet<(usize, Version)>,
+    /// Imports that a client has withdrawn before their rotation.
+    pub(super) withdrawn: BTreeSet<Version>,
     /// Multi-Region keys that were deleted on request.
     pub(super) deleted: BTreeSet<KeyId>,
+    /// The versions that the control log has ever sealed to each site.
+    pub(super) sealed: BTreeSet<(usize, Version)>,
     /// When a copy of a version last vanished, by a fault or on request.
     pub(super) harmed: BTreeMap<Version, Timestamp>,
     /// Versions whose last copy in the cluster has vanished for a valid reason. A backup may have returned them since.

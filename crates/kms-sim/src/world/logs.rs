@@ -151,6 +151,7 @@ impl World {
             }
             ControlBody::WithdrawImportedMaterial { key_id, material_id, .. } => {
                 // DeleteImportedKeyMaterial deletes material that waits for its rotation in every Region.
+                self.ledger().withdrawn.insert((*key_id, *material_id));
                 for at in 0..self.sites.len() {
                     let (now, version) = (self.now, (*key_id, *material_id));
                     self.ledger().import_ends.insert((at, version), now);
@@ -166,7 +167,7 @@ impl World {
             self.start_and_end_nodes(&before, change);
         }
         if let Some(material) = material {
-            self.check_consent(&material, &before, &sent.command)?;
+            self.check_consent(&material, &sent.command)?;
         }
         Ok(Some(applied.outcome))
     }

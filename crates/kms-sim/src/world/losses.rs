@@ -6,9 +6,7 @@ use super::ledger::{Consent, Version};
 use super::requests::WINDOW_DAYS;
 use super::stored::Addition;
 use super::{Excuse, SealingKey, World};
-use kms_core::control::{
-    ControlBody, ControlCommand, ControlState, KeySet, MemberStanding, MembershipBody, RecoveryBody,
-};
+use kms_core::control::{ControlBody, ControlCommand, KeySet, MemberStanding, MembershipBody, RecoveryBody};
 use kms_core::regional::{KeyRecord, Lifecycle, Property, RegionalBody, RegionalChange, RegionalState};
 use kms_core::steady_clock::STEP;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
@@ -90,14 +88,9 @@ impl World {
         self.touched.extend(self.keys.iter().copied());
     }
 
-    /// Checks that a committed command has cost no material beyond what an operator agreed to. `before` and `state` are
-    /// the material of the cluster and the control state before it.
-    pub(super) fn check_consent(
-        &mut self,
-        before: &BTreeSet<Version>,
-        state: &ControlState,
-        command: &ControlCommand,
-    ) -> Result<(), String> {
+    /// Checks that a committed command has cost no material beyond what an operator agreed to. `before` is the
+    /// material of the cluster before it.
+    pub(super) fn check_consent(&mut self, before: &BTreeSet<Version>, command: &ControlCommand) -> Result<(), String> {
         let (after, now, body) = (self.material_of_the_cluster(), self.now, &command.body);
         let lost: Vec<Version> = before.difference(&after).copied().collect();
         self.ledger().returned.extend(after.difference(before).filter(|_| is_restore(body)).map(|it| (*it, now)));
@@ -119,7 +112,7 @@ impl World {
         let consent = self.ledger.decided.get(node_id);
         let mut needed = lost.iter().filter(|version| self.ledger.ciphertexts.contains(version));
         let is_covered = |consent: &Consent, version| {
-            self.covers(consent, state, version)
+            self.covers(consent, version)
                 || self.excuse(Excuse::FenceLost, self.ledger.fence_lost.get(node_id) >= Some(&consent.checked_at))
         };
         match needed.find(|version| !consent.is_some_and(|consent| is_covered(consent, version))) {
@@ -129,14 +122,11 @@ impl World {
     }
 
     /// Returns whether a departure with this consent may lose a version.
-    fn covers(&self, consent: &Consent, state: &ControlState, version: &Version) -> bool {
+    fn covers(&self, consent: &Consent, version: &Version) -> bool {
         let (Consent { loss, checked_at }, (key_id, material_id)) = (consent, version);
         let is_named = loss.single_region.contains(key_id)
             || loss.multi_region.get(key_id).is_some_and(|versions| versions.contains(material_id));
-        let is_staged =
-            state.key_set(key_id).and_then(|set| set.staged()).is_some_and(|it| it.material_id == *material_id);
         self.excuse(Excuse::Consent, is_named)
-            || self.excuse(Excuse::ActivationLost, is_staged && loss.multi_region.contains_key(key_id))
             || self.excuse(Excuse::UnlistedKeys, loss.has_unlisted && !key_id.is_multi_region())
             || self.excuse(Excuse::CopyLostAfterConsent, self.ledger.harmed.get(version) >= Some(checked_at))
             || self.excuse(Excuse::RestoredAfterConsent, self.ledger.returned.get(version) >= Some(checked_at))
@@ -188,6 +178,12 @@ impl World {
                 } else if !key_id.is_multi_region() {
                     self.withdraw_here(at, *key_id, Withdrawal::Destroyed);
                 }
+            }
+            // The Region may have accepted the import before it learnt of the withdrawal.
+            RegionalBody::ForgetMaterial { key_id, material_id, .. }
+                if self.ledger.withdrawn.contains(&(*key_id, *material_id)) =>
+            {
+                self.ledger().import_ends.insert((at, (*key_id, *material_id)), now);
             }
             RegionalBody::StartDeletionClock { key_id, .. } => {
                 self.ledger().deletions.entry((at, *key_id)).and_modify(|since| *since = now);

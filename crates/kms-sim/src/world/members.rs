@@ -86,6 +86,7 @@ impl World {
             is_unnoticed: false,
             closed: None,
             since: self.now,
+            set_aside: BTreeMap::new(),
             files: BTreeMap::new(),
             settled: BTreeSet::new(),
             told: BTreeSet::new(),

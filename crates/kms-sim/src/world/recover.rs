@@ -62,20 +62,56 @@ impl World {
         Ok(Some(Recovery::Group))
     }
 
+    /// Puts back the copies of all members but `late`, which is away, and runs `meridian region accept-restored`. Returns
+    /// `false` unless those are a majority, and their copies have the present members.
+    pub(crate) fn restore_all_but(&mut self, late: usize) -> bool {
+        let others: Vec<usize> = self.members().filter(|at| *at != late).collect();
+        let has_copy = |at: &usize| {
+            let copy = self.sites[*at].copy.as_ref();
+            copy.is_some_and(|copy| copy.is_copy && copy.view.state.members().eq(self.latest.state.members()))
+        };
+        if others.len() < 2 || !others.iter().all(has_copy) {
+            return false;
+        }
+        for at in others.iter().copied() {
+            self.put_copy_back(at);
+            self.sites[at].side = Some(0);
+        }
+        let leader = others.iter().copied().max_by_key(|at| self.sites[*at].view.index).unwrap();
+        self.in_flight.clear();
+        self.damage(&Vec::from_iter(0..self.sites.len()), |world| world.go_back_to(leader));
+        self.propose(leader, self.latest.state.identities().revision().unwrap().end_epoch());
+        let recorded = self.in_flight.remove(0);
+        if let Err(why) = self.commit(&recorded) {
+            self.fail(why);
+        }
+        // It may have destroyed a replica that the control log names again.
+        self.sites[late].hurt = true;
+        let latest = self.latest.clone();
+        others.into_iter().for_each(|at| self.follow(at, &latest));
+        true
+    }
+
+    /// Continues the control log from the state of one node.
+    fn go_back_to(&mut self, leader: usize) {
+        self.latest = View { index: self.latest.index + 1, ..self.sites[leader].view.clone() };
+        self.went_back_at = self.latest.index;
+        // A copy may have entries that the new group lacks.
+        self.sites.iter_mut().for_each(|site| site.copy = None);
+    }
+
     /// Continues from the log of one survivor. What it does not have is lost.
     fn regroup(&mut self, leader: usize, survivors: &[u64], lost: BTreeSet<u64>) -> Result<(), String> {
         let all: Vec<usize> = (0..self.sites.len()).collect();
         self.in_flight.clear();
         self.damage(&all, |world| {
-            world.latest = View { index: world.latest.index + 1, ..world.sites[leader].view.clone() };
+            world.go_back_to(leader);
             for at in all.iter().copied() {
                 if !survivors.contains(&world.sites[at].node_id) {
                     world.end_node(at);
                     let member = world.latest.state.member_of(&world.sites[at].region);
                     (world.sites[at].node_id, world.sites[at].is_dead) = (member.map_or(0, |it| it.node.node_id), true);
                 }
-                // A copy may have entries that the new group lacks.
-                world.sites[at].copy = None;
             }
         });
         // The leader fills the others before it serves.

@@ -9,6 +9,7 @@ use kms_core::control::{
 };
 use kms_core::copies::Departure;
 use kms_core::regional::{KeyRecord, RegionalBody, ScheduleDeletion};
+use kms_core::set_aside::is_held;
 use kms_types::{KeyId, KeyMaterialId, KeyState, RotationType, limits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -90,7 +91,7 @@ pub enum Request {
 impl World {
     /// Carries out a request. Returns `false` if the Region refuses it or has nothing to do.
     pub(crate) fn request(&mut self, at: usize, request: Request, key_id: Option<&KeyId>) -> bool {
-        let record = key_id.and_then(|key_id| self.sites[at].disk.regional.key(key_id)).cloned();
+        let record = key_id.and_then(|key_id| self.served(at, key_id)).cloned();
         match (request, key_id, record) {
             (Request::Create(kind), ..) => self.create(at, kind),
             (Request::Join, ..) => self.join(at),
@@ -106,6 +107,12 @@ impl World {
             (_, _, None) | (Request::Restore, None, _) => false,
             (_, _, Some(record)) => self.request_about(at, request, &record),
         }
+    }
+
+    /// Returns a key resource unless requests get `NotFoundException`.
+    pub(super) fn served(&self, at: usize, key_id: &KeyId) -> Option<&Arc<KeyRecord>> {
+        let (site, set) = (&self.sites[at], self.sites[at].view.state.key_set(key_id));
+        site.disk.regional.key(key_id).filter(|record| is_held(&site.region, set.map(AsRef::as_ref), record))
     }
 
     fn request_about(&mut self, at: usize, request: Request, record: &KeyRecord) -> bool {
@@ -232,7 +239,7 @@ impl World {
     /// Returns the material with which a Region encrypts now, if it does.
     pub(crate) fn encrypts_with(&self, at: usize, key_id: &KeyId) -> Option<KeyMaterialId> {
         let site = &self.sites[at];
-        let record = site.disk.regional.key(key_id).filter(|it| it.state_at(self.earliest(at)) == KeyState::Enabled)?;
+        let record = self.served(at, key_id).filter(|it| it.state_at(self.earliest(at)) == KeyState::Enabled)?;
         if record.is_multi_region() {
             encrypts_with(site.view.state.key_set(key_id)?, record)
         } else {

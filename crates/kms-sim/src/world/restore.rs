@@ -25,8 +25,8 @@ pub(crate) struct Restoring {
     /// The site's [`super::Site::starts`] when the restore began.
     start: u64,
     by: By,
-    /// Keys that were skipped, because a part of the backup has no material of them.
-    without_material: BTreeSet<KeyId>,
+    /// Keys that were skipped, because a part of the backup has no material of them, or has their destruction.
+    skipped: BTreeSet<KeyId>,
     /// Whether everything has returned that could, so that the command ends with 0.
     is_complete: bool,
 }
@@ -68,8 +68,8 @@ impl World {
                 Batch::Keys(keys) => (part, Stage::Keys(keys, 0)),
             }));
         }
-        let (start, without_material) = (self.sites[backup.at].starts, BTreeSet::new());
-        Restoring { backup, stages, start, by: By::Operator, without_material, is_complete: true }
+        let (start, skipped) = (self.sites[backup.at].starts, BTreeSet::new());
+        Restoring { backup, stages, start, by: By::Operator, skipped, is_complete: true }
     }
 
     fn terms(&self, signed: &Signed) -> Terms {
@@ -102,8 +102,8 @@ impl World {
             return false;
         }
         let Some((part, stage)) = command.stages.pop_front() else {
-            // As `kms_client::restore::apply` does, when an earlier part has brought the material afterwards.
-            command.is_complete &= command.without_material.iter().all(|key_id| self.resource(at, key_id).is_none());
+            // As `kms_client::restore::apply` does, when an earlier part has returned the key afterwards.
+            command.is_complete &= command.skipped.iter().all(|key_id| self.resource(at, key_id).is_none());
             if command.is_complete {
                 self.tell_of_backup(&backup);
                 backup.parts.iter().for_each(|signed| self.note_merged(at, signed));
@@ -179,7 +179,7 @@ impl World {
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {
             let is_complete = report.obstacle.is_none() && steps < STEPS_MAX;
             command.is_complete &= is_complete;
-            command.without_material.extend((report.fate == Fate::NoMaterial).then_some(report.key_id));
+            command.skipped.extend(matches!(report.fate, Fate::NoMaterial | Fate::Destroyed).then_some(report.key_id));
             if is_complete && (command.by != By::Region { is_certain: false } || !report.key_id.is_multi_region()) {
                 self.tell_of_key(at, report.key_id, &signed.told, false);
             }
@@ -198,10 +198,15 @@ impl World {
         true
     }
 
-    /// Follows the advice to replicate a key to the Region of a backup. Its owner enables it for that.
-    fn replicate_as_advised(&mut self, at: usize, key_id: KeyId) {
+    /// Follows the advice to replicate a key to the Region of a backup. Its owner enables it for that, and imports new
+    /// material if it has none.
+    pub(super) fn replicate_as_advised(&mut self, at: usize, key_id: KeyId) {
         let Some(primary) = self.latest.state.key_set(&key_id).and_then(|set| self.site(&set.primary)) else { return };
-        for request in [Request::CancelDeletion, Request::Enable, Request::Replicate(u8::try_from(at).unwrap())] {
+        let known = &self.latest.state.key_set(&key_id).unwrap().materials;
+        let is_unused = known.iter().all(|it| !self.ledger.ciphertexts.contains(&(key_id, it.material_id)));
+        let import = if known.is_empty() { Request::ImportNew } else { Request::Import { expires: false } };
+        let requests = [Request::CancelDeletion].into_iter().chain(is_unused.then_some(import));
+        for request in requests.chain([Request::Enable, Request::Replicate(u8::try_from(at).unwrap())]) {
             if self.reaches(at, primary) && self.sites[primary].clock.wall == 0 {
                 self.request(primary, request, Some(&key_id));
             }

@@ -46,6 +46,7 @@ impl World {
         let mut world = Self {
             now: Timestamp::from_millis(1_000_000),
             latest: View::default(),
+            went_back_at: 0,
             sites: Vec::new(),
             in_flight: Vec::new(),
             keys: Vec::new(),

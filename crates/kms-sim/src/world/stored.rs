@@ -92,6 +92,32 @@ impl World {
         !key_id.is_multi_region() || set.is_some_and(|set| set.material(material_id).is_some())
     }
 
+    /// Checks in a healed cluster that a key set has the import that waits in a holder's source, unless a client has ended
+    /// that import or another version has taken its place.
+    pub(crate) fn check_pending_imports(&self) -> Result<(), String> {
+        for backup in &self.backups {
+            let keys = backup.parts.iter().flat_map(|signed| &signed.source.keys);
+            for record in keys.map(|key| &key.record).filter(|it| self.resource(backup.at, &it.key_id).is_some()) {
+                let Some(set) = self.latest.state.key_set(&record.key_id) else { continue };
+                for local in record.materials.iter().filter(|it| it.is_pending() && it.is_present()) {
+                    let version = (set.key_id, local.material_id);
+                    let is_ended = self.ledger.withdrawn.contains(&version)
+                        || self.ledger.destroyed.contains(&(backup.at, version))
+                        || set.current().is_none();
+                    let is_displaced =
+                        set.staged().is_some() || set.current().is_some_and(|it| it.created_at > local.created_at);
+                    if !(self.is_version(&set.key_id, &local.material_id)
+                        || is_ended
+                        || self.excuse(Excuse::SecondPendingImport, is_displaced))
+                    {
+                        return Err(format!("store: the import {} of {} has not returned", version.1, version.0));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Checks that a Region's rows give the state that it has in memory, with exactly the material that its keys list.
     pub(super) fn check_rows(&self, at: usize) -> Result<(), String> {
         let (region, disk) = (&self.sites[at].region, &self.sites[at].disk);

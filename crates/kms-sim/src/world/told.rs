@@ -9,7 +9,7 @@ use super::access::Withdrawal;
 use super::backup::Backup;
 use super::stored::Addition;
 use kms_core::control::{HoldingEnd, KeptProperties};
-use kms_core::regional::{Lifecycle, Removal};
+use kms_core::regional::Lifecycle;
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 
@@ -43,7 +43,7 @@ impl World {
             _ => true,
         };
         let mut changes = self.withdrawn(at, key_id, |what| is_due(what) && (exists || !what.is_property()));
-        // A restore skips an import that waited for a rotation of which the control log does not know.
+        // An import that waited for its rotation may have been withdrawn, or have lost its place.
         let has_place =
             |addition: &Addition| !matches!(addition, Addition::Import(id) if !self.is_version(&key_id, id));
         let added = self.ledger.additions.iter();
@@ -51,20 +51,6 @@ impl World {
         changes.extend(added.map(|(_, (_, number))| number));
         changes.retain(|number| told.contains(number));
         self.tell(at, key_id, &changes);
-    }
-
-    /// Returns the changes that a backup of a store has. It lacks the deletions of replicas that only the control log has
-    /// on record.
-    pub(super) fn told_of_rows(&self, at: usize) -> Told {
-        let (disk, mut told) = (&self.sites[at].disk, self.sites[at].disk.told.clone());
-        for key_id in
-            self.keys.iter().filter(|it| it.is_multi_region() && disk.regional.removal(&Removal::Key(**it)).is_none())
-        {
-            for number in self.withdrawn(at, *key_id, |what| *what == Withdrawal::Destroyed) {
-                told.remove(&number);
-            }
-        }
-        told
     }
 
     /// Binds a store to everything in a backup.

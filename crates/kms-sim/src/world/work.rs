@@ -36,14 +36,20 @@ impl World {
             regional: &site.disk.regional,
             knowledge: self.knowledge(at),
             boxes: &Keyring(&site.region, site.disk.sealing),
-            latest: self.latest_time(at),
+            clocks: [self.earliest(at), self.latest_time(at)],
             day: Self::day(),
         };
-        match place.next_task(key_id) {
+        let task = place.next_task(key_id);
+        if !matches!(task, Some(Task::SetAside(_))) && self.knowledge(at) == Knowledge::Current {
+            self.sites[at].disk.set_aside.remove(key_id);
+        }
+        match task {
             None => false,
+            Some(Task::SetAside(destroy)) => self.keep_set_aside(at, *key_id, destroy),
             Some(Task::Submit(body)) => self.submit(at, body),
             Some(Task::SubmitOnceCertain(body)) => self.is_certain(at) && self.submit(at, body),
             Some(Task::Propose(body)) => self.propose(at, body),
+            Some(Task::ProposeOnceCertain(body)) => self.is_certain(at) && self.propose(at, body),
             Some(Task::ActivateOnceInstalled(body)) => self.activate(at, body),
         }
     }

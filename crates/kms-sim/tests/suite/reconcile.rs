@@ -167,7 +167,7 @@ impl Pair {
             Step::SettleMaterial(material_id) => self.local(RegionalBody::SettleMaterial { key_id, material_id }),
             Step::ForgetMaterial(material_id) => {
                 let created_at = record.as_ref().unwrap().material(&material_id).unwrap().created_at;
-                self.local(RegionalBody::ForgetMaterial { key_id, material_id, created_at });
+                self.local(RegionalBody::ForgetMaterial { key_id, material_id, created_at, is_withdrawn: true });
             }
             Step::ReportImport { material_id, present } => {
                 let added_at = added_at();

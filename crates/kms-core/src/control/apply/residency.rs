@@ -114,6 +114,11 @@ impl ControlState {
                 (ControlBody::RestoreKeySet(named), Some(new)) => {
                     history.map(|it| it.with_lacking(&named.0, new, mark))
                 }
+                (ControlBody::WithdrawImportedMaterial { material_id, .. }, Some(new))
+                    if self.format_level >= FormatLevel::STAMPS =>
+                {
+                    history.or_else(|| before.cloned()).map(|it| it.with_withdrawal(&new.primary, *material_id, mark))
+                }
                 _ => history,
             }
         });

@@ -2,10 +2,10 @@
 
 use super::{Step, put};
 use crate::control::{
-    Activation, BOXES_MAX, ControlState, FormatLevel, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet,
-    MaterialVersion, Refusal, RestoreKeySet, RestoreMaterial, SealedBox,
+    Activation, ControlState, FormatLevel, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet, MaterialVersion,
+    Refusal, RestoreKeySet, RestoreMaterial, SealedBox,
 };
-use kms_types::{KeySpec, RegionName, Timestamp};
+use kms_types::{RegionName, Timestamp};
 use std::collections::BTreeSet;
 
 impl ControlState {
@@ -67,14 +67,15 @@ impl ControlState {
         for version in &body.versions {
             let mut version = version.clone();
             version.boxes.retain(|holder, _| !is_forbidden(holder));
-            merge(&mut set, &version, may_add)?;
+            if set.material(&version.material_id).is_some() || self.may_return(&set, &version) {
+                merge(&mut set, &version, may_add)?;
+            }
         }
         if may_add {
             set.on_demand_rotations = set.on_demand_rotations.max(body.on_demand_rotations);
         }
         ask_for_missing_boxes(&mut set, region);
-        let is_too_large = set.materials.len().saturating_mul(set.holders.len()) > BOXES_MAX;
-        if is_too_large || (set.spec != KeySpec::SymmetricDefault && set.materials.len() > 1) {
+        if !set.has_room_for(set.materials.len()) {
             return Err(Refusal::Malformed);
         }
         put(set)
@@ -114,14 +115,10 @@ fn merge(set: &mut KeySet, offered: &MaterialVersion, may_add: bool) -> Result<(
     }
     let mut version = MaterialVersion { imported_by: BTreeSet::new(), ..offered.clone() };
     version.boxes.retain(|region, _| set.is_held_by(region));
-    // Only the last version can be staged.
-    let is_last = set.staged().is_none() && set.current().is_some_and(|it| it.created_at <= version.created_at);
-    if !is_last {
+    if !set.can_stage(&version) {
         version.activation.get_or_insert(Activation { at: offered.created_at, without: BTreeSet::new(), by: None });
     }
-    let is_older = |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
-    let place = set.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
-    set.materials.insert(place, version);
+    set.insert(version);
     Ok(())
 }
 

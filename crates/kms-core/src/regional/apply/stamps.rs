@@ -94,7 +94,10 @@ impl RegionalState {
             Body::SetRotation(key_id, _) => (key_id, Property::Rotation, Request),
             Body::RotateMaterial(body) if body.next_rotation_at.is_some() => (&body.key_id, Property::Rotation, Step),
             Body::ImportMaterial(body) => (&body.key_id, Property::Import(body.material.material_id), Request),
-            Body::ExpireMaterial { key_id, material_id } => (key_id, Property::Import(*material_id), Step),
+            Body::ExpireMaterial { key_id, material_id }
+            | Body::ForgetMaterial { key_id, material_id, is_withdrawn: true, .. } => {
+                (key_id, Property::Import(*material_id), Step)
+            }
             Body::DeleteImportedMaterial { key_id, material_id } => {
                 let current = || Some(self.key(key_id)?.current_material()?.material_id);
                 (key_id, material_id.or_else(current).map_or(Property::ANY_IMPORT, Property::Import), Request)
@@ -135,8 +138,10 @@ impl RegionalState {
             let last = stamps.of(&property).max(any.copied().unwrap_or_default());
             stamps.own.insert(property, if cause == Cause::Request { last.replaced_at(now) } else { last.next_step() });
         }
-        if let RegionalBody::ForgetMaterial { material_id, .. } = body {
-            // No caller has deleted it here, and a restore may return the version to the key set.
+        if let RegionalBody::ForgetMaterial { material_id, is_withdrawn: false, .. } = body
+            && old.has_material(material_id)
+        {
+            // The stamp of the import would become a tombstone.
             stamps.own.remove(&Property::Import(*material_id));
         }
         stamps.drop_oldest_tombstones(new);

@@ -74,7 +74,7 @@ impl Site {
     fn task(&self, knowledge: Knowledge) -> Option<Task> {
         let (region, control, regional) = (&a(), &self.log.state, &self.state);
         let (day, default_policy) = (DayLength::default(), &|_: &_| "default".to_owned());
-        Place { region, control, regional, knowledge, has_sealing_key: true, latest: LATE, day, default_policy }
+        Place { region, control, regional, knowledge, has_sealing_key: true, clocks: [LATE; 2], day, default_policy }
             .next_task(&key())
     }
 
@@ -117,8 +117,11 @@ impl Site {
         requests.into_iter().for_each(|body| self.edit(body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);
         assert!(matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait)));
-        for body in baseline.corrections(&self.state, &self.log.state, is_copy) {
-            self.edit(body);
+        // The second round adds the tombstones of what the first has destroyed.
+        for _ in 0..2 {
+            for body in baseline.corrections(&self.state, &self.log.state, is_copy) {
+                self.edit(body);
+            }
         }
         assert_eq!(baseline.corrections(&self.state, &self.log.state, is_copy), []);
         self.settle();
@@ -271,7 +274,7 @@ fn a_copy_deletes_imported_material_that_a_caller_has_deleted_since() {
 #[test]
 fn a_copy_drops_destroyed_keys_but_none_that_an_operator_has_brought_back() {
     for mut site in Site::at_both_levels(Origin::AwsKms) {
-        let (copy, backup) = (site.copy(), KeyBackup::all(&site.state, &site.log.state));
+        let (copy, backup) = (site.copy(), KeyBackup::all(&a(), &site.state, &site.log.state));
         site.destroy_single();
         site.log.does(&a(), ControlBody::DeleteKeySet { key_id: key() });
         site.start(&copy, false, Vec::new());

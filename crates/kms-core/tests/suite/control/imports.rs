@@ -256,7 +256,10 @@ impl Replica {
                 }
                 Step::ForgetMaterial(material_id) => {
                     let created_at = self.record().material(&material_id).unwrap().created_at;
-                    edit(&mut self.state, RegionalBody::ForgetMaterial { key_id, material_id, created_at });
+                    edit(
+                        &mut self.state,
+                        RegionalBody::ForgetMaterial { key_id, material_id, created_at, is_withdrawn: true },
+                    );
                     format!("forget {}", material_id.as_bytes()[0])
                 }
                 Step::ReportImport { material_id, present } => {

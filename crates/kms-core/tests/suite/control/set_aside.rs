@@ -1,8 +1,10 @@
 //! Only a caller's deletion destroys a replica at once.
 
+mod gone_back;
+
 use super::*;
 use crate::regional::grants;
-use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody};
+use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
 use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, SetAlias};
 use kms_core::set_aside::{Obstacle, return_command, returns_automatically};
@@ -13,6 +15,7 @@ struct Site {
     region: RegionName,
     log: Log,
     state: RegionalState,
+    clocks: [Timestamp; 2],
 }
 
 impl Site {
@@ -25,7 +28,7 @@ impl Site {
         for region in [a(), b()] {
             log.does(&region, directory::register(&[1], RegionRole::Full));
         }
-        Self { region, log, state: RegionalState::default() }
+        Self { region, log, state: RegionalState::default(), clocks: [at(0); 2] }
     }
 
     /// Takes steps until the key is in line or set aside. Returns whether it is set aside.
@@ -39,18 +42,31 @@ impl Site {
                 regional,
                 knowledge,
                 has_sealing_key: true,
-                latest: at(0),
+                clocks: self.clocks,
                 day,
                 default_policy,
             };
             match place.next_task(&key()) {
                 None => return false,
                 Some(Task::SetAside(_)) => return true,
+                Some(Task::Wait) => return false,
                 Some(Task::Submit(body) | Task::SubmitOnceCertain(body)) => edit(&mut self.state, body),
                 Some(Task::Propose(body)) => drop(self.log.does(&self.region, body)),
                 Some(Task::Install(install)) => {
                     let opened = install.materials.iter().map(|id| NewMaterial { material_id: *id, wrapped: vec![1] });
                     edit(&mut self.state, install.command(opened.collect()).unwrap());
+                }
+                Some(Task::ReturnVersions(body)) => {
+                    let confirmed = control.confirmation(&a(), region, *body.clone(), |_, _, _| true);
+                    let is_held = control.key_set(&key()).unwrap().is_held_by(region);
+                    let (proposer, body) =
+                        if is_held { (region.clone(), body) } else { (a(), confirmed.unwrap().into()) };
+                    self.log.does(&proposer, ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)));
+                }
+                Some(Task::Reseal { to, materials }) => {
+                    let (region, boxes) = (to.region.clone(), materials.iter().map(|id| (*id, sealed())).collect());
+                    let body = ResealMaterial { key_id: key(), region, registered_at: to.registered_at, boxes };
+                    self.log.does(&self.region, ControlBody::Recovery(RecoveryBody::ResealMaterial(body)));
                 }
                 Some(other) => unreachable!("{other:?}"),
             }
@@ -63,16 +79,16 @@ impl Site {
         self.log.does(&a(), ControlBody::CreateKeySet(CreateKeySet { origin, first, ..body }));
     }
 
-    fn offer(&mut self) {
-        let (key_id, material_id) = (key(), material(1));
+    fn offer(&mut self, n: u8) {
+        let (key_id, material_id) = (key(), material(n));
         let offer = OfferImportedMaterial { key_id, expected_epoch: 1, material_id, description: String::new() };
         self.log.does(&a(), ControlBody::OfferImportedMaterial(offer));
     }
 
-    fn import(&mut self) {
+    fn import(&mut self, n: u8) {
         self.settle();
         let (material, import_type) =
-            (NewMaterial { material_id: material(1), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
+            (NewMaterial { material_id: material(n), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
         let body = ImportMaterial { key_id: key(), material, import_type, expires_at: None, description: None };
         edit(&mut self.state, RegionalBody::ImportMaterial(Box::new(body)));
         self.settle();
@@ -102,8 +118,8 @@ fn a_key_that_is_given_up_or_lost_is_set_aside_and_returns_as_it_was() {
         let before = site.log.state.clone();
         site.create(origin);
         if origin == Origin::External {
-            site.offer();
-            site.import();
+            site.offer(1);
+            site.import(1);
         }
         site.settle();
         edit(&mut site.state, RegionalBody::DisableKey(key()));
@@ -181,15 +197,15 @@ fn imported_material_outlasts_a_control_state_that_lacks_the_replica_or_the_vers
     let without_replica = site.log.state.clone();
     site.replicate_without_boxes();
     let without_version = site.log.state.clone();
-    site.offer();
-    site.import();
+    site.offer(1);
+    site.import(1);
     edit(&mut site.state, grants::grant(NewGrant { key_id: key(), ..grants::new_grant(1) }));
     site.log.state = without_version;
     assert!(!site.settle() && site.has_material());
     site.log.state = without_replica;
     assert!(site.settle());
     assert_eq!(site.return_command(), Err(Obstacle::NotHeld));
-    site.offer();
+    site.offer(1);
     site.replicate_without_boxes();
     assert!(!site.settle());
     let record = site.state.key(&key()).unwrap();

@@ -60,8 +60,10 @@ impl Folder {
                 region.state.rows().for_each(|row| replay.absorb(&row));
             }
             Open::Unstamped(generation) => {
-                let (keys, mut full) =
-                    (KeyBackup::all(&region.state, &ControlState::default()), RegionalState::default());
+                let (keys, mut full) = (
+                    KeyBackup::all(&crate::control::a(), &region.state, &ControlState::default()),
+                    RegionalState::default(),
+                );
                 keys.iter().flat_map(KeyBackup::rows).for_each(|row| full.absorb(&row));
                 generation.full(at(region.now), &full);
             }
@@ -427,6 +429,18 @@ fn changes_without_their_full_backup_remove_no_alias_that_they_do_not_list() {
     region.apply(policy(key(1), "strict")).1.iter().for_each(|row| replay.absorb(row));
     copy.does(replay.cells(false).into());
     assert_eq!((&*copy.key(1).policy, copy.state.aliases().count()), ("strict", 1));
+}
+
+#[test]
+fn a_file_keeps_the_properties_of_a_deleted_key_that_returns_with_older_ones() {
+    let mut region = Region::with_keys(1);
+    let (mut copy, mut replay) = (region.clone(), Replay::default());
+    region.does(policy(key(1), "strict"));
+    region.state.rows().chain([RegionalChange::DeleteKey(key(1))]).for_each(|row| replay.absorb(&row));
+    let stamps = RegionalChange::PutStamps(key(1), copy.state.stamps(copy.key(1)).into_owned().into());
+    copy.state.rows().chain([stamps]).for_each(|row| replay.absorb(&row));
+    copy.does(replay.cells(true).into());
+    assert_eq!(&*copy.key(1).policy, "strict");
 }
 
 #[test]

@@ -361,7 +361,12 @@ fn settle(n: u8) -> RegionalBody {
 }
 
 fn forget(n: u8) -> RegionalBody {
-    RegionalBody::ForgetMaterial { key_id: multi(), material_id: material(n).material_id, created_at: at(1) }
+    RegionalBody::ForgetMaterial {
+        key_id: multi(),
+        material_id: material(n).material_id,
+        created_at: at(1),
+        is_withdrawn: true,
+    }
 }
 
 fn state_of_replica(region: &Region) -> KeyState {
@@ -427,7 +432,7 @@ fn a_late_withdrawal_does_not_affect_a_version_that_was_offered_again() {
     let material_id = material(1).material_id;
     region.does(expect(1, true));
     region.does(import_of(multi(), 1, EXISTING, None));
-    let late = RegionalBody::ForgetMaterial { key_id: multi(), material_id, created_at: at(0) };
+    let late = RegionalBody::ForgetMaterial { key_id: multi(), material_id, created_at: at(0), is_withdrawn: true };
     region.refuses(late, Refusal::MaterialNotFound);
     assert!(region.state.key(&multi()).unwrap().has_material(&material_id));
 }

@@ -55,7 +55,10 @@ fn control_at(level: FormatLevel) -> ControlState {
 pub(super) fn back_up(region: &Region, level: FormatLevel) -> Backup {
     let is_stamped = level >= FormatLevel::STAMPS;
     let removals = region.state.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
-    let source = Source { keys: KeyBackup::all(&region.state, &control_at(level)), removals: removals.collect() };
+    let source = Source {
+        keys: KeyBackup::all(&crate::control::a(), &region.state, &control_at(level)),
+        removals: removals.collect(),
+    };
     let origin = BackupOrigin { taken_at: at(region.now), store_since: at(0) };
     let terms = Terms::new(origin, if is_stamped { Stamping::Recorded } else { Stamping::Missed });
     Backup { level, terms: Terms { is_certain: false, ..terms }, source }
@@ -144,7 +147,8 @@ fn two_backups(level: FormatLevel) -> (Backup, Backup, Region) {
 
 /// Returns what callers see of a Region.
 pub(super) fn rows(region: &Region) -> Vec<KeyBackup> {
-    KeyBackup::all(&region.state, &ControlState::default())
+    let keys = KeyBackup::all(&crate::control::a(), &region.state, &ControlState::default());
+    keys.into_iter().map(|key| KeyBackup { set: None, ..key }).collect()
 }
 
 #[test]

@@ -9,7 +9,6 @@ use kms_control::ControlNode;
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::FormatLevel;
 use kms_core::regional::{Removal, Stamp};
-use kms_core::set_aside::{Boxes, is_set_aside, key_set_of};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item, encode_key, encode_shared,
@@ -68,13 +67,7 @@ impl Snapshot {
             let is_stamped = control.format_level() >= FormatLevel::STAMPS;
             header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
             let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
-            let (shared, mut keys) = (SharedBackup::of(control), KeyBackup::all(regional, control));
-            // A restore needs the key set, which the control state lacks if the key was given up.
-            let is_given_up =
-                |key: &&mut KeyBackup| key.set.is_none() && is_set_aside(&header.region, control, &key.record);
-            for key in keys.iter_mut().filter(is_given_up) {
-                key.set = Some(key_set_of(&header.region, &key.record, &Boxes::new()).into());
-            }
+            let (shared, keys) = (SharedBackup::of(control), KeyBackup::all(&header.region, regional, control));
             Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), is_for_region: false }
         })
     }

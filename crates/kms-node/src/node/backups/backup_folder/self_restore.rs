@@ -116,9 +116,13 @@ impl Pass<'_> {
                     });
                     let offered: Vec<_> = offered.collect();
                     // Together, so that the keys share the syncs of both logs.
-                    for report in futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await
-                    {
-                        outcome.add_key(&report?);
+                    let reports =
+                        futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await;
+                    for (offered, report) in offered.iter().zip(reports) {
+                        let report = report?;
+                        if report.fate != Fate::Left || !backup.source.has_destroyed(&offered.key) {
+                            outcome.add_key(&report);
+                        }
                     }
                 }
             }

@@ -1,0 +1,83 @@
+//! Material versions that a key resource has and its key set lacks, because the control log has gone back.
+//!
+//! A store is a source like any other. Without its versions in the key set, the other Regions could not decrypt with them,
+//! and the Region would lose them with its disk.
+
+use crate::control::{Activation, ControlState, FormatLevel, KeySet, MaterialVersion, RestoreMaterial, SealedBox};
+use crate::regional::{KeyRecord, LocalMaterial};
+use kms_types::{RegionName, RotationType};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Returns the versions of a key resource as a key set has them, without boxes. A store does not record whether generated
+/// material was activated, so it counts as activated: another Region may have encrypted with it.
+pub(crate) fn versions_of(record: &KeyRecord) -> impl Iterator<Item = MaterialVersion> {
+    let version = |(place, local): (usize, &LocalMaterial)| MaterialVersion {
+        material_id: local.material_id,
+        created_at: local.created_at,
+        rotation_type: (place > 0).then_some(RotationType::OnDemand),
+        boxes: BTreeMap::new(),
+        activation: (!local.is_pending()).then(|| Activation {
+            at: local.created_at,
+            without: BTreeSet::new(),
+            by: None,
+        }),
+        description: local.import.as_ref().map(|import| import.description.clone()).unwrap_or_default(),
+        imported_by: BTreeSet::new(),
+    };
+    record.materials.iter().enumerate().map(version)
+}
+
+/// Returns the key set of a source with every version that its key resource has. Generated material that the `present` key
+/// set has staged is left to its rotation.
+pub(crate) fn completed<'a>(saved: &'a KeySet, record: &KeyRecord, present: Option<&KeySet>) -> Cow<'a, KeySet> {
+    let mut set = Cow::Borrowed(saved);
+    let staged = present.filter(|set| !set.is_external()).and_then(KeySet::staged).map(|it| it.material_id);
+    for version in
+        versions_of(record).filter(|it| record.has_material(&it.material_id) && Some(it.material_id) != staged)
+    {
+        let has_place = version.activation.is_some() || set.can_stage(&version);
+        if set.material(&version.material_id).is_none() && has_place {
+            set.to_mut().insert(version);
+        }
+    }
+    set
+}
+
+/// Returns the command with which a Region returns its versions, and the rotations to imported ones. It has an empty box
+/// for each holder that `may_hold` generated material.
+pub(crate) fn return_command(
+    region: &RegionName,
+    control: &ControlState,
+    (set, record): (&KeySet, &KeyRecord),
+    may_hold: &dyn Fn(&RegionName) -> bool,
+) -> Option<RestoreMaterial> {
+    let is_lost = |version: &MaterialVersion| match set.material(&version.material_id) {
+        None => record.has_material(&version.material_id) && control.may_return(set, version),
+        Some(known) => set.is_external() && known.activation.is_none() && version.activation.is_some(),
+    };
+    let mut versions: Vec<_> = versions_of(record).filter(is_lost).collect();
+    let added = versions.iter().filter(|version| set.material(&version.material_id).is_none()).count();
+    let fits = set.has_room_for(set.materials.len().saturating_add(added));
+    if versions.is_empty() || !fits || control.format_level() < FormatLevel::STAMPS {
+        return None;
+    }
+    if !set.is_held_by(region) {
+        // The replica is set aside. A holder confirms its versions if it gets a known one too, which needs a box.
+        control.confirming_holders(set, region).into_iter().find(|holder| !set.is_external() && may_hold(holder))?;
+        versions.push(versions_of(record).find(|version| set.material(&version.material_id).is_some())?);
+    }
+    let receivers = set.holders.keys().filter(|holder| !set.is_external() && may_hold(holder));
+    let empty = |holder: &RegionName| (holder.clone(), SealedBox { source: region.clone(), bytes: Vec::new() });
+    let boxes: BTreeMap<_, _> = receivers.map(empty).collect();
+    versions.iter_mut().for_each(|version| version.boxes.clone_from(&boxes));
+    let key_id = set.key_id;
+    Some(RestoreMaterial {
+        key_id,
+        versions,
+        on_demand_rotations: 0,
+        joins: None,
+        primary_epoch: None,
+        on_behalf_of: None,
+    })
+}

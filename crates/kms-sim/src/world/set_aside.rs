@@ -1,0 +1,63 @@
+//! Keys that a Region has set aside, in the order of `kms-node/src/node/keys/set_aside.rs`, and the operator's runbook for them.
+
+use super::losses::versions;
+use super::{Excuse, World};
+use crate::steps::Boxes as _;
+use kms_core::control::MemberStanding;
+use kms_core::regional::RegionalBody;
+use kms_core::set_aside::{self, DAYS, Obstacle};
+use kms_types::KeyId;
+
+impl World {
+    /// Begins the days of a key, returns one that the control log has lost, or destroys one whose days are over.
+    pub(super) fn keep_set_aside(&mut self, at: usize, key_id: KeyId, destroy: RegionalBody) -> bool {
+        if !self.is_certain(at) {
+            return false;
+        }
+        let new_end = self.latest_time(at).plus(Self::day().days(DAYS));
+        let end = *self.sites[at].disk.set_aside.entry(key_id).or_insert(new_end);
+        let record = self.sites[at].disk.regional.key(&key_id).unwrap().clone();
+        if set_aside::returns_automatically(&self.sites[at].view.state, &record) && !self.is_leaving(at) {
+            return self.return_set_aside(at, key_id) == Ok(true);
+        }
+        // `region remove` calls the node, which ends the days.
+        if end > self.earliest(at) && !self.is_leaving(at) {
+            return false;
+        }
+        let resource = (at, key_id, record.created_at);
+        if self.excuse(Excuse::NotReturnedInTime, !self.ledger.released.contains(&resource)) {
+            self.ledger().released.insert(resource);
+            self.ledger().lost.extend(versions(&record));
+        }
+        self.submit(at, destroy)
+    }
+
+    fn is_leaving(&self, at: usize) -> bool {
+        self.standing(at) == Some(MemberStanding::Leaving)
+    }
+
+    /// Returns whether the Region has proposed the key's return.
+    fn return_set_aside(&mut self, at: usize, key_id: KeyId) -> Result<bool, Obstacle> {
+        let (site, control) = (&self.sites[at], &self.sites[at].view.state);
+        let record = site.disk.regional.key(&key_id).filter(|it| set_aside::is_set_aside(&site.region, control, it));
+        let Some(record) = record.filter(|_| self.is_certain(at) && site.has_own_keys()) else { return Ok(false) };
+        let sealed = |(_, id)| {
+            let receivers = set_aside::receivers(&site.region, control, &key_id, &id).into_iter();
+            let entries = receivers.filter_map(|region| control.region(region));
+            (id, entries.map(|to| (to.region.clone(), site.keyring().seal(to, &id))).collect())
+        };
+        let body = set_aside::return_command(&site.region, control, record, &versions(record).map(sealed).collect())?;
+        Ok(self.propose(at, body))
+    }
+
+    /// `meridian region set-aside --return`, and its advice. Returns whether the Region had any such key.
+    pub(crate) fn return_all_set_aside(&mut self, at: usize) -> bool {
+        let keys: Vec<KeyId> = self.sites[at].disk.set_aside.keys().copied().collect();
+        for key_id in keys.iter().filter(|_| self.sites[at].baseline.is_none()).copied().collect::<Vec<_>>() {
+            if self.return_set_aside(at, key_id) == Err(Obstacle::NotHeld) {
+                self.replicate_as_advised(at, key_id);
+            }
+        }
+        !keys.is_empty()
+    }
+}
