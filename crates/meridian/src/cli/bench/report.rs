@@ -88,7 +88,8 @@ impl fmt::Display for Comparison {
         });
         let header =
             ["SERVER", "REQUESTS/S", "THROTTLED", "P50", "P90", "P99", "P99.9", "MAX", "CPU/REQUEST", "× FLOOR"];
-        writeln!(f, "{}\n", output::table(&header, servers))?;
+        let fit = output::Fit { optional: &["P90", "MAX", "P99.9"], ..output::Fit::default() };
+        writeln!(f, "{}\n", fit.table(&header, servers))?;
         let buckets = node.histogram.iter().map(|bucket| {
             let bar = (0..(bucket.requests * BAR_COLUMNS).div_ceil(node.requests)).map(|_| '#');
             vec![in_millis(bucket.up_to_us), bucket.requests.to_string(), bar.collect()]
@@ -119,7 +120,7 @@ mod tests {
         let text = Comparison::new(Operation::Decrypt, Protocol::Grpc, 32, pace, &tallies).to_string();
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(lines[3], "node 50 7 0.10 ms 0.10 ms 1.00 ms 1.00 ms 1.00 ms 30.0 µs 1.50");
+        assert_eq!(lines[3], "node 50 7 0.10 ms 1.00 ms 1.00 ms 1.00 ms 30.0 µs 1.50");
         assert_eq!(lines[8..], [format!("0.13 ms 96 {}", "#".repeat(48)), "1.02 ms 4 ##".to_owned()]);
     }
 }
