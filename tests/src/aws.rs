@@ -76,7 +76,7 @@ fn client_with(endpoint: &str, region: &str, credentials: Credentials) -> Kms {
         .http_client(aws_smithy_http_client::Builder::new().build_http())
         .retry_config(RetryConfig::disabled())
         .timeout_config(timeouts);
-    if let Some(recorder) = Recorder::of_this_test() {
+    if let Some(recorder) = Recorder::if_enabled() {
         config = config.interceptor(recorder);
     }
     Kms::from_conf(config.build())

@@ -16,20 +16,13 @@ use std::sync::{Mutex, OnceLock};
 
 /// Records the answers of one client.
 #[derive(Debug)]
-pub struct Recorder {
-    /// The module of the test that created the client.
-    suite: String,
-}
+pub struct Recorder;
 
 impl Recorder {
-    /// Creates a recorder for a client of the running test, or `None` if recording is off.
+    /// Returns a recorder, or `None` if recording is off.
     #[must_use]
-    pub fn of_this_test() -> Option<Self> {
-        recordings()?;
-        // The test harness names each test's thread after the test.
-        let thread = std::thread::current();
-        let module = thread.name().and_then(|name| name.rsplit_once("::")).map(|(module, _)| module);
-        Some(Self { suite: module.map_or_else(|| "e2e".to_owned(), |module| format!("e2e {module}")) })
+    pub fn if_enabled() -> Option<Self> {
+        recordings().map(|_| Self)
     }
 }
 
@@ -47,7 +40,7 @@ impl Intercept for Recorder {
         let operation = config.load::<Metadata>().map(|metadata| metadata.name().to_owned());
         let body = context.response().body().bytes().unwrap_or_default();
         let line = serde_json::json!({
-            "suite": self.suite,
+            "suite": "e2e",
             "operation": operation.ok_or("an operation without a name")?,
             "status": context.response().status().as_u16(),
             "body": std::str::from_utf8(body)?,

@@ -93,7 +93,7 @@ class Page:
                 len(self._places(self.model.input(operation))),
                 f"{seen_outputs} of {len(outputs)}",
                 f"{len(set(errors) - excused - set(self.responses.unseen_errors(operation)))} of {len(errors)}",
-                ", ".join(self._suites(operation)),
+                ", ".join(sorted(self.responses.suites[operation] - {"conformance board"})),
             )
             yield "| " + " | ".join(map(str, cells)) + " |"
         yield ""
@@ -103,15 +103,6 @@ class Page:
         if differences:
             return f"{differences} differences"
         return "incomplete" if any(line.startswith(f"{operation}: ") for line in self.unexcused) else "complete"
-
-    def _suites(self, operation):
-        """Returns the suites without the conformance requests, with the modules of the end-to-end tests grouped."""
-        suites = sorted(self.responses.suites[operation] - {"conformance board"})
-        modules = [
-            suite.removeprefix("e2e ").replace("walk::", "walk ") for suite in suites if suite.startswith("e2e ")
-        ]
-        others = [suite for suite in suites if not suite.startswith("e2e")]
-        return others + ([f"e2e ({', '.join(modules)})"] if modules else [])
 
     def _unseen(self):
         for kind, title in (
