@@ -187,3 +187,24 @@ impl Findings {
         self.grants_left_out = self.grants_left_out.max(plan.grants_left_out);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after(fates: [KeyFate; 2]) -> Findings {
+        let mut findings = Findings::default();
+        for fate in fates {
+            findings.add_key(RestoredKey { key_id: "key".to_owned(), fate: fate.into(), ..RestoredKey::default() });
+        }
+        findings
+    }
+
+    #[test]
+    fn a_key_needs_another_restore_only_if_it_returns_after_a_source_was_skipped() {
+        for skipped in [KeyFate::Destroyed, KeyFate::NoMaterial] {
+            assert!(after([skipped, KeyFate::Returns]).returned_late.contains("key"), "{skipped:?}");
+            assert!(after([KeyFate::Returns, skipped]).returned_late.is_empty(), "{skipped:?}");
+        }
+    }
+}

@@ -96,6 +96,16 @@ fn a_removal_loses_each_version_without_a_usable_copy_elsewhere() {
 }
 
 #[test]
+fn a_plan_that_loses_a_key_names_its_staged_version_too() {
+    let mut log = log();
+    log.does(&a(), log.stage(3, RotationType::OnDemand));
+    let only_in_a = answers(&log, &[(a(), &[1, 2, 3])]);
+    assert_eq!(lost(&plan(&log, &only_in_a, a(), Departure::Region)), Some(vec![1, 2, 3]));
+    let not_yet_in_b = answers(&log, &[(a(), &[1, 2, 3]), (b(), &[1, 2])]);
+    assert_eq!(lost(&plan(&log, &not_yet_in_b, a(), Departure::Region)), None);
+}
+
+#[test]
 fn a_new_disk_loses_what_no_box_returns() {
     let mut log = log();
     let alone = answers(&log, &[(a(), &[1, 2])]);

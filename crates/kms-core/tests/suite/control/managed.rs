@@ -49,6 +49,10 @@ fn put(policy: PolicyEntry) -> DirectoryEdit {
     DirectoryEdit::Put(IdentityChange::PutPolicy(Arc::new(policy)))
 }
 
+fn terms(taken_at: u64) -> Terms {
+    Terms::new(BackupOrigin { taken_at: at(taken_at), store_since: at(0) }, Stamping::Missed)
+}
+
 impl Log {
     fn guarded(&self, edit: DirectoryEdit) -> IdentityBody {
         IdentityBody::Edit { seen: self.state.journal_end(), edit }
@@ -75,8 +79,11 @@ impl Log {
 
     /// Restores the shared items of another cluster's backup. Returns their fates, and whether the log accepted each.
     fn restore(&mut self, backup: &SharedBackup, taken_at: u64) -> Vec<(SharedItem, SharedFate, bool)> {
-        let terms = Terms::new(BackupOrigin { taken_at: at(taken_at), store_since: at(0) }, Stamping::Missed);
-        let restorer = Restorer::new(&a(), Terms { new_cluster: true, ..terms }, &self.state);
+        self.restore_on(Terms { new_cluster: true, ..terms(taken_at) }, backup)
+    }
+
+    fn restore_on(&mut self, terms: Terms, backup: &SharedBackup) -> Vec<(SharedItem, SharedFate, bool)> {
+        let restorer = Restorer::new(&a(), terms, &self.state);
         let mut fates = Vec::new();
         for part in backup.stages().into_iter().flatten() {
             for plan in restorer.plan_shared(&part, &self.state) {
@@ -277,4 +284,19 @@ fn the_newest_backup_decides_about_a_policy_that_was_created_again() {
         assert_eq!(**log.state.identities().policy(&newer.id).unwrap(), newer);
         assert!(log.state.identities().serves_iam());
     }
+}
+
+#[test]
+fn a_deleted_user_does_not_return_from_a_backup_of_an_earlier_cluster() {
+    let mut earlier = new_cluster();
+    earlier.changes(create("ada"));
+    let with_ada = SharedBackup::of(&earlier.state);
+    let mut lost_end = new_cluster();
+    lost_end.restore(&with_ada, 100);
+    lost_end.changes(IdentityBody::DeletePrincipal { id: name("ada") });
+
+    let mut gone_back = new_cluster();
+    gone_back.restore_on(terms(200), &SharedBackup::of(&lost_end.state));
+    gone_back.restore(&with_ada, 100);
+    assert!(gone_back.state.identities().principal(&name("ada")).is_none());
 }
