@@ -1,8 +1,8 @@
 """The life of a large cluster from `meridian init`: `python -m real_size MERIDIAN [KEYS]`. Prints its figures.
 
-It creates keys in three Regions, rotates a tenth, moves all away from a dead Region and back, brings a Region back
-with an empty disk, and restarts each node as an upgrade does. It fails if a call in a running Region fails. TMPDIR must
-be on a disk.
+It creates keys in three Regions, rotates a tenth, kills and starts a node, moves all keys away from a dead Region and
+back, brings a Region back with an empty disk, and restarts each node as an upgrade does. It fails if a call in a
+running Region fails. TMPDIR must be on a disk.
 """
 
 import re
@@ -133,6 +133,9 @@ def main() -> None:
         samples = for_each(
             cluster, US, keys[:: max(1, count // 1000)], lambda it, key: ask(it, "Encrypt", KeyId=key, Plaintext="AA==")
         )
+        with step(cluster, f"kill {AP}, and start it", key, US, EU):
+            cluster.stop(AP, signal.SIGKILL)
+            start(cluster, AP)
         with step(cluster, f"kill {US}, and move its keys away", key, EU, AP):
             cluster.stop(US, signal.SIGKILL)
             promote(cluster, "--from", US)
