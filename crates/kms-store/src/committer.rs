@@ -4,10 +4,11 @@
 //! database.
 
 use std::{
+    fmt::Display,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
         mpsc::{Receiver, SendError, SyncSender, TryRecvError, sync_channel},
     },
     thread::{self, JoinHandle},
@@ -32,7 +33,8 @@ pub(crate) struct Committer {
 
 #[derive(Debug, Default)]
 struct State {
-    poisoned: AtomicBool,
+    /// Why the store has stopped.
+    failure: OnceLock<Arc<str>>,
     barriers: AtomicU64,
 }
 
@@ -61,7 +63,8 @@ impl Committer {
             return callback(Err(StoreError::Closed));
         };
         if let Err(SendError(callback)) = queue.send(callback) {
-            callback(Err(StoreError::Poisoned));
+            self.state.poison(&"its committer thread has ended");
+            callback(self.check());
         }
     }
 
@@ -78,13 +81,13 @@ impl Committer {
     }
 
     /// Stops the store: every later barrier fails.
-    pub(crate) fn poison(&self) {
-        self.state.poisoned.store(true, Ordering::SeqCst);
+    pub(crate) fn poison(&self, cause: &StoreError) {
+        self.state.poison(cause);
     }
 
     /// Fails if the store has stopped.
     pub(crate) fn check(&self) -> Result<(), StoreError> {
-        if self.state.poisoned.load(Ordering::SeqCst) { Err(StoreError::Poisoned) } else { Ok(()) }
+        self.state.check()
     }
 
     /// Barriers carried out since the store was opened.
@@ -129,8 +132,7 @@ fn run(
         state.barriers.fetch_add(u64::from(!group.is_empty()), Ordering::Relaxed);
         for callback in group {
             if catch_unwind(AssertUnwindSafe(|| callback(outcome.clone()))).is_err() {
-                state.poisoned.store(true, Ordering::SeqCst);
-                tracing::error!("a callback of the store panicked; the store has stopped");
+                state.poison(&"a callback panicked");
             }
         }
         is_cleaning = state.unless_stopped(&mut clean).unwrap_or(false);
@@ -138,19 +140,23 @@ fn run(
 }
 
 impl State {
+    /// Stops the store. Only the first cause is kept, because later failures follow from it.
+    fn poison(&self, cause: &dyn Display) {
+        if self.failure.set(cause.to_string().into()).is_ok() {
+            tracing::error!(error = %cause, "the store has stopped");
+        }
+    }
+
+    fn check(&self) -> Result<(), StoreError> {
+        self.failure.get().map_or(Ok(()), |cause| Err(StoreError::Poisoned { cause: Arc::clone(cause) }))
+    }
+
     /// Runs a step on the disk, and stops the store if it fails.
     fn unless_stopped<T>(&self, step: impl FnOnce() -> Result<T, StoreError>) -> Result<T, StoreError> {
-        if self.poisoned.load(Ordering::SeqCst) {
-            return Err(StoreError::Poisoned);
-        }
+        self.check()?;
         // sled panics on some I/O errors. Without this the thread would end and its waiters would never be answered.
         let outcome = catch_unwind(AssertUnwindSafe(step)).unwrap_or(Err(StoreError::corrupt(Corruption::Database)));
-        if let Err(error) = &outcome
-            && !self.poisoned.swap(true, Ordering::SeqCst)
-        {
-            tracing::error!(%error, "a barrier of the store failed; the store has stopped");
-        }
-        outcome
+        outcome.inspect_err(|error| self.poison(error))
     }
 }
 
@@ -164,6 +170,10 @@ mod tests {
         StoreError::io("sync the database file", io::Error::from_raw_os_error(5))
     }
 
+    fn names_the_device_error(outcome: Result<(), StoreError>) -> bool {
+        outcome.is_err_and(|it| matches!(it, StoreError::Poisoned { .. }) && it.to_string().ends_with("(os error 5)"))
+    }
+
     #[test]
     fn a_failed_sync_reaches_its_waiters_and_stops_the_store() {
         let mut outcomes = vec![Ok(()), Err(device_error()), Ok(())].into_iter();
@@ -171,22 +181,23 @@ mod tests {
         committer.barrier().unwrap();
         committer.check().unwrap();
         assert!(matches!(committer.barrier(), Err(StoreError::Io { .. })));
-        assert!(matches!(committer.check(), Err(StoreError::Poisoned)));
-        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned)), "a later success must not clear it");
+        committer.poison(&StoreError::Closed);
+        assert!(names_the_device_error(committer.check()), "the first cause stays");
+        assert!(names_the_device_error(committer.barrier()), "a later success must not clear it");
     }
 
     #[test]
     fn a_failure_while_cleaning_stops_the_store() {
         let committer = Committer::start(|| Ok(()), || Err(device_error())).unwrap();
         committer.barrier().unwrap();
-        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned)));
+        assert!(names_the_device_error(committer.barrier()));
     }
 
     #[test]
     fn a_panicking_sync_answers_its_waiters() {
         let committer = Committer::start(|| panic!("as sled does"), || Ok(false)).unwrap();
         assert!(matches!(committer.barrier(), Err(StoreError::Corrupt { .. })));
-        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned)));
+        assert!(matches!(committer.barrier(), Err(StoreError::Poisoned { .. })));
     }
 
     #[test]

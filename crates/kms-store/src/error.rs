@@ -39,7 +39,7 @@ pub enum StoreError {
         supported: u32,
     },
     /// The operating system refused a file operation.
-    #[error("the store could not {action}")]
+    #[error("the store could not {action}: {source}")]
     Io {
         /// What was being done, as an infinitive.
         action: &'static str,
@@ -61,8 +61,11 @@ pub enum StoreError {
 
     // Fatal: the process has to restart.
     /// An earlier flush or sync failed, so the state on the disk is unknown until a restart recovers it.
-    #[error("the store has stopped after an earlier failure of its storage device")]
-    Poisoned,
+    #[error("the store has stopped after an earlier failure: {cause}")]
+    Poisoned {
+        /// The text of that failure. Its own caller may report it later, and a failure while cleaning has no caller.
+        cause: Arc<str>,
+    },
     /// The database is damaged and must be restored.
     #[error("the store is damaged: {damage}")]
     Corrupt {

@@ -29,7 +29,8 @@ struct State {
     journal: Vec<(Keyspace, WriteBatch)>,
     barriers: u64,
     fail_next_barrier: bool,
-    poisoned: bool,
+    /// What every change gets after a failed barrier.
+    poisoned: Option<StoreError>,
 }
 
 impl MemoryStore {
@@ -96,9 +97,7 @@ impl Store for MemoryStore {
             check_lengths(key, value.as_deref())?;
         }
         let mut state = self.lock();
-        if state.poisoned {
-            return Err(StoreError::Poisoned);
-        }
+        state.poisoned.clone().map_or(Ok(()), Err)?;
         apply(&mut state.live, keyspace, &batch);
         state.journal.push((keyspace, batch));
         Ok(())
@@ -118,13 +117,12 @@ impl Store for MemoryStore {
 
     fn barrier(&self) -> Result<(), StoreError> {
         let mut state = self.lock();
-        if state.poisoned {
-            return Err(StoreError::Poisoned);
-        }
+        state.poisoned.clone().map_or(Ok(()), Err)?;
         state.barriers += 1;
         if std::mem::take(&mut state.fail_next_barrier) {
-            state.poisoned = true;
-            return Err(StoreError::io("sync the database file", std::io::ErrorKind::StorageFull.into()));
+            let error = StoreError::io("sync the database file", std::io::ErrorKind::StorageFull.into());
+            state.poisoned = Some(StoreError::Poisoned { cause: error.to_string().into() });
+            return Err(error);
         }
         for (keyspace, batch) in std::mem::take(&mut state.journal) {
             apply(&mut state.durable, keyspace, &batch);

@@ -228,8 +228,7 @@ impl Store for SledStore {
         let written = catch_unwind(AssertUnwindSafe(|| tree.write(batch)))
             .unwrap_or(Err(StoreError::corrupt(Corruption::Database)));
         if let Err(error) = &written {
-            tracing::error!(%error, "a write to the store failed; the store has stopped");
-            self.committer.poison();
+            self.committer.poison(error);
         }
         let written = written?;
         self.usage.add(written.changes, written.grown);

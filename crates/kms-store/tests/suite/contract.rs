@@ -276,8 +276,8 @@ fn a_failed_barrier_stops_the_memory_store() {
     put(&store, Keyspace::Node, &[(b"k", b"v")]);
     store.fail_next_barrier();
     assert!(matches!(store.barrier(), Err(StoreError::Io { .. })));
-    assert!(matches!(store.barrier(), Err(StoreError::Poisoned)));
-    assert!(matches!(store.write(Keyspace::Node, WriteBatch::new()), Err(StoreError::Poisoned)));
+    assert!(matches!(store.barrier(), Err(StoreError::Poisoned { .. })));
+    assert!(matches!(store.write(Keyspace::Node, WriteBatch::new()), Err(StoreError::Poisoned { .. })));
     assert_eq!(store.crash().get(Keyspace::Node, b"k").unwrap(), None);
 }
 

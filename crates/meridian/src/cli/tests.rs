@@ -198,7 +198,7 @@ fn damage_is_permanent_and_a_device_that_fails_is_not() {
     let log = anyhow::Error::new(OpenError::Damaged(Damage::NoHead)).context("the audit log cannot be opened");
     check(log, Exit::Configuration);
     check(FormatError { format: "row", problem: "is short" }.into(), Exit::Configuration);
-    check(StoreError::Poisoned.into(), Exit::Failed);
+    check(StoreError::Poisoned { cause: "the disk is full".into() }.into(), Exit::Failed);
     check(StoreError::BarrierTimeout { seconds: 5 }.into(), Exit::Failed);
     check(OpenError::InUse.into(), Exit::Failed);
 }

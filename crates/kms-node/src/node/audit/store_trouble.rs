@@ -156,10 +156,10 @@ async fn report(audit: &RegionAudit, event: ServiceEvent<'_>) -> bool {
 /// Describes a fault of the store for operators; `None` for an error that the caller or the configuration causes.
 fn trouble(error: &StoreError) -> Option<String> {
     match error {
-        StoreError::Io { source, .. } => Some(format!("{error}: {source}.")),
-        StoreError::BarrierTimeout { .. } | StoreError::Poisoned | StoreError::Corrupt { .. } => {
-            Some(format!("{error}."))
-        }
+        StoreError::Io { .. }
+        | StoreError::BarrierTimeout { .. }
+        | StoreError::Poisoned { .. }
+        | StoreError::Corrupt { .. } => Some(format!("{error}.")),
         StoreError::KeyTooLong { .. }
         | StoreError::ValueTooLong { .. }
         | StoreError::InUse { .. }
@@ -201,7 +201,7 @@ mod tests {
             callback(Err(full()));
         }
         fn barrier(&self) -> Result<(), StoreError> {
-            Err(StoreError::Poisoned)
+            Err(StoreError::Poisoned { cause: full().to_string().into() })
         }
     }
 
