@@ -38,13 +38,15 @@ pub fn is_held(region: &RegionName, set: Option<&KeySet>, record: &KeyRecord) ->
     !record.is_multi_region() || holder.is_some_and(|holder| holder.added_at == record.created_at)
 }
 
-/// Returns whether a key resource is not held, and has material that no caller has deleted.
+/// Returns whether a key resource is not held, and has material that no caller has deleted. An EXTERNAL key that the control log
+/// has never known needs no material: its owner can import it, and ciphertexts open only with the same key.
 #[must_use]
 pub fn is_set_aside(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
     let is_kept = |version: &LocalMaterial| version.is_present() && !was_deleted(region, control, record, version);
     !is_held(region, control.key_set(&record.key_id).map(AsRef::as_ref), record)
         && !matches!(record.lifecycle, Lifecycle::Deleting { .. })
-        && record.materials.iter().any(is_kept)
+        && (record.materials.iter().any(is_kept)
+            || record.origin == Origin::External && returns_automatically(control, record))
 }
 
 /// Returns whether the history shows a caller's deletion of a version, which an older copy of the store has missed.

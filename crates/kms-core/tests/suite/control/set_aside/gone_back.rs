@@ -111,6 +111,32 @@ fn a_replica_that_is_set_aside_returns_its_versions_through_a_holder() {
 }
 
 #[test]
+fn a_lost_key_that_waits_for_an_import_returns_and_takes_it() {
+    for was_imported in [true, false] {
+        let mut site = Site::new(a());
+        let before = site.log.state.clone();
+        site.create(Origin::External);
+        if was_imported {
+            site.offer(1);
+            site.import(1);
+            edit(&mut site.state, RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
+        }
+        site.settle();
+        let store = site.state.clone();
+        site.log.state = before;
+        assert!(site.settle());
+        site.log.does(&a(), site.return_command().unwrap());
+        assert!(!site.settle());
+        assert_eq!(site.state, store);
+        if !was_imported {
+            site.offer(1);
+        }
+        site.import(1);
+        assert!(site.has(1));
+    }
+}
+
+#[test]
 fn a_backup_returns_a_version_that_its_key_set_lacks() {
     let mut site = Site::holding(a(), Origin::AwsKms);
     let before = site.log.state.clone();
