@@ -78,7 +78,8 @@ struct Health {
     since: Instant,
     /// Why the last full backup could not be written.
     full_fault: Option<String>,
-    /// Whether the last complete full backup has stamps. The Region cannot restore itself from one without them.
+    /// Whether the last complete full backup and its file of changes have stamps. The Region cannot restore itself from
+    /// files without them.
     has_stamps: bool,
     generation: Option<Generation>,
     /// Generations of this cluster that the store lacks, and those of another cluster.

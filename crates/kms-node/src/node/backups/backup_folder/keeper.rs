@@ -146,9 +146,11 @@ impl Keeper {
             Ok(Full { file, bytes, made: Instant::now() })
         });
         let fault = written.as_ref().err().map(|error| format!("{error:#}"));
+        // The format level can rise between the start of the file of changes and the snapshot.
+        let records_stamps = self.folder.recorder.lock().as_ref().is_some_and(|it| it.is_stamped);
         self.folder.update(|health| {
             health.full_fault.clone_from(&fault);
-            health.has_stamps |= is_stamped && fault.is_none();
+            health.has_stamps |= is_stamped && records_stamps && fault.is_none();
         });
         self.full = written.ok();
         self.folder.leave(&Phase::Opening, Phase::CatchingUp);
