@@ -93,6 +93,10 @@ class Ledger:
         writes = self.writes.get(cell)
         return writes[-1].value if writes else ABSENT
 
+    def may_be(self, cell: Cell, value: str) -> bool:
+        """Returns whether a write of this value may be in force, also behind later ones with an unknown outcome."""
+        return any(write and write.value == value for write in self._candidates(cell))
+
     def differences(self, reading: Reading) -> list[str]:
         """Returns everything in a reading that contradicts what clients were told."""
         gone = self._gone(reading)

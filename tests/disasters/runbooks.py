@@ -125,7 +125,7 @@ def replicate_again(run: Run, region: str, key: Key) -> None:
         region, key, name
     )
     aliases = (Cell(region, alias, ALIAS) for alias in ALIASES)
-    cells |= {cell: ABSENT for cell in aliases if run.ledger.last(cell) == key.id}
+    cells |= {cell: ABSENT for cell in aliases if run.ledger.may_be(cell, key.id)}
     owner.record({cell: value for cell, value in cells.items() if cell.name != MATERIAL}, sent, False)
     run.site.until(
         f"{key.id} in {region}", lambda: (describe(run, region, key) or {}).get("KeyState", "Creating") != "Creating"

@@ -50,6 +50,13 @@ class Judge(unittest.TestCase):
         self.accepts({POLICY: "first"})
         self.reports("state of key is absent, not Enabled", {KEY_STATE: ABSENT})
 
+    def test_only_an_acknowledged_write_ends_an_earlier_one(self):
+        self.write(ORDERS, "key", 2)
+        self.write(ORDERS, "other", 3, acknowledged=False)
+        self.assertTrue(self.ledger.may_be(ORDERS, "key"))
+        self.write(ORDERS, "other", 4)
+        self.assertFalse(self.ledger.may_be(ORDERS, "key"))
+
     def test_an_undone_change(self):
         for cell, old, new in ((POLICY, "open", "strict"), (GRANT, PRESENT, ABSENT), (ORDERS, "other", "key")):
             self.setUp()
