@@ -45,7 +45,7 @@ pub(crate) fn completed<'a>(saved: &'a KeySet, record: &KeyRecord, present: Opti
 }
 
 /// Returns the command with which a Region returns its versions, and the rotations to imported ones. It has an empty box
-/// for each holder that `may_hold` generated material.
+/// for each holder that `may_hold` generated material. The control log takes no material from a Region that is being removed.
 pub(crate) fn return_command(
     region: &RegionName,
     control: &ControlState,
@@ -59,7 +59,7 @@ pub(crate) fn return_command(
     let mut versions: Vec<_> = versions_of(record).filter(is_lost).collect();
     let added = versions.iter().filter(|version| set.material(&version.material_id).is_none()).count();
     let fits = set.has_room_for(set.materials.len().saturating_add(added));
-    if versions.is_empty() || !fits || control.format_level() < FormatLevel::STAMPS {
+    if versions.is_empty() || !fits || control.format_level() < FormatLevel::STAMPS || !control.takes_keys(region) {
         return None;
     }
     if !set.is_held_by(region) {

@@ -19,13 +19,13 @@ pub enum Departure {
 /// The effect of a departure on the keys of the departing Regions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LossPlan {
-    /// Every multi-Region key that a departing Region holds, by key ID.
+    /// Every multi-Region key that a departing Region holds or has the last copy of, by key ID.
     pub keys: Vec<AffectedKey>,
     /// What no staying Region has a usable copy of.
     pub loss: Loss,
 }
 
-/// A multi-Region key that a departing Region holds.
+/// A multi-Region key that a departing Region holds or has the last copy of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AffectedKey {
     /// The key.
@@ -40,6 +40,20 @@ pub struct AffectedKey {
     pub successors: Vec<RegionName>,
     /// The holders that do not answer.
     pub unknown_in: Vec<RegionName>,
+}
+
+impl AffectedKey {
+    fn without_key_set(key_id: KeyId) -> Self {
+        let none = Vec::new;
+        Self {
+            key_id,
+            primary_departs: false,
+            holders: none(),
+            usable_in: none(),
+            successors: none(),
+            unknown_in: none(),
+        }
+    }
 }
 
 /// The keys and material versions that an operator must agree to lose.
@@ -96,6 +110,13 @@ impl<'a> Copies<'a> {
                 plan.loss.multi_region.insert(set.key_id, lost);
             }
             plan.keys.push(key);
+        }
+        for (key_id, material_id) in self.unreturned(departing) {
+            plan.loss.multi_region.entry(key_id).or_default().insert(material_id);
+            if let Err(place) = plan.keys.binary_search_by_key(&key_id, |key| key.key_id) {
+                let known = self.control.key_set(&key_id).map(|set| self.affected(set, departing));
+                plan.keys.insert(place, known.unwrap_or_else(|| AffectedKey::without_key_set(key_id)));
+            }
         }
         let is_witness = |region: &&RegionName| self.control.member_of(region).is_some_and(|it| it.node.witness);
         for region in departing.iter().filter(|region| !is_witness(region)) {
@@ -165,6 +186,23 @@ impl<'a> Copies<'a> {
             successors: staying(&|region| self.has_whole_key(set, region) && is_ready(region)),
             unknown_in: staying(&is_unknown),
         }
+    }
+
+    /// Returns the versions that only departing stores have, because the control log has gone back and they have not yet
+    /// returned to it.
+    fn unreturned(&self, departing: &BTreeSet<RegionName>) -> Vec<(KeyId, KeyMaterialId)> {
+        let control = self.control;
+        let is_lacked = |key_id: &KeyId, id: &KeyMaterialId| match control.key_set(key_id) {
+            Some(set) => set.material(id).is_none() && !control.was_withdrawn(key_id, id),
+            None => key_id.is_multi_region() && control.history(key_id).is_none(),
+        };
+        let stays = |key_id: &KeyId, id: &KeyMaterialId| {
+            let mut staying = self.inventories.keys().filter(|it| !departing.contains(*it) && control.takes_keys(it));
+            staying.any(|region| self.report(key_id, Some(id), region) == Report::Has)
+        };
+        let stored = departing.iter().filter_map(|region| self.inventories.get(region)).flatten();
+        let versions = stored.flat_map(|(key_id, key)| key.materials.iter().map(|id| (*key_id, *id)));
+        versions.filter(|(key_id, id)| is_lacked(key_id, id) && !stays(key_id, id)).collect()
     }
 
     /// Returns whether a departing Region may have a version, on its disk or as a box, and has neither afterwards.

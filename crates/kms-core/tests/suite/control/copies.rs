@@ -212,3 +212,21 @@ fn status_counts_the_version_with_the_fewest_usable_copies() {
     stored(&mut whole, &b()).awaits_deletion = true;
     assert_eq!(count(&whole), (None, 0, 0));
 }
+
+#[test]
+fn a_plan_names_material_that_only_the_departing_store_has_and_the_control_log_lacks() {
+    let log = log();
+    let of_b = |inventories: &Inventories| plan(&log, inventories, b(), Departure::Region);
+    assert_eq!(lost(&of_b(&answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2, 3])]))), Some(vec![3]));
+    assert_eq!(lost(&of_b(&answers(&log, &[(a(), &[1, 2, 3]), (b(), &[1, 2, 3])]))), None);
+
+    // The control log has lost a replica in `c()`, and another key wholly.
+    let mut inventories = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    let other = KeyId::multi_region([0; 16]);
+    let late = StoredKey { created_at: super::at(0), materials: [1, 3].map(material).into(), awaits_deletion: false };
+    inventories.insert(c(), BTreeMap::from([(key(), late.clone()), (other, late)]));
+    let plan = plan(&log, &inventories, c(), Departure::Region);
+    assert_eq!(lost(&plan), Some(vec![3]));
+    assert_eq!(plan.loss.multi_region[&other], [1, 3].map(material).into());
+    assert_eq!(Vec::from_iter(plan.keys.iter().map(|it| it.key_id)), [other, key()], "operators see only these keys");
+}

@@ -111,6 +111,20 @@ fn a_replica_that_is_set_aside_returns_its_versions_through_a_holder() {
 }
 
 #[test]
+fn a_region_that_is_being_removed_sets_aside_the_versions_that_it_can_no_longer_return() {
+    let mut site = Site::holding(b(), Origin::AwsKms);
+    let before = site.log.state.clone();
+    site.rotate(2);
+    site.log.state = before;
+    let begin = MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() };
+    for body in [begin, MembershipBody::ReleaseReplicas { node_id: 2, keys: [key()].into() }] {
+        site.log.does(&a(), ControlBody::Membership(body));
+    }
+    assert!(site.settle() && site.has(2));
+    assert_eq!(site.versions(), [(material(1), true)]);
+}
+
+#[test]
 fn a_lost_key_that_waits_for_an_import_returns_and_takes_it() {
     for was_imported in [true, false] {
         let mut site = Site::new(a());
