@@ -203,6 +203,8 @@ pub(crate) struct Sent {
     pub(crate) command: Arc<ControlCommand>,
     /// Whether the proposer no longer waits for the outcome, so that it may propose the same again.
     pub(crate) forgotten: bool,
+    /// The last number that was drawn before the proposal. A change with a greater one came later.
+    pub(crate) drawn: u64,
 }
 
 /// A simulated sealing key, which is also the signing key: a number that no other key has.

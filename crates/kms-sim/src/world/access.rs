@@ -87,6 +87,13 @@ impl World {
         }
     }
 
+    /// Returns the policies that a site has acknowledged for a key after the number `drawn`.
+    pub(super) fn policies_since(&self, at: usize, key_id: KeyId, drawn: u64) -> Vec<String> {
+        let later = self.ledger.withdrawals.get(&(at, key_id)).into_iter().flatten().filter(|it| it.number > drawn);
+        let policy = |it: &Withdrawn| if let Withdrawal::Policy(all) = &it.what { all.first().cloned() } else { None };
+        later.filter_map(policy).collect()
+    }
+
     /// Accepts a new policy in place of all earlier ones.
     fn allow_policies(&mut self, at: usize, key_id: KeyId, new: &Withdrawal) {
         for earlier in self.ledger().withdrawals.get_mut(&(at, key_id)).into_iter().flatten() {

@@ -33,7 +33,7 @@ impl World {
         if let Err(error) = control_codec::encode_readable(&command) {
             self.fail(format!("codec: no node can read {:?}: {error}", command.body));
         }
-        self.in_flight.push(Sent { node_id, command: Arc::new(command), forgotten: false });
+        self.in_flight.push(Sent { node_id, command: Arc::new(command), forgotten: false, drawn: self.drawn });
         true
     }
 
