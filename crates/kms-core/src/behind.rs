@@ -64,7 +64,9 @@ impl Baseline {
             let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
             if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {
                 let destroy = RegionalBody::DestroyReplica { key_id, created_at: record.created_at };
-                gone.extend((!is_set_aside(&self.region, control, record)).then_some(destroy));
+                // A successor may have to take over requests that this resource has acknowledged.
+                let has_successor = set.is_some_and(|set| set.is_held_by(&self.region));
+                gone.extend((!has_successor && !is_set_aside(&self.region, control, record)).then_some(destroy));
             } else if let Some(holder) = set.and_then(|set| set.holders.get(&self.region)) {
                 later.extend(later_in_log(regional, record, holder));
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));

@@ -10,7 +10,9 @@ pub(crate) use key::{Cell, KeyCells};
 
 use crate::backup::KeyBackup;
 use crate::control::{ControlState, KeptProperties};
-use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalState, Removal, Stamp};
+use crate::regional::{
+    AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, Property, RegionalState, Removal, Stamp,
+};
 use kms_types::{AccountId, AliasName, GrantId, KeyId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -77,6 +79,23 @@ impl Cells {
         let mut cells = Self::default();
         cells
             .merge_key(KeyCells::of(&kept.applied_to(record), &KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() }));
+        cells
+    }
+
+    /// Returns the cells of a new replica, for a store that still has the `former` one. They replace everything from before
+    /// the new replica began. Imported material from that time stays only if the store `keeps_imports`.
+    pub(crate) fn of_successor(
+        former: &KeyRecord,
+        kept: &KeptProperties,
+        stamps: &KeyStamps,
+        keeps_imports: bool,
+    ) -> Self {
+        let mut stamps = KeyStamps { base: stamps.base.max(stamps.listed), ..stamps.clone() };
+        for version in former.materials.iter().filter(|it| !keeps_imports && it.import.is_some() && it.is_present()) {
+            stamps.own.entry(Property::Import(version.material_id)).or_insert(stamps.listed);
+        }
+        let mut cells = Self::default();
+        cells.merge_key(KeyCells::of(&kept.applied_to(former), &stamps));
         cells
     }
 

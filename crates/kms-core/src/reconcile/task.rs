@@ -227,21 +227,29 @@ impl Place<'_> {
     fn end_resource(&self, set: Option<&Arc<KeySet>>, record: &KeyRecord) -> Option<Task> {
         let KeyRecord { key_id, created_at, .. } = *record;
         let destroy = RegionalBody::DestroyReplica { key_id, created_at };
-        if !is_set_aside(self.region, self.control, record) {
-            return Some(Task::SubmitOnceCertain(destroy));
-        }
+        let is_set_aside = is_set_aside(self.region, self.control, record);
         let is_allowed = forbidden_step(self.region, self.control, None, &key_id, &Step::CreateResource).is_none();
         let Some((set, holder)) = set.filter(|_| is_allowed).and_then(|set| Some((set, set.holders.get(self.region)?)))
         else {
-            return Some(Task::SetAside(destroy));
+            return Some(if is_set_aside { Task::SetAside(destroy) } else { Task::SubmitOnceCertain(destroy) });
         };
-        let kept = self.properties(set, holder)?;
+        let Some(kept) = self.properties(set, holder) else {
+            return (!is_set_aside).then_some(Task::SubmitOnceCertain(destroy));
+        };
         let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
+        let is_changed = self.regional.has_requests_after(record, new.stamps.listed);
+        if !is_set_aside && !is_changed {
+            return Some(Task::SubmitOnceCertain(destroy));
+        }
         // The resource is usable as soon as it is renewed, so it takes later properties first.
-        let later = new.continues(record).then(|| change(self.regional, Cells::of_kept(record, &kept, &new.stamps)));
-        Some(Task::SubmitOnceCertain(later.flatten().unwrap_or(RegionalBody::RenewReplica { created_at, new })))
+        let cells = match new.is_return_of(record) {
+            true => Some(Cells::of_kept(record, &kept, &new.stamps)),
+            false => is_changed.then(|| Cells::of_successor(record, &kept, &new.stamps, is_set_aside)),
+        };
+        let later = cells.and_then(|cells| change(self.regional, cells));
+        Some(Task::SubmitOnceCertain(later.unwrap_or(RegionalBody::RenewReplica { created_at, new })))
     }
 
     fn install(&self, set: &Arc<KeySet>, record: &KeyRecord, ids: Vec<KeyMaterialId>, complete: bool) -> Option<Task> {

@@ -42,6 +42,11 @@ impl World {
     /// Records a withdrawal that binds no store yet, and returns its number.
     pub(super) fn withdraw(&mut self, at: usize, key_id: KeyId, what: Withdrawal) -> u64 {
         self.allow_policies(at, key_id, &what);
+        self.note_withdrawal(at, key_id, what)
+    }
+
+    /// Records a withdrawal that replaces no other one, and returns its number.
+    pub(super) fn note_withdrawal(&mut self, at: usize, key_id: KeyId, what: Withdrawal) -> u64 {
         let number = self.draw();
         self.ledger().withdrawals.entry((at, key_id)).or_default().push(Withdrawn { what, number });
         number
@@ -51,22 +56,6 @@ impl World {
     pub(super) fn withdraw_here(&mut self, at: usize, key_id: KeyId, what: Withdrawal) {
         let number = self.withdraw(at, key_id, what);
         self.tell(at, key_id, &[number]);
-    }
-
-    /// Records a withdrawal that a site has acknowledged. An older copy may acknowledge it for a replica that was deleted.
-    /// That does not bind a later replica, which has its own policy.
-    pub(super) fn withdraw_from_resource(&mut self, at: usize, key_id: KeyId, what: Withdrawal) {
-        if self.excuse(Excuse::AcknowledgedForFormerReplica, self.is_former_replica(at, key_id)) {
-            self.allow_policies(at, key_id, &what);
-        } else {
-            self.withdraw_here(at, key_id, what);
-        }
-    }
-
-    /// Returns whether a site holds a later replica of a key than its store has.
-    pub(super) fn is_former_replica(&self, at: usize, key_id: KeyId) -> bool {
-        let is_held = self.latest.state.key_set(&key_id).is_some_and(|set| set.is_held_by(&self.sites[at].region));
-        is_held && self.resource(at, &key_id).is_none()
     }
 
     /// Withdraws an alias from every key that it has ever named at a site, except its new target.
@@ -85,6 +74,14 @@ impl World {
         if let Some(all) = self.ledger().withdrawals.get_mut(&(at, key_id)) {
             all.retain(|it| !ends(&it.what));
         }
+    }
+
+    /// Ends the withdrawals and additions of a key up to the number `drawn`.
+    pub(super) fn end_changes_until(&mut self, at: usize, key_id: KeyId, drawn: u64) {
+        if let Some(all) = self.ledger().withdrawals.get_mut(&(at, key_id)) {
+            all.retain(|it| it.number > drawn);
+        }
+        self.ledger().additions.retain(|(site, _), (key, number)| (*site, *key) != (at, key_id) || *number > drawn);
     }
 
     /// Returns the policies that a site has acknowledged for a key after the number `drawn`.

@@ -149,12 +149,11 @@ impl World {
                     (None, Some(HolderStatus::Creating(initial)))
                         if matches!(body, ControlBody::CreateKeySet(_) | ControlBody::AddReplica(_)) =>
                     {
-                        // An older copy with the former replica may have acknowledged a policy since the request.
+                        // What an older copy with the former replica has acknowledged since the request stays binding.
                         let later = self.policies_since(at, key_id, sent.drawn);
-                        self.allow(at, key_id, |_| true);
-                        self.forget_additions(at, key_id);
+                        self.end_changes_until(at, key_id, sent.drawn);
                         let policies = [initial.policy.clone()].into_iter().chain(later).collect();
-                        let number = self.withdraw(at, key_id, Withdrawal::Policy(policies));
+                        let number = self.note_withdrawal(at, key_id, Withdrawal::Policy(policies));
                         self.ledger().first_policies.insert((at, key_id, is.unwrap().added_at), number);
                     }
                     _ => {}

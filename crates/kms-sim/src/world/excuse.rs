@@ -54,8 +54,6 @@ excuses! {
     WithdrawalOnLostDisk,
     /// A Region serves a replica until it learns that the replica was deleted.
     FormerReplica,
-    /// An older copy has acknowledged a withdrawal for a deleted replica, which does not bind a later replica.
-    AcknowledgedForFormerReplica,
     /// A client has enabled the key after the deletion that a store carries out, so a later source may return it.
     EnabledSinceDeletion,
     /// Two stores have each imported a version that waits for its rotation, and the merge keeps the later one.

@@ -110,29 +110,25 @@ impl World {
                 self.move_alias(at, &alias.name, Some(key_id));
             }
             RegionalBody::DeleteAlias(_, name) => self.move_alias(at, &name, None),
-            RegionalBody::CreateKey(body) => {
-                self.withdraw_from_resource(at, key_id, Withdrawal::Policy(vec![body.policy]))
-            }
+            RegionalBody::CreateKey(body) => self.withdraw_here(at, key_id, Withdrawal::Policy(vec![body.policy])),
             RegionalBody::PutKeyPolicy(_, policy, _) => {
-                self.withdraw_from_resource(at, key_id, Withdrawal::Policy(vec![policy]))
+                self.withdraw_here(at, key_id, Withdrawal::Policy(vec![policy]))
             }
-            RegionalBody::DisableKey(_) => self.withdraw_from_resource(at, key_id, Withdrawal::Disabled),
-            RegionalBody::DeleteGrant { grant_id, .. } => {
-                self.withdraw_from_resource(at, key_id, Withdrawal::Grant(grant_id))
-            }
+            RegionalBody::DisableKey(_) => self.withdraw_here(at, key_id, Withdrawal::Disabled),
+            RegionalBody::DeleteGrant { grant_id, .. } => self.withdraw_here(at, key_id, Withdrawal::Grant(grant_id)),
             RegionalBody::EnableKey(_) => {
                 self.ledger().enabled.insert((at, key_id), now);
                 self.allow(at, key_id, |it| matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed));
             }
             RegionalBody::ScheduleDeletion(_) => {
                 self.ledger().deletions.insert((at, key_id), now);
-                self.withdraw_from_resource(at, key_id, Withdrawal::Disabled);
+                self.withdraw_here(at, key_id, Withdrawal::Disabled);
             }
             RegionalBody::CancelDeletion(_) => drop(self.ledger().deletions.remove(&(at, key_id))),
             RegionalBody::DeleteImportedMaterial { material_id: Some(material_id), .. } => {
                 self.ledger().import_ends.insert((at, (key_id, material_id)), now);
                 if before.is_some_and(|record| record.material(&material_id).is_some_and(|it| !it.is_pending())) {
-                    self.withdraw_from_resource(at, key_id, Withdrawal::Import(material_id));
+                    self.withdraw_here(at, key_id, Withdrawal::Import(material_id));
                 }
             }
             RegionalBody::ImportMaterial(body) => {

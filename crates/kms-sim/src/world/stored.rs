@@ -34,11 +34,9 @@ impl World {
             return;
         }
         self.ledger().added.insert((at, key_id, addition.clone()));
-        if !self.is_former_replica(at, key_id) {
-            let number = self.draw();
-            self.ledger().additions.insert((at, addition), (key_id, number));
-            self.tell(at, key_id, &[number]);
-        }
+        let number = self.draw();
+        self.ledger().additions.insert((at, addition), (key_id, number));
+        self.tell(at, key_id, &[number]);
     }
 
     /// Ends the additions to a key resource that is gone.

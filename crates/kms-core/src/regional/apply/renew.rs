@@ -1,4 +1,5 @@
-//! A new resource of a multi-Region key in place of one that is [set aside](crate::set_aside).
+//! A new resource of a multi-Region key in place of one that is [set aside](crate::set_aside), or of one that a caller has
+//! changed after the new replica began.
 
 use super::{Step, put};
 use crate::regional::{CreateReplica, KeyRecord, Lifecycle, RegionalChange, RegionalState, Stamp};
@@ -7,18 +8,31 @@ use kms_types::Timestamp;
 impl CreateReplica {
     /// Returns whether this is the replica of a former resource, which the control log has added again. Any other replica
     /// begins after that resource.
-    pub(crate) fn continues(&self, former: &KeyRecord) -> bool {
+    pub(crate) fn is_return_of(&self, former: &KeyRecord) -> bool {
         self.stamps.listed <= Stamp::at(former.created_at) && former.lifecycle != Lifecycle::Creating
     }
 }
 
 impl RegionalState {
-    /// A replica that returns keeps everything. Another one gets only the material of the former resource; with very many
-    /// grants, the command deletes only some of them.
+    /// Returns whether a former replica has acknowledged a request after its successor `began`, as an older copy can. Both
+    /// replicas have one ARN, so the caller has meant the successor.
+    pub(crate) fn has_requests_after(&self, former: &KeyRecord, began: Stamp) -> bool {
+        let (key_id, stamps) = (&former.key_id, self.stamps(former));
+        let aliases = self.aliases_of(key_id).filter_map(|name| self.alias(&former.account, name));
+        let times = aliases.map(|it| it.updated_at).chain(self.grants_of(key_id, None).map(|it| it.created_at));
+        let mut requests = stamps.own.values().copied().chain(times.map(Stamp::at));
+        // A later base is the last write of a version without stamps, which does not show what was set when.
+        let is_earlier = Stamp::at(former.created_at) < began && stamps.base.max(stamps.listed) <= began;
+        is_earlier && !matches!(former.lifecycle, Lifecycle::Deleting { .. }) && requests.any(|stamp| stamp > began)
+    }
+
+    /// A replica that returns keeps everything, and so does a resource that has merged the cells of its successor. Any other
+    /// one passes on only its material; with very many grants, the command deletes only some of them.
     pub(super) fn renew_replica(&self, created_at: Timestamp, new: &CreateReplica) -> Step {
         let former = self.record(&new.key_id)?;
         let mut changes = self.destroy_replica(&new.key_id, created_at)?;
-        if new.continues(&former) {
+        let listed = self.stamps(&former).listed;
+        if new.is_return_of(&former) || listed == new.stamps.listed && listed > Stamp::at(former.created_at) {
             // Without a row, the stamps would follow from the new creation time.
             let stamps = RegionalChange::PutStamps(new.key_id, self.stamps(&former).into_owned().into());
             return Ok(vec![put(KeyRecord { created_at: new.created_at, ..former }), stamps]);

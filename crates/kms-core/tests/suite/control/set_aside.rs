@@ -1,6 +1,7 @@
 //! Only a caller's deletion destroys a replica at once.
 
 mod gone_back;
+mod successor;
 
 use super::*;
 use crate::regional::grants;

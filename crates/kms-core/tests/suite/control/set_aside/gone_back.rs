@@ -10,7 +10,7 @@ use kms_core::restore::{Action, Batch, Consent, Fate, KeyPlan, Offer, Present, R
 
 impl Site {
     /// Returns a holder of a key with the version 1.
-    fn holding(region: RegionName, origin: Origin) -> Self {
+    pub(super) fn holding(region: RegionName, origin: Origin) -> Self {
         let mut site = Self::new(region);
         site.create(origin);
         if site.region == b() {
@@ -41,7 +41,7 @@ impl Site {
         self.state.key(&key()).unwrap().has_material(&material(n))
     }
 
-    fn back_up(&self) -> KeyBackup {
+    pub(super) fn back_up(&self) -> KeyBackup {
         KeyBackup::all(&self.region, &self.state, &self.log.state).remove(0)
     }
 
@@ -53,7 +53,7 @@ impl Site {
     }
 
     /// Restores a key, and returns its fate in the plan.
-    fn restore(&mut self, key: &KeyBackup) -> Fate {
+    pub(super) fn restore(&mut self, key: &KeyBackup) -> Fate {
         let terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
         let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
         for _ in 0..20 {

@@ -1,0 +1,85 @@
+//! An older copy still has a deleted replica, and acknowledges requests after the key was replicated again.
+
+use super::*;
+
+impl Site {
+    /// Applies a caller's request after every entry of the control log.
+    fn acknowledge(&mut self, body: RegionalBody) {
+        self.log.now += 1;
+        let outcome = self.state.apply(&RegionalCommand { at: at(self.log.now), body }).outcome;
+        assert!(!matches!(outcome, RegionalOutcome::Refused(_)), "{outcome:?}");
+    }
+
+    fn add_grant_and_alias(&mut self, n: u16) {
+        let (account, name) = (self.state.key(&key()).unwrap().account, alias(n));
+        self.acknowledge(RegionalBody::CreateAlias(SetAlias { account, name, target: key(), alias_limit: 9 }));
+        self.acknowledge(grants::grant(NewGrant { key_id: key(), ..grants::new_grant(n) }));
+    }
+
+    /// Returns a store whose replica has a policy, a tag, the grant 1 and the alias 1. The control log has its successor.
+    fn with_former_replica(origin: Origin) -> Self {
+        let mut site = Self::holding(b(), origin);
+        site.acknowledge(RegionalBody::PutKeyPolicy(key(), "former".to_owned(), Default::default()));
+        site.acknowledge(RegionalBody::Tag(key(), [("former".to_owned(), String::new())].into()));
+        site.add_grant_and_alias(1);
+        site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
+        match origin {
+            Origin::External => site.replicate_without_boxes(),
+            _ => site.log.replicate(),
+        }
+        site
+    }
+
+    fn policy(&self) -> &str {
+        &self.state.key(&key()).unwrap().policy
+    }
+}
+
+fn alias(n: u16) -> AliasName {
+    AliasName::parse(&format!("alias/{n}")).unwrap()
+}
+
+#[test]
+fn a_new_replica_gets_the_later_requests_and_nothing_from_before_it_began() {
+    for origin in [Origin::AwsKms, Origin::External] {
+        let mut site = Site::with_former_replica(origin);
+        site.add_grant_and_alias(2);
+        site.acknowledge(RegionalBody::DisableKey(key()));
+        assert!(!site.settle());
+
+        let record = site.state.key(&key()).unwrap();
+        assert_eq!((record.created_at, site.policy(), record.tags.len()), (site.log.added_at(&b()), "", 0));
+        assert_eq!(site.state.aliases_of(&key()).collect::<Vec<_>>(), [&alias(2)]);
+        let granted: Vec<_> = site.state.grants_of(&key(), None).map(|it| it.grant_id).collect();
+        assert_eq!(granted, [grants::new_grant(2).grant_id]);
+        let expected = if origin == Origin::External { KeyState::PendingImport } else { KeyState::Disabled };
+        assert_eq!((record.state(), site.has_material()), (expected, origin == Origin::AwsKms));
+    }
+}
+
+#[test]
+fn a_backup_of_the_older_copy_changes_nothing_once_the_region_has_caught_up() {
+    for later_policy in [Some("later"), None] {
+        let mut site = Site::with_former_replica(Origin::AwsKms);
+        if let Some(policy) = later_policy {
+            site.acknowledge(RegionalBody::PutKeyPolicy(key(), policy.to_owned(), Default::default()));
+        }
+        let backup = site.back_up();
+        site.settle();
+        assert_eq!(site.policy(), later_policy.unwrap_or_default());
+        let store = site.state.clone();
+        site.restore(&backup);
+        assert_eq!(site.state, store);
+    }
+}
+
+#[test]
+fn material_that_the_older_copy_imports_again_stays() {
+    let mut site = Site::with_former_replica(Origin::External);
+    let (material, import_type) =
+        (NewMaterial { material_id: material(1), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
+    let body = ImportMaterial { key_id: key(), material, import_type, expires_at: None, description: None };
+    site.acknowledge(RegionalBody::ImportMaterial(Box::new(body)));
+    assert!(!site.settle());
+    assert_eq!((site.state.key(&key()).unwrap().state(), site.policy()), (KeyState::Enabled, ""));
+}
