@@ -26,10 +26,9 @@ async fn error_for(kms: &Kms, key_id: &str) -> String {
     refused(kms.describe_key().key_id(key_id).send().await).code
 }
 
-/// Starts three Regions, and waits until the first one would survive the loss of its disk.
+/// Starts three Regions, and waits for the first full backup.
 async fn started(folder: &BackupFolder) -> Installed {
     let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
-    cluster.until_keys_are_kept(US).await;
     folder_becomes(&cluster, "current").await;
     cluster
 }
@@ -74,6 +73,18 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
     cluster.kill(US);
     cluster.start_again(US).await;
     assert_eq!(status(&cluster).await["backup_folder"]["last_merge"], merge, "a normal start merges nothing");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_key_of_a_new_cluster_outlasts_its_disk() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&REGIONS, &folder, SELF_RESTORE).await;
+    let us = cluster.kms(US);
+    let first = keys::create(&us).await;
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    assert_eq!(keys::state(&us, &first).await, Some(KeyState::Enabled));
+    assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

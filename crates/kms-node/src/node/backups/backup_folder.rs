@@ -97,7 +97,8 @@ struct Health {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The control log lacks the Region's signing key, so a restore could not verify what the Region signs.
+    /// The control log lacks the Region's signing key, so a restore could not verify what the Region signs. A new Region
+    /// that restores itself also waits here for the founding of its cluster to end.
     Registering,
     /// The folder is opened for the first time since the start of the node.
     Opening,
@@ -169,7 +170,7 @@ impl BackupFolder {
         let waits = self.waits(&health);
         let needs_stamps = self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS);
         let (state, refusal) = match health.phase {
-            Phase::Registering => ("opening", "the control log does not have this Region's signing key yet".to_owned()),
+            Phase::Registering => ("opening", "the control log does not have this Region's keys yet".to_owned()),
             Phase::Opening | Phase::Merging => ("opening", String::new()),
             Phase::Current if health.has_stamps || !needs_stamps => ("current", String::new()),
             Phase::CatchingUp | Phase::Current => ("catching up", String::new()),

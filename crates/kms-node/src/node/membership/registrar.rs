@@ -227,13 +227,15 @@ impl Registrar {
             RegionRole::Full => FormatLevel::RECOVERY,
             RegionRole::Witness => FormatLevel::SIGNING_KEYS,
         };
-        let readable = self.parts.control.state().format_level() >= needed;
+        let level = self.parts.control.state().format_level();
+        let readable = level >= needed;
         if !readable || self.kept.as_ref() == Some(&present) {
             self.parts.hierarchy.root_key_change.kept(self.generation);
             if self.loss_to_report {
                 self.report_loss(entry).await;
             }
-            return Ok(SETTLED_PAUSE);
+            // A new cluster is about to leave the first level, and its backup folders wait for the kept keys.
+            return Ok(if level == FormatLevel::FIRST { STEP_PAUSE } else { SETTLED_PAUSE });
         }
         let (config, store, entropy) =
             (self.parts.hierarchy.keks.root_keys(), Arc::clone(&self.parts.store), Arc::clone(&self.parts.entropy));

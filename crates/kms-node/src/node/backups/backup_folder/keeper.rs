@@ -15,6 +15,7 @@ use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
+use kms_core::control::FormatLevel;
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
@@ -31,6 +32,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Time between two checks for something that others wait for.
 const SHORT_PAUSE: Duration = Duration::from_millis(20);
+/// Longest wait for the founding of a cluster to end. It takes longer only while a Region has never started.
+const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
 /// Bytes of a full backup in one write.
@@ -93,6 +96,10 @@ impl Keeper {
         while !source.registration.can_sign(&source.control) && !self.shutdown.is_cancelled() {
             std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
         }
+        let registered = Instant::now();
+        while self.is_being_founded() && registered.elapsed() < FOUNDING_WAIT && !self.shutdown.is_cancelled() {
+            std::thread::sleep(SHORT_PAUSE);
+        }
         self.folder.update(|health| health.enter(Phase::Opening));
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
@@ -112,6 +119,18 @@ impl Keeper {
                 std::thread::sleep(PAUSE / 10);
             }
         }
+    }
+
+    /// Returns whether a new Region could not yet restore itself from the files that it would write. That takes stamps, and
+    /// its own keys in the control log.
+    fn is_being_founded(&self) -> bool {
+        let service = &self.source.service;
+        self.folder.config.self_restore
+            && service.published().read(|regional, control| {
+                let is_kept = control.region(service.region()).is_some_and(|it| !it.recovery.wrapped_keys.is_empty());
+                let level = control.format_level();
+                regional.key_count() == 0 && (level == FormatLevel::FIRST || level >= FormatLevel::STAMPS && !is_kept)
+            })
     }
 
     fn is_due(&self) -> bool {
