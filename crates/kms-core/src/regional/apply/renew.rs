@@ -14,8 +14,8 @@ impl CreateReplica {
 }
 
 impl RegionalState {
-    /// Returns whether a former replica has acknowledged a request after its successor `began`, as an older copy can. Both
-    /// replicas have one ARN, so the caller has meant the successor.
+    /// Returns whether a caller has changed a former replica after the new replica `began`. An older copy of the store accepts
+    /// such requests. Both replicas have the same ARN, so the requests apply to the new one.
     pub(crate) fn has_requests_after(&self, former: &KeyRecord, began: Stamp) -> bool {
         let (key_id, stamps) = (&former.key_id, self.stamps(former));
         let aliases = self.aliases_of(key_id).filter_map(|name| self.alias(&former.account, name));

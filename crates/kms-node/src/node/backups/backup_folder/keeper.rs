@@ -32,7 +32,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Time between two checks for something that others wait for.
 const SHORT_PAUSE: Duration = Duration::from_millis(20);
-/// Longest wait for the founding of a cluster to end. It takes longer only while a Region has never started.
+/// Longest wait for a new cluster to raise its format level. An empty cluster of 0.1 stays at the first level.
 const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
@@ -121,8 +121,8 @@ impl Keeper {
         }
     }
 
-    /// Returns whether a new Region could not yet restore itself from the files that it would write. That takes stamps, and
-    /// its own keys in the control log.
+    /// Returns whether a Region without keys cannot restore itself yet. It needs files with stamps, and its own sealing and
+    /// signing keys in the control log.
     fn is_being_founded(&self) -> bool {
         let service = &self.source.service;
         self.folder.config.self_restore
