@@ -18,6 +18,8 @@ pub(super) struct Group {
     pub(super) strangers: Vec<String>,
     /// Regions that give no vote because their disks are empty.
     empty: Vec<String>,
+    /// Whether every Region that answers has an empty disk.
+    pub(super) is_blank: bool,
     /// Regions of which nothing is known: neither this client nor the best informed Region reaches them.
     unknown: Vec<String>,
 }
@@ -27,6 +29,11 @@ pub(super) fn best_informed(answers: &[StatusAnswer]) -> Option<&RegionStatus> {
     let answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     // A deposed leader that is cut off may still call itself one; the later term is right.
     answered.max_by_key(|it| (it.group_epoch, leads(it).then_some(it.term), it.applied_index))
+}
+
+/// Returns whether a Region has an empty disk and has applied no entry.
+pub(super) fn is_blank(status: &RegionStatus) -> bool {
+    status.doubt == Some(Doubt::NewDisk) && status.applied_index == 0
 }
 
 fn leads(status: &RegionStatus) -> bool {
@@ -74,6 +81,7 @@ impl Group {
             cut_off: cut_off.collect(),
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
             empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
+            is_blank: best.is_some() && answered.iter().all(|status| is_blank(status)),
             unknown: unknown.map(str::to_owned).collect(),
         }
     }
@@ -155,6 +163,11 @@ impl Group {
                     ));
                 }
             }
+            None if self.is_blank && !self.unknown.is_empty() => sentences.push(format!(
+                "Start {}. The Regions that answer have empty disks, and a new cluster elects its first leader only when all \
+                 its Regions run.",
+                self.unknown.join(" and ")
+            )),
             None if self.spare().is_none() && !self.empty.is_empty() => sentences.push(format!(
                 "Regions with empty disks give no vote, so no leader can be elected: {}. `meridian recover plan` shows how \
                  the cluster continues.",

@@ -52,9 +52,12 @@ impl Outlook {
             answered.iter().filter(|status| matches(status)).map(|status| status.region.clone()).collect()
         };
         let not_installed = answered.iter().filter(|status| status.keys_not_installed > 0);
+        // Empty stores have neither principals nor a format level of their own.
+        let group = Group::of(answers);
+        let has_state = !group.is_blank;
         Self {
             answering: answered.len(),
-            group: Group::of(answers),
+            group,
             redundancy,
             single_region_keys: answered.iter().map(|status| status.single_region_key_count).sum(),
             untrusted: of_regions(&|status| status.awaits_trust),
@@ -62,7 +65,9 @@ impl Outlook {
             doubts: answered.iter().filter(|status| status.joining).map(|status| doubt(status)).collect(),
             not_installed: not_installed.map(|status| (status.region.clone(), status.keys_not_installed)).collect(),
             clocks: clock_differences::sentences(answered.iter().copied()),
-            unconfirmed: of_regions(&|status| status.identity_lease_ms.is_some() && !status.identity_lease_holds),
+            unconfirmed: of_regions(&|status| {
+                has_state && status.identity_lease_ms.is_some() && !status.identity_lease_holds
+            }),
             reload_faults: answered.iter().flat_map(|status| reload_faults(status)).collect(),
             held_dates: answered.iter().filter_map(|status| held_dates(status)).collect(),
             set_aside: answered.iter().filter_map(|status| set_aside(status)).collect(),
@@ -70,7 +75,7 @@ impl Outlook {
             stores_lost: answered.iter().filter_map(|status| store_lost(status)).collect(),
             backups: answered.iter().filter_map(|status| last_backup(status)).collect(),
             receiving: answered.iter().filter_map(|status| receiving(status)).collect(),
-            unfinished_upgrade: unfinished_upgrade(&answered),
+            unfinished_upgrade: unfinished_upgrade(&answered).filter(|_| has_state),
             starting: None,
         }
     }

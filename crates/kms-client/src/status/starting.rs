@@ -1,5 +1,6 @@
 //! Recognises a cluster whose nodes have just started, so that their first election raises no alarm.
 
+use super::group::is_blank;
 use super::{RegionStatus, StatusAnswer, answered};
 use crate::{Doubt, FolderState};
 
@@ -12,7 +13,7 @@ pub(super) fn is_starting(answers: &[StatusAnswer]) -> bool {
     let is_young = |status: &&RegionStatus| status.uptime_ms < START_MS_MAX;
     let is_empty = |status: &&RegionStatus| status.doubt == Some(Doubt::NewDisk);
     // The nodes of a new cluster may be started minutes apart.
-    if regions.iter().all(|status| is_empty(status) && status.applied_index == 0) {
+    if regions.iter().all(|status| is_blank(status)) {
         return regions.iter().any(is_young);
     }
     let has_keys = regions.iter().any(|status| status.key_count > 0 || status.key_set_count > 0);
@@ -79,6 +80,15 @@ mod tests {
         let status = judged(|regions| regions[0].uptime_ms = 600_000);
         assert_eq!(status.outlook, ["The cluster is starting. It is ready in a few seconds."]);
         assert_eq!((status.notes.len(), status.problem.as_deref()), (0, Some("the cluster is starting")));
+    }
+
+    #[test]
+    fn a_new_cluster_names_the_region_that_has_never_started() {
+        let mut answers = judged(|regions| regions.iter_mut().for_each(|it| it.uptime_ms = START_MS_MAX)).regions;
+        answers[2].1 = Err(crate::ClientError::silence(&answers[2].0));
+        let text = Status::with_copies(answers, Ok(Default::default())).outlook.join(" ");
+        assert!(text.contains("Start eu-north-1."), "{text}");
+        assert!(!["recover", "upgrade", "extend-lease"].iter().any(|advice| text.contains(advice)), "{text}");
     }
 
     #[test]
