@@ -1,7 +1,7 @@
 //! What is lost when Regions or their disks are given up, and whether an operator has agreed to that.
 
 use super::{Availability, Copies, Report, activated};
-use crate::control::{FormatLevel, HolderStatus, KeySet, MembershipBody, RELEASED_MAX, Refusal};
+use crate::control::{ControlState, FormatLevel, HolderStatus, KeySet, MembershipBody, RELEASED_MAX, Refusal};
 use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -190,7 +190,8 @@ impl<'a> Copies<'a> {
 
     /// Returns the versions that only departing stores have, because the control log has gone back and they have not yet
     /// returned to it.
-    fn unreturned(&self, departing: &BTreeSet<RegionName>) -> Vec<(KeyId, KeyMaterialId)> {
+    #[must_use]
+    pub fn unreturned(&self, departing: &BTreeSet<RegionName>) -> Vec<(KeyId, KeyMaterialId)> {
         let control = self.control;
         let is_lacked = |key_id: &KeyId, id: &KeyMaterialId| match control.key_set(key_id) {
             Some(set) => set.material(id).is_none() && !control.was_withdrawn(key_id, id),
@@ -203,6 +204,24 @@ impl<'a> Copies<'a> {
         let stored = departing.iter().filter_map(|region| self.inventories.get(region)).flatten();
         let versions = stored.flat_map(|(key_id, key)| key.materials.iter().map(|id| (*key_id, *id)));
         versions.filter(|(key_id, id)| is_lacked(key_id, id) && !stays(key_id, id)).collect()
+    }
+
+    /// Returns the [unreturned](Self::unreturned) versions that are only newer than the control state: a `later` one has
+    /// sealed them to a Region that stays. A rotation while the Regions answer has this effect.
+    #[must_use]
+    pub fn newer_versions(
+        &self,
+        departing: &BTreeSet<RegionName>,
+        later: &ControlState,
+    ) -> Vec<(KeyId, KeyMaterialId)> {
+        let is_sealed = |(key_id, id): &(KeyId, KeyMaterialId)| {
+            let Some(set) = later.key_set(key_id).filter(|set| !set.is_external() && set.material(id).is_some()) else {
+                return false;
+            };
+            let mut staying = set.holders.iter().filter(|(it, _)| !departing.contains(*it) && later.takes_keys(it));
+            staying.any(|(_, holder)| !holder.unopened.contains(id))
+        };
+        self.unreturned(departing).into_iter().filter(is_sealed).collect()
     }
 
     /// Returns whether a departing Region may have a version, on its disk or as a box, and has neither afterwards.

@@ -230,3 +230,13 @@ fn a_plan_names_material_that_only_the_departing_store_has_and_the_control_log_l
     assert_eq!(plan.loss.multi_region[&other], [1, 3].map(material).into());
     assert_eq!(Vec::from_iter(plan.keys.iter().map(|it| it.key_id)), [other, key()], "operators see only these keys");
 }
+
+#[test]
+fn a_version_is_only_newer_than_a_survey_if_a_region_that_stays_has_its_box() {
+    let (first, mut later) = (log(), log());
+    later.does(&a(), later.stage(3, RotationType::OnDemand));
+    let inventories = answers(&first, &[(a(), &[1, 2, 3, 4]), (b(), &[1, 2])]);
+    let copies = Copies { control: &first.state, inventories: &inventories };
+    assert_eq!(copies.newer_versions(&[a()].into(), &later.state), [(key(), material(3))]);
+    assert_eq!(copies.newer_versions(&[a(), b()].into(), &later.state), []);
+}

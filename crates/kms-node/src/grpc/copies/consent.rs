@@ -1,6 +1,6 @@
 //! Checks that a removal or replacement loses no more than the operator agreed to, at the moment when the node acts.
 
-use super::Survey;
+use super::survey::{BARRIER_DEADLINE, Survey};
 use crate::node::handles::Handles;
 use kms_core::control::{MembershipBody, Refusal};
 use kms_core::copies::{Copies, Departure, Loss, LossPlan};
@@ -8,11 +8,7 @@ use kms_service::ControlLog as _;
 use kms_types::RegionName;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use std::time::Duration;
 use tonic::{Code, Status};
-
-/// Longest wait for the newest control state.
-const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// What an operator has agreed to lose.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,9 +4,14 @@ use crate::node::handles::Handles;
 use kms_core::control::{ControlState, RegionRole};
 use kms_core::copies::{Copies, Inventories};
 use kms_proto::cluster::v1 as pb;
+use kms_service::ControlLog as _;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest wait for the newest control state.
+pub(super) const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The answers of the Regions.
 #[derive(Debug)]
@@ -34,6 +39,15 @@ impl Survey {
             match answer {
                 Ok(keys) => drop(survey.inventories.insert(region, keys)),
                 Err(cause) => survey.discard(&region, cause.to_string()),
+            }
+        }
+        // The plan stays on the safe side without a majority: it then names these versions.
+        if !survey.copies().unreturned(departing).is_empty()
+            && handles.control.read_barrier(BARRIER_DEADLINE).await.is_ok()
+        {
+            for (key_id, id) in survey.copies().newer_versions(departing, &handles.control.state()) {
+                let stored = survey.inventories.values_mut().filter_map(|keys| keys.get_mut(&key_id));
+                stored.for_each(|key| key.materials.retain(|it| *it != id));
             }
         }
         survey
