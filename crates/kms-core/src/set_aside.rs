@@ -38,39 +38,49 @@ pub fn is_held(region: &RegionName, set: Option<&KeySet>, record: &KeyRecord) ->
     !record.is_multi_region() || holder.is_some_and(|holder| holder.added_at == record.created_at)
 }
 
-/// Returns whether a key resource is not held, and has material that no caller has deleted. An EXTERNAL key that the control log
-/// has never known needs no material: its owner can import it, and ciphertexts open only with the same key.
+/// Returns whether a key resource is not held, although no caller has deleted it or all of its material. An EXTERNAL key needs
+/// no material: its owner can import it, and ciphertexts open only with the same key.
 #[must_use]
 pub fn is_set_aside(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
-    let is_kept = |version: &LocalMaterial| version.is_present() && !was_deleted(region, control, record, version);
+    let mut present = record.materials.iter().filter(|version| version.is_present()).peekable();
+    let waits_for_import = record.origin == Origin::External && present.peek().is_none();
     !is_held(region, control.key_set(&record.key_id).map(AsRef::as_ref), record)
         && !matches!(record.lifecycle, Lifecycle::Deleting { .. })
-        && (record.materials.iter().any(is_kept)
-            || record.origin == Origin::External && returns_automatically(control, record))
+        && !was_deleted(region, control, record)
+        && (waits_for_import || present.any(|version| !was_import_deleted(region, control, record, version)))
 }
 
-/// Returns whether the history shows a caller's deletion of a version, which an older copy of the store has missed.
-fn was_deleted(region: &RegionName, control: &ControlState, record: &KeyRecord, version: &LocalMaterial) -> bool {
-    let holdings = control.history(&record.key_id).into_iter().flat_map(|history| &history.holdings);
-    let mut ends = holdings.filter(|it| it.region == *region).filter_map(|it| Some((it.material_id, it.ended?)));
-    ends.any(|(material_id, (mark, end))| {
-        mark.at >= record.created_at
-            && match end {
-                HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted => is_request(region, control, mark),
-                HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn => material_id == version.material_id,
-                HoldingEnd::KeyGivenUp => false,
-            }
+/// Returns whether the history shows a caller's deletion of a key resource, which an older copy of the store has missed.
+fn was_deleted(region: &RegionName, control: &ControlState, record: &KeyRecord) -> bool {
+    let mut ends = control.history(&record.key_id).into_iter().flat_map(|history| history.ends_in(region));
+    ends.any(|(mark, end)| mark.at >= record.created_at && is_deletion(region, control, (mark, end)))
+}
+
+/// Returns the same of an imported version. The last holding decides, because a caller may have imported it again.
+fn was_import_deleted(
+    region: &RegionName,
+    control: &ControlState,
+    record: &KeyRecord,
+    version: &LocalMaterial,
+) -> bool {
+    let mut holdings = control.history(&record.key_id).into_iter().flat_map(|history| &history.holdings);
+    let last = holdings.rfind(|it| it.region == *region && it.material_id == version.material_id);
+    last.and_then(|it| it.ended).is_some_and(|(mark, end)| {
+        mark.at >= record.created_at && matches!(end, HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn)
     })
 }
 
 /// Returns the multi-Region keys that a Region no longer holds because a caller has deleted them there, each with the time.
 pub(crate) fn deleted_in(region: &RegionName, control: &ControlState) -> impl Iterator<Item = (KeyId, Timestamp)> {
     control.histories().filter_map(move |history| {
-        let (mark, end) = history.holdings.iter().rfind(|it| it.region == *region)?.ended?;
+        let last = history.ends_in(region).max_by_key(|(mark, _)| *mark)?;
         let is_held = control.key_set(&history.key_id).is_some_and(|set| set.is_held_by(region));
-        let is_deleted = matches!(end, HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted) && !is_held;
-        (is_deleted && is_request(region, control, mark)).then_some((history.key_id, mark.at))
+        (!is_held && is_deletion(region, control, last)).then_some((history.key_id, last.0.at))
     })
+}
+
+fn is_deletion(region: &RegionName, control: &ControlState, (mark, end): (Mark, HoldingEnd)) -> bool {
+    matches!(end, HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted) && is_request(region, control, mark)
 }
 
 /// Returns whether the entry that ended a Region's key resource carried out `ScheduleKeyDeletion`. The journal has neither

@@ -3,7 +3,7 @@
 
 use super::{HolderStatus, KeySet, MaterialVersion};
 use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most holdings kept for one key. Beyond it the oldest ended ones are dropped and counted.
 pub const HOLDINGS_MAX: usize = 1024;
@@ -34,6 +34,9 @@ pub struct KeyHistory {
     pub restored: bool,
     /// Holdings in the order in which they began; for one command by material and Region.
     pub holdings: Vec<Holding>,
+    /// When each Region last lost a key resource that had no material, which no holding shows. Needs
+    /// [`super::FormatLevel::STAMPS`].
+    pub empty_removals: BTreeMap<RegionName, Mark>,
 }
 
 /// One material version in one Region.
@@ -91,7 +94,7 @@ impl HoldingEnd {
 }
 
 impl KeyHistory {
-    /// Returns the history after a command that changed `old` into `new`, or `None` if the command adds nothing to it.
+    /// Returns the history after a command that changed `old` into `new`, or `None` if the key is unknown.
     #[must_use]
     pub(super) fn after(
         before: Option<&Self>,
@@ -111,7 +114,7 @@ impl KeyHistory {
         }
         history.restored |= cause == Cause::Restore;
         history.drop_oldest();
-        (before != Some(&history)).then_some(history)
+        Some(history)
     }
 
     /// Adds the versions that a backup has `named` and that have not `returned` from it, as given up.
@@ -137,6 +140,26 @@ impl KeyHistory {
             self.drop_oldest();
         }
         self
+    }
+
+    /// Records the Regions that leave a key set without material. An older copy must still learn of their removal.
+    pub(super) fn with_empty_removals(mut self, old: &KeySet, new: Option<&KeySet>, mark: Mark) -> Self {
+        let has_left = |region: &&RegionName| new.map_or(self.deleted.is_some(), |new| !new.is_held_by(region));
+        let is_empty = |region: &&RegionName| !held(old).any(|(holder, _)| holder == *region);
+        let removed: Vec<_> = old.holders.keys().filter(has_left).filter(is_empty).collect();
+        self.empty_removals.extend(removed.into_iter().map(|region| (region.clone(), mark)));
+        self
+    }
+
+    /// Returns when and why a Region has lost a version or a key resource, in no order.
+    pub fn ends_in(&self, region: &RegionName) -> impl Iterator<Item = (Mark, HoldingEnd)> {
+        let holdings = self.holdings.iter().filter(move |it| it.region == *region).filter_map(|it| it.ended);
+        holdings.chain(self.empty_removals.get(region).map(|mark| (*mark, HoldingEnd::ReplicaRemoved)))
+    }
+
+    /// Returns whether the key has returned from a backup, and the Region's backup may follow.
+    pub(super) fn awaits(&self, region: &RegionName) -> bool {
+        self.restored && !self.ends_in(region).any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
     }
 
     pub(super) fn has_withdrawn(&self, id: &KeyMaterialId) -> bool {
@@ -181,6 +204,7 @@ impl KeyHistory {
             deleted: None,
             restored: false,
             holdings: if exists { known.collect() } else { Vec::new() },
+            empty_removals: BTreeMap::new(),
         }
     }
 

@@ -70,15 +70,14 @@ impl ControlState {
     #[must_use]
     pub fn may_join(&self, key_id: &KeyId, region: &RegionName) -> bool {
         self.histories.get(key_id).is_some_and(|history| {
-            let mut ends = history.holdings.iter().filter(|it| it.region == *region).filter_map(|it| it.ended);
             let registered_at = self.region(region).map(|entry| entry.registered_at);
             // A Region also registers again after the loss of its root key, so the time alone proves no departure.
-            let has_returned = ends.clone().map(|(mark, _)| mark).max().is_some_and(|last| {
+            let has_returned = history.ends_in(region).map(|(mark, _)| mark).max().is_some_and(|last| {
                 let is_deleted =
                     self.journal.get(&last.index).is_some_and(|it| it.change == SharedChange::RemoveReplica);
                 Some(last.at) < registered_at && !is_deleted
             });
-            history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
+            history.awaits(region)
                 || has_returned && self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set))
         })
     }
@@ -86,10 +85,7 @@ impl ControlState {
     /// Returns the stamp with which a replica begins. Whatever a source has from before belongs to an earlier replica.
     /// A key that has returned from a backup has no such stamp: the backups of its other Regions are still to return.
     pub(crate) fn beginning(&self, key_id: &KeyId, region: &RegionName, holder: &Holder) -> Stamp {
-        let is_awaited = self.histories.get(key_id).is_some_and(|history| {
-            let mut ends = history.holdings.iter().filter(|it| it.region == *region).filter_map(|it| it.ended);
-            history.restored && !ends.any(|(_, end)| end == HoldingEnd::ReplicaRemoved)
-        });
+        let is_awaited = self.histories.get(key_id).is_some_and(|history| history.awaits(region));
         // Earlier versions do not record that a key has returned.
         let is_unknown = self.format_level < FormatLevel::COPIES && holder.kept.is_some();
         if is_awaited || is_unknown { Stamp::UNKNOWN } else { Stamp::at(holder.added_at) }

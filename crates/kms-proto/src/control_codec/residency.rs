@@ -146,6 +146,8 @@ fn parse_accepted(format: Format, values: &[pb::KeyInRegion]) -> Result<BTreeSet
 }
 
 fn history(value: &KeyHistory) -> pb::KeyHistory {
+    let removal =
+        |(region, at): (&RegionName, &Mark)| pb::EmptyRemoval { region: region.to_string(), at: Some(mark(*at)) };
     pb::KeyHistory {
         format: VERSION,
         key_id: value.key_id.to_string(),
@@ -155,6 +157,7 @@ fn history(value: &KeyHistory) -> pb::KeyHistory {
         deleted: value.deleted.map(mark),
         restored: value.restored,
         holdings: value.holdings.iter().map(holding).collect(),
+        empty_removals: value.empty_removals.iter().map(removal).collect(),
     }
 }
 
@@ -168,7 +171,13 @@ fn parse_history(value: pb::KeyHistory) -> Result<KeyHistory, FormatError> {
         deleted: value.deleted.map(parse_mark),
         restored: value.restored,
         holdings: value.holdings.into_iter().map(parse_holding).collect::<Result<_, _>>()?,
+        empty_removals: value.empty_removals.into_iter().map(parse_empty_removal).collect::<Result<_, _>>()?,
     })
+}
+
+fn parse_empty_removal(value: pb::EmptyRemoval) -> Result<(RegionName, Mark), FormatError> {
+    let at = value.at.ok_or_else(|| HISTORY.error("time of a removal"))?;
+    Ok((HISTORY.region(&value.region)?, parse_mark(at)))
 }
 
 fn mark(value: Mark) -> pb::LogMark {

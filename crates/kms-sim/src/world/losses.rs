@@ -9,7 +9,7 @@ use super::{Excuse, SealingKey, World};
 use kms_core::control::{ControlBody, ControlCommand, KeySet, MemberStanding, MembershipBody, RecoveryBody};
 use kms_core::regional::{KeyRecord, Lifecycle, Property, RegionalBody, RegionalChange, RegionalState};
 use kms_core::steady_clock::STEP;
-use kms_types::{KeyId, KeyMaterialId, Timestamp};
+use kms_types::{KeyId, KeyMaterialId, Origin, Timestamp};
 use std::collections::BTreeSet;
 
 /// Returns the versions whose material a key resource has.
@@ -191,6 +191,13 @@ impl World {
             _ => {}
         }
         for change in changes {
+            // Its owner could import the material again, and ciphertexts open only with the same key.
+            if let RegionalChange::DeleteKey(key_id) = change
+                && before.key(key_id).is_some_and(|record| record.origin == Origin::External)
+                && !self.ledger.released.contains(&resource(key_id))
+            {
+                return Err(format!("the EXTERNAL key {key_id} is destroyed without a request"));
+            }
             let RegionalChange::DeleteMaterial(key_id, material_id) = change else { continue };
             let version = (*key_id, *material_id);
             let is_allowed = if changes.contains(&RegionalChange::DeleteKey(*key_id)) {

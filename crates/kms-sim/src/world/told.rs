@@ -100,8 +100,7 @@ impl World {
             let site = &self.sites[at];
             let state = &site.view.state;
             let is_held = state.key_set(&key_id).is_some_and(|set| set.is_held_by(&site.region));
-            let holdings = state.history(&key_id).into_iter().flat_map(|history| &history.holdings);
-            let last = holdings.rev().find(|it| it.region == site.region).and_then(|it| it.ended);
+            let last = state.history(&key_id).and_then(|it| it.ends_in(&site.region).max_by_key(|(mark, _)| *mark));
             let is_recorded = state.destroyed_keys().any(|it| it.key_id == key_id);
             if is_recorded || !is_held && matches!(last, Some((_, HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted)))
             {

@@ -109,18 +109,17 @@ impl ControlState {
         let after = concerned.filter_map(|(key_id, new)| {
             let before = self.histories.get(&key_id).map(AsRef::as_ref);
             let old = self.key_sets.get(&key_id).map(AsRef::as_ref);
-            let history = KeyHistory::after(before, old, new, mark, cause);
-            match (body, new) {
-                (ControlBody::RestoreKeySet(named), Some(new)) => {
-                    history.map(|it| it.with_lacking(&named.0, new, mark))
+            let history = KeyHistory::after(before, old, new, mark, cause)?;
+            let history = match (body, old, new) {
+                (ControlBody::RestoreKeySet(named), _, Some(new)) => history.with_lacking(&named.0, new, mark),
+                _ if self.format_level < FormatLevel::STAMPS => history,
+                (ControlBody::WithdrawImportedMaterial { material_id, .. }, _, Some(new)) => {
+                    history.with_withdrawal(&new.primary, *material_id, mark)
                 }
-                (ControlBody::WithdrawImportedMaterial { material_id, .. }, Some(new))
-                    if self.format_level >= FormatLevel::STAMPS =>
-                {
-                    history.or_else(|| before.cloned()).map(|it| it.with_withdrawal(&new.primary, *material_id, mark))
-                }
+                (_, Some(old), _) => history.with_empty_removals(old, new, mark),
                 _ => history,
-            }
+            };
+            (before != Some(&history)).then_some(history)
         });
         after.map(|history| ControlChange::PutKeyHistory(Arc::new(history))).collect()
     }

@@ -1,6 +1,7 @@
 //! Only a caller's deletion destroys a replica at once.
 
 mod gone_back;
+mod imported;
 mod successor;
 
 use super::*;
@@ -95,6 +96,13 @@ impl Site {
         self.settle();
     }
 
+    fn replicate(&mut self, origin: Origin) {
+        match origin {
+            Origin::External => self.replicate_without_boxes(),
+            _ => drop(self.log.replicate()),
+        }
+    }
+
     fn replicate_without_boxes(&mut self) {
         let (boxes, initial, primary_tags) = (BTreeMap::new(), InitialProperties::default(), BTreeMap::new());
         let body = AddReplica { key_id: key(), expected_epoch: 1, replica: b(), boxes, initial, primary_tags };
@@ -142,17 +150,31 @@ fn a_key_that_is_given_up_or_lost_is_set_aside_and_returns_as_it_was() {
 
 #[test]
 fn a_replica_keeps_everything_if_another_region_has_returned_its_key_first() {
+    [Origin::AwsKms, Origin::External].into_iter().for_each(returns_after_another_region);
+}
+
+/// The late Region has deleted the material of an EXTERNAL key.
+fn returns_after_another_region(origin: Origin) {
     let (mut first, mut late) = (Site::new(a()), Site::new(b()));
     let before = first.log.state.clone();
-    first.create(Origin::AwsKms);
+    first.create(origin);
+    if origin == Origin::External {
+        first.offer(1);
+    }
     first.settle();
-    first.log.replicate();
+    first.replicate(origin);
     late.log = Log { state: first.log.state.clone(), now: first.log.now };
     late.settle();
+    if origin == Origin::External {
+        late.import(1);
+    }
     let (account, name) = (late.state.key(&key()).unwrap().account, AliasName::parse("alias/a").unwrap());
     edit(&mut late.state, RegionalBody::CreateAlias(SetAlias { account, name, target: key(), alias_limit: 1 }));
     edit(&mut late.state, grants::grant(NewGrant { key_id: key(), ..grants::new_grant(1) }));
     edit(&mut late.state, RegionalBody::DisableKey(key()));
+    if origin == Origin::External {
+        late.delete_import();
+    }
     let store = late.state.clone();
 
     first.log = Log { state: before, now: late.log.now };
@@ -173,10 +195,11 @@ fn a_replica_keeps_everything_if_another_region_has_returned_its_key_first() {
 
 #[test]
 fn a_released_replica_is_set_aside_and_one_that_its_owner_deleted_is_destroyed() {
-    for is_request in [true, false] {
+    for (origin, is_request) in [Origin::AwsKms, Origin::External].into_iter().flat_map(|it| [(it, true), (it, false)])
+    {
         let mut site = Site::new(b());
-        site.create(Origin::AwsKms);
-        site.log.replicate();
+        site.create(origin);
+        site.replicate(origin);
         site.settle();
         if is_request {
             // The store is an older copy, which does not have the scheduled deletion.
@@ -187,7 +210,7 @@ fn a_released_replica_is_set_aside_and_one_that_its_owner_deleted_is_destroyed()
                 site.log.does(&a(), ControlBody::Membership(body));
             }
         }
-        assert_eq!((site.settle(), site.has_material()), (!is_request, !is_request));
+        assert_eq!((site.settle(), site.state.key(&key()).is_some()), (!is_request, !is_request));
     }
 }
 

@@ -1372,6 +1372,16 @@ pub struct KeyHistory {
     /// The key set has returned from a backup. Needs format level 7.
     #[prost(bool, tag = "8")]
     pub restored: bool,
+    /// When each Region last lost a key resource that had no material, ordered by Region. Needs format level 8.
+    #[prost(message, repeated, tag = "9")]
+    pub empty_removals: ::prost::alloc::vec::Vec<EmptyRemoval>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EmptyRemoval {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub at: ::core::option::Option<LogMark>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogMark {

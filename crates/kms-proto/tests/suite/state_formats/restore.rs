@@ -1,6 +1,6 @@
 //! Samples and random values for what a restore adds to existing keys and to the directory of principals.
 
-use crate::state_formats::samples::{at, history, initial, key_set, multi};
+use crate::state_formats::samples::{at, history, initial, ireland, key_set, multi};
 use crate::state_formats::{identity, recovery, strategies};
 use kms_core::control::identity::{IdentityBody, IdentityChange};
 use kms_core::control::{
@@ -31,7 +31,10 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
 pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let mut history = KeyHistory { restored: true, ..history() };
     history.holdings.iter_mut().for_each(|holding| holding.ended = Some((holding.from, HoldingEnd::KeyGivenUp)));
+    let empty_removals = [(ireland(), history.holdings[0].from)].into();
+    let without_material = KeyHistory { holdings: Vec::new(), empty_removals, ..history.clone() };
     vec![
+        ("history-empty-removal", ControlChange::PutKeyHistory(Arc::new(without_material))),
         ("history-given-up", ControlChange::PutKeyHistory(Arc::new(history))),
         ("directory-restored", ControlChange::Identity(IdentityChange::PutRestoredAsOf(at(2)))),
     ]

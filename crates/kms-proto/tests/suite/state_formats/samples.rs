@@ -363,6 +363,7 @@ pub(crate) fn history() -> KeyHistory {
             holding(ireland(), 2, None, Some((mark(4), HoldingEnd::ImportRemoved))),
             holding(ireland(), 3, None, Some((mark(5), HoldingEnd::Withdrawn))),
         ],
+        empty_removals: BTreeMap::new(),
     }
 }
 

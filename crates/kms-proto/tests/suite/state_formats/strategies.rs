@@ -234,17 +234,17 @@ fn history() -> impl Strategy<Value = KeyHistory> {
     let holding = (region(), material(), mark(), option::of(mark()), option::of((mark(), select(ends)))).prop_map(
         |(region, material_id, from, installed, ended)| Holding { region, material_id, from, installed, ended },
     );
-    (key(), account(), any::<(bool, bool)>(), any::<u64>(), option::of(mark()), vec(holding, 0..4)).prop_map(
-        |(key_id, account, (reconstructed, restored), dropped, deleted, holdings)| KeyHistory {
-            key_id,
-            account,
-            reconstructed,
-            dropped,
-            deleted,
-            restored,
-            holdings,
-        },
+    (
+        key(),
+        account(),
+        any::<(bool, bool)>(),
+        any::<u64>(),
+        option::of(mark()),
+        (vec(holding, 0..4), btree_map(region(), mark(), 0..3)),
     )
+        .prop_map(|(key_id, account, (reconstructed, restored), dropped, deleted, (holdings, empty_removals))| {
+            KeyHistory { empty_removals, key_id, account, reconstructed, dropped, deleted, restored, holdings }
+        })
 }
 
 fn mark() -> impl Strategy<Value = Mark> {

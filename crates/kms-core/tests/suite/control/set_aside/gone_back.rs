@@ -45,7 +45,7 @@ impl Site {
         KeyBackup::all(&self.region, &self.state, &self.log.state).remove(0)
     }
 
-    fn lose_disk(&mut self) {
+    pub(super) fn lose_disk(&mut self) {
         self.state = RegionalState::default();
         let baseline = Baseline::take(&self.region, (&self.state, &ControlState::default()), at(self.log.now), false);
         baseline.corrections(&self.state, &self.log.state, false).into_iter().for_each(|it| edit(&mut self.state, it));
