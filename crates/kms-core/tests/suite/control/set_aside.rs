@@ -99,7 +99,7 @@ impl Site {
     fn replicate(&mut self, origin: Origin) {
         match origin {
             Origin::External => self.replicate_without_boxes(),
-            _ => drop(self.log.replicate()),
+            _ => self.log.replicate(),
         }
     }
 
