@@ -56,7 +56,7 @@ struct Opened {
     file: FolderFile,
     signed: Signed,
     content: Content,
-    /// This file unless it is damaged, and the files that it covers.
+    /// This file and the files that it covers, unless it is damaged or the changes beside it are missing.
     whole: Vec<(String, u64)>,
 }
 
@@ -83,14 +83,18 @@ impl FolderReader<'_> {
                 covered.remove(&name);
             }
             match self.file(file, &covered, &mut folder) {
-                Ok(Some(read)) => {
+                Ok(Some(mut read)) => {
+                    if let Some(missing) = missing_beside(file, listed) {
+                        let text = format!("{} is missing", self.files.name(missing));
+                        folder.damage.extend((!folder.damage.contains(&text)).then_some(text));
+                        // No listing shows the missing file, so only this one can keep its generation from counting as merged.
+                        read.whole.clear();
+                    }
                     let is_trusted = (self.is_own)(&read.signed) == Some(true);
                     let key = (!is_trusted).then_some(read.signed.end.signing_key_id);
                     for (name, bytes) in read.whole.iter().filter(|_| !self.reads_covered) {
                         covered.entry(name.clone()).or_insert((*bytes, key));
                     }
-                    let missing = missing_beside(file, listed).map(|it| format!("{} is missing", self.files.name(it)));
-                    folder.damage.extend(missing.filter(|text| !folder.damage.contains(text)));
                     opened.push(read);
                 }
                 Ok(None) => {}

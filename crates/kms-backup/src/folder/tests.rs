@@ -211,6 +211,15 @@ fn a_missing_file_of_changes_is_named() {
 }
 
 #[test]
+fn a_full_backup_does_not_count_as_merged_without_the_changes_after_it() {
+    let site = Site::new();
+    site.write_full((1, 1), REGION, &[1], false);
+    assert_eq!(site.read().backups[0].files.len(), 2);
+    std::fs::remove_file(site.files.path(file(1, 1, Kind::Changes))).unwrap();
+    assert_eq!((site.keys(), &site.read().backups[0].files), (vec![vec![1]], &vec![]));
+}
+
+#[test]
 fn a_damaged_file_gives_what_comes_before_the_damage_and_does_not_count_as_merged() {
     let site = Site::new();
     site.write_full((1, 1), REGION, &[1], false);
