@@ -78,6 +78,7 @@ pub(crate) fn return_command(
         on_demand_rotations: 0,
         joins: None,
         primary_epoch: None,
+        rotation: None,
         on_behalf_of: None,
     })
 }

@@ -3,11 +3,13 @@
 //! [`Source::batches`] gives the order. [`Restorer::plan`] compares one key with the two states and returns the next step.
 //! The caller takes the step and plans again until none is left, so an interrupted restore continues where it stopped.
 //!
-//! The Region's own rows get their [merge](crate::merge) with the source. A key set gets the versions that it lacks.
+//! The Region's own rows get their [merge](crate::merge) with the source. A key set gets the versions that it lacks, and
+//! later settings.
 
 mod key_set;
 mod report;
 mod rows;
+mod settings;
 mod shared;
 mod source;
 mod step;

@@ -144,6 +144,7 @@ pub fn return_command(
                 on_demand_rotations: 0,
                 joins,
                 primary_epoch: None,
+                rotation: None,
                 on_behalf_of: None,
             };
             Ok(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))))
@@ -181,6 +182,7 @@ pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes)
         epoch: 1,
         holders: BTreeMap::from([(region.clone(), holder)]),
         rotation: None,
+        rotation_set_at: Timestamp::default(),
         on_demand_rotations: 0,
         materials: versions_of(record).map(version).collect(),
     }
@@ -188,5 +190,5 @@ pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes)
 
 fn properties(record: &KeyRecord) -> KeptProperties {
     let enabled = matches!(record.lifecycle, Lifecycle::Enabled | Lifecycle::Creating);
-    KeptProperties { properties: InitialProperties::of(record), enabled, stamps: None }
+    KeptProperties { properties: InitialProperties::of(record), enabled, awaits_deletion: false, stamps: None }
 }

@@ -15,11 +15,12 @@ use super::{
     JOURNAL_MAX, JournalEntry, KeptProperties, KeySet, Mark, MaterialVersion, RecentProposals, Refusal, RegionEntry,
     RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial, UpdatePrimary,
 };
-use crate::LogPosition;
 use crate::regional::KeyStamps;
+use crate::{LogPosition, RotationSchedule};
 use kms_types::{KeyId, KeySpec, Origin, RegionName, RotationType, Timestamp, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Longest encoded public signing key, in bytes. A key of ML-DSA-87 fits.
 const SIGNING_KEY_BYTES_MAX: usize = 4 * 1024;
@@ -79,7 +80,7 @@ impl ControlState {
             ControlBody::DeleteKeySet { key_id } => self.delete_key_set(region, key_id),
             ControlBody::StageMaterial(body) => self.stage_material(region, at, body),
             ControlBody::ActivateMaterial(body) => self.activate_material(region, at, body),
-            ControlBody::SetRotation(body) => self.set_rotation(region, body),
+            ControlBody::SetRotation(body) => self.set_rotation(region, at, body),
             ControlBody::UpdatePrimary(body) => self.update_primary(body),
             ControlBody::MovePrimaries(body) => self.move_primaries(body),
             ControlBody::Operators(body) => {
@@ -178,6 +179,7 @@ impl ControlState {
             epoch: 1,
             holders: BTreeMap::from([(region.clone(), holder)]),
             rotation: None,
+            rotation_set_at: Timestamp::default(),
             on_demand_rotations: 0,
             materials: first.collect(),
         })
@@ -214,7 +216,8 @@ impl ControlState {
                 is_stamped.then(|| KeyStamps { base: self.beginning(key_id, region, holder), ..KeyStamps::default() });
             // A key that returns from a backup has its own already.
             let restored = holder.kept.take().filter(|_| is_stamped);
-            holder.kept = restored.or(Some(KeptProperties { properties, enabled: true, stamps }));
+            holder.kept =
+                restored.or(Some(KeptProperties { properties, enabled: true, awaits_deletion: false, stamps }));
         }
         put(set)
     }
@@ -299,13 +302,13 @@ impl ControlState {
         put(set)
     }
 
-    fn set_rotation(&self, region: &RegionName, body: &SetRotation) -> Step {
+    fn set_rotation(&self, region: &RegionName, at: Timestamp, body: &SetRotation) -> Step {
         let mut set = self.set_as_primary(region, &body.key_id, body.expected_epoch)?;
-        check_rotatable(&set)?;
-        if body.schedule.is_some_and(|s| !limits::ROTATION_PERIOD_DAYS.contains(&s.period_days)) {
-            return Err(Refusal::Malformed);
-        }
+        check_schedule(&set, body.schedule)?;
         set.rotation = body.schedule;
+        if self.format_level >= FormatLevel::STAMPS {
+            set.rotation_set_at = at.max(set.rotation_set_at.plus(Duration::from_millis(1)));
+        }
         put(set)
     }
 
@@ -386,6 +389,12 @@ fn check_rotatable(set: &KeySet) -> Result<(), Refusal> {
     } else {
         Err(Refusal::NotRotatable)
     }
+}
+
+fn check_schedule(set: &KeySet, schedule: Option<RotationSchedule>) -> Result<(), Refusal> {
+    check_rotatable(set)?;
+    let is_allowed = schedule.is_none_or(|it| limits::ROTATION_PERIOD_DAYS.contains(&it.period_days));
+    if is_allowed { Ok(()) } else { Err(Refusal::Malformed) }
 }
 
 fn count_on_demand(set: &mut KeySet, limit: u32) -> Result<(), Refusal> {

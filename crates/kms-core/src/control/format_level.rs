@@ -106,7 +106,7 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
-            Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.on_behalf_of.is_some() => FormatLevel::STAMPS,
+            Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.needs_stamps() => FormatLevel::STAMPS,
             Self::Identity(
                 IdentityBody::Restore(
                     IdentityChange::PutProfile(_) | IdentityChange::PutRevision(_) | IdentityChange::PutSwitch(_),

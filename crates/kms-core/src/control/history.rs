@@ -1,7 +1,8 @@
 //! The history of key material: which Region held which version, and when. `apply` derives it from the change of the
 //! key set, so that no command can be forgotten. It is kept after replicas and the key itself are deleted.
 
-use super::{HolderStatus, KeySet, MaterialVersion};
+use super::{Holder, HolderStatus, KeySet, MaterialVersion};
+use crate::regional::Property;
 use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +66,8 @@ pub enum HoldingEnd {
     ImportRemoved,
     /// Imported material was withdrawn before it became current.
     Withdrawn,
-    /// An operator gave the key up with its only Region. It can return from a backup.
+    /// An operator gave the key up with its only Region, or with the only one that had not scheduled its deletion. It can
+    /// return from a backup.
     KeyGivenUp,
 }
 
@@ -109,8 +111,10 @@ impl KeyHistory {
             (None, None) => return None,
         };
         match new {
-            None => history.end_all(mark, cause == Cause::Removal),
-            Some(new) => history.compare(old, new, mark),
+            None if cause == Cause::Removal => history.end_all(mark, HoldingEnd::KeyGivenUp),
+            None if old.is_some_and(|old| history.outlives(old)) => history.end_all(mark, HoldingEnd::ReplicaRemoved),
+            None => history.end_all(mark, HoldingEnd::KeyDeleted),
+            Some(new) => history.compare(old, new, mark, cause),
         }
         history.restored |= cause == Cause::Restore;
         history.drop_oldest();
@@ -143,8 +147,8 @@ impl KeyHistory {
     }
 
     /// Records the Regions that leave a key set without material. An older copy must still learn of their removal.
-    pub(super) fn with_empty_removals(mut self, old: &KeySet, new: Option<&KeySet>, mark: Mark) -> Self {
-        let has_left = |region: &&RegionName| new.map_or(self.deleted.is_some(), |new| !new.is_held_by(region));
+    pub(super) fn with_empty_removals(mut self, old: &KeySet, new: Option<&KeySet>, mark: Mark, cause: Cause) -> Self {
+        let has_left = |region: &&RegionName| new.map_or(cause != Cause::Removal, |new| !new.is_held_by(region));
         let is_empty = |region: &&RegionName| !held(old).any(|(holder, _)| holder == *region);
         let removed: Vec<_> = old.holders.keys().filter(has_left).filter(is_empty).collect();
         self.empty_removals.extend(removed.into_iter().map(|region| (region.clone(), mark)));
@@ -155,6 +159,21 @@ impl KeyHistory {
     pub fn ends_in(&self, region: &RegionName) -> impl Iterator<Item = (Mark, HoldingEnd)> {
         let holdings = self.holdings.iter().filter(move |it| it.region == *region).filter_map(|it| it.ended);
         holdings.chain(self.empty_removals.get(region).map(|mark| (*mark, HoldingEnd::ReplicaRemoved)))
+    }
+
+    /// Returns when the key was given up with a Region, unless the Region has lost it in another way since.
+    pub(super) fn given_up_in(&self, region: &RegionName) -> Option<Mark> {
+        let (mark, end) = self.ends_in(region).max_by_key(|(mark, _)| *mark)?;
+        (end == HoldingEnd::KeyGivenUp).then_some(mark)
+    }
+
+    /// Returns whether the key outlives the deletion of its `last` resource. It does if the caller asked for that while another
+    /// Region had the key, and an operator has given that one up since: nobody has asked to delete the last copy.
+    fn outlives(&self, last: &KeySet) -> bool {
+        let stamps = last.holders.values().filter_map(|holder| holder.kept.as_ref()?.stamps.as_ref());
+        let Some(requested_at) = stamps.map(|stamps| stamps.of(&Property::State).time()).max() else { return false };
+        let others: BTreeSet<_> = self.holdings.iter().map(|it| &it.region).filter(|it| !last.is_held_by(it)).collect();
+        others.into_iter().filter_map(|region| self.given_up_in(region)).any(|mark| requested_at <= mark.at)
     }
 
     /// Returns whether the key has returned from a backup, and the Region's backup may follow.
@@ -208,20 +227,21 @@ impl KeyHistory {
         }
     }
 
-    fn end_all(&mut self, mark: Mark, is_given_up: bool) {
-        self.deleted = (!is_given_up).then_some(mark);
-        let end = if is_given_up { HoldingEnd::KeyGivenUp } else { HoldingEnd::KeyDeleted };
+    fn end_all(&mut self, mark: Mark, end: HoldingEnd) {
+        self.deleted = (end == HoldingEnd::KeyDeleted).then_some(mark);
         for holding in self.holdings.iter_mut().filter(|holding| holding.ended.is_none()) {
             holding.ended = Some((mark, end));
         }
     }
 
-    fn compare(&mut self, old: Option<&KeySet>, new: &KeySet, mark: Mark) {
+    fn compare(&mut self, old: Option<&KeySet>, new: &KeySet, mark: Mark, cause: Cause) {
         self.deleted = None;
+        let is_given_up = cause == Cause::Removal && awaits_deletion(new) && !old.is_some_and(awaits_deletion);
         let now: BTreeSet<(KeyMaterialId, &RegionName)> = held(new).map(|(r, v)| (v.material_id, r)).collect();
         for holding in self.holdings.iter_mut().filter(|holding| holding.ended.is_none()) {
             if !now.contains(&(holding.material_id, &holding.region)) {
-                holding.ended = Some((mark, why_ended(new, holding)));
+                holding.ended =
+                    Some((mark, if is_given_up { HoldingEnd::KeyGivenUp } else { why_ended(new, holding) }));
             }
         }
         let open: BTreeSet<_> = self.open().map(|h| (h.material_id, h.region.clone())).collect();
@@ -254,6 +274,11 @@ fn held(set: &KeySet) -> impl Iterator<Item = (&RegionName, &MaterialVersion)> {
     set.materials
         .iter()
         .flat_map(|version| version.boxes.keys().chain(&version.imported_by).map(move |region| (region, version)))
+}
+
+/// Returns whether every holder has reported that the key's deletion is scheduled.
+fn awaits_deletion(set: &KeySet) -> bool {
+    set.holders.values().all(|Holder { kept, .. }| kept.as_ref().is_some_and(|kept| kept.awaits_deletion))
 }
 
 fn why_ended(new: &KeySet, holding: &Holding) -> HoldingEnd {

@@ -33,6 +33,8 @@ pub struct KeySet {
     pub holders: BTreeMap<RegionName, Holder>,
     /// Automatic rotation; `None` when off.
     pub rotation: Option<RotationSchedule>,
+    /// When a caller last set `rotation`, by which a restore orders its sources. Zero below [`super::FormatLevel::STAMPS`].
+    pub rotation_set_at: Timestamp,
     /// On-demand rotations so far.
     pub on_demand_rotations: u32,
     /// All material versions, oldest first. Only the last one may be staged, that is, not activated yet. An EXTERNAL
@@ -128,6 +130,14 @@ impl KeySet {
     #[must_use]
     pub fn staged(&self) -> Option<&MaterialVersion> {
         self.materials.last().filter(|m| m.activation.is_none())
+    }
+
+    /// Returns the epoch at which a Region becomes or stays the primary one, because a backup shows that it was at `saved`.
+    /// `None` if the key set is later. Its return from a backup has raised its epoch by one.
+    pub(crate) fn epoch_after_backup(&self, region: &RegionName, saved: u64) -> Option<u64> {
+        let returned = saved.saturating_add(1);
+        let least = if self.primary == *region { self.epoch } else { self.epoch.saturating_add(1) };
+        Some(returned.max(least)).filter(|next| returned >= self.epoch && *next > self.epoch)
     }
 
     /// Returns a version by its ID.

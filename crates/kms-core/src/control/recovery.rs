@@ -71,6 +71,8 @@ pub struct KeptProperties {
     /// Whether the key was enabled. A key that was pending deletion is restored as disabled, as after
     /// `CancelKeyDeletion`.
     pub enabled: bool,
+    /// Whether its deletion is scheduled. `false` below [`FormatLevel::STAMPS`].
+    pub awaits_deletion: bool,
     /// The stamps of these properties, and the tombstones of tags and imports. `None` below [`FormatLevel::STAMPS`].
     pub stamps: Option<KeyStamps>,
 }
@@ -102,7 +104,8 @@ impl KeptProperties {
     pub fn of(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<Self> {
         let (properties, stamps) = (InitialProperties::of(record), kept_stamps(record, stamps, level));
         let enabled = record.lifecycle == Lifecycle::Enabled;
-        (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled, stamps })
+        let awaits_deletion = awaits_deletion(record, level);
+        (record.lifecycle != Lifecycle::Creating).then_some(Self { properties, enabled, awaits_deletion, stamps })
     }
 
     /// Compares the copy with a key resource, without copying its properties.
@@ -110,6 +113,7 @@ impl KeptProperties {
     pub fn match_record(&self, record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> bool {
         self.properties.match_record(record)
             && self.enabled == (record.lifecycle == Lifecycle::Enabled)
+            && self.awaits_deletion == awaits_deletion(record, level)
             && self.stamps == kept_stamps(record, stamps, level)
     }
 
@@ -130,8 +134,16 @@ impl KeptProperties {
 
     /// Returns the level of a command with these properties. `otherwise` is its level without them.
     pub(super) fn level(&self, otherwise: FormatLevel) -> FormatLevel {
-        if self.stamps.is_some() { FormatLevel::STAMPS } else { self.properties.level(otherwise).max(otherwise) }
+        if self.stamps.is_some() || self.awaits_deletion {
+            FormatLevel::STAMPS
+        } else {
+            self.properties.level(otherwise).max(otherwise)
+        }
     }
+}
+
+fn awaits_deletion(record: &KeyRecord, level: FormatLevel) -> bool {
+    level >= FormatLevel::STAMPS && record.state().is_pending_deletion()
 }
 
 /// Returns the stamps that the control log keeps. It has no imported material, so of an import it keeps only a tombstone.

@@ -4,8 +4,9 @@ use super::{
     ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SealedBox,
     SharedChange,
 };
+use crate::RotationSchedule;
 use crate::regional::Stamp;
-use kms_types::{KeyId, KeyMaterialId, RegionName};
+use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::sync::Arc;
 
 /// A key that the control log has lost or given up, and that returns from a backup. Its only holder is the proposing
@@ -24,8 +25,10 @@ pub struct RestoreMaterial {
     pub on_demand_rotations: u32,
     /// The properties with which the proposing Region becomes a holder again.
     pub joins: Option<KeptProperties>,
-    /// The epoch in the backup, if the joining Region was the primary then.
+    /// The epoch in the backup, if the Region was the primary then. Without `joins` it needs [`FormatLevel::STAMPS`].
     pub primary_epoch: Option<u64>,
+    /// The backup's rotation schedule, with [`KeySet::rotation_set_at`]. Needs [`FormatLevel::STAMPS`].
+    pub rotation: Option<(Option<RotationSchedule>, Timestamp)>,
     /// The Region whose backup it is, if the proposer is a holder that confirms it. Needs [`FormatLevel::STAMPS`].
     pub on_behalf_of: Option<RegionName>,
 }
@@ -36,6 +39,11 @@ impl RestoreMaterial {
     pub fn extends(&self, set: &KeySet) -> bool {
         self.joins.is_some() || self.versions.iter().any(|version| set.material(&version.material_id).is_none())
     }
+
+    /// Returns whether the command has a field that earlier versions ignore.
+    pub(super) const fn needs_stamps(&self) -> bool {
+        self.on_behalf_of.is_some() || self.rotation.is_some() || self.primary_epoch.is_some() && self.joins.is_none()
+    }
 }
 
 /// Why the control state no longer has a key set.
@@ -43,7 +51,7 @@ impl RestoreMaterial {
 pub enum KeyEnd {
     /// Its owner deleted it.
     Deleted,
-    /// An operator gave it up with its only Region.
+    /// An operator gave it up with a Region in which no caller had deleted it.
     GivenUp,
     /// Either of them. Earlier versions recorded both as a deletion.
     Uncertain,
@@ -66,7 +74,8 @@ impl ControlState {
 
     /// Returns whether a Region may become a holder with its own backup, without the primary's ReplicateKey. Only keys
     /// that returned from a backup allow it, and not for a Region whose replica was removed since. A former holder that
-    /// has joined the cluster again may also bring imported material that no holder has: such a key cannot be replicated.
+    /// has joined the cluster again may also bring a key that was given up with it, or imported material that no holder has:
+    /// such keys cannot be replicated.
     #[must_use]
     pub fn may_join(&self, key_id: &KeyId, region: &RegionName) -> bool {
         self.histories.get(key_id).is_some_and(|history| {
@@ -77,8 +86,9 @@ impl ControlState {
                     self.journal.get(&last.index).is_some_and(|it| it.change == SharedChange::RemoveReplica);
                 Some(last.at) < registered_at && !is_deleted
             });
-            history.awaits(region)
-                || has_returned && self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set))
+            let is_needed = history.given_up_in(region).is_some()
+                || self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set));
+            history.awaits(region) || has_returned && is_needed
         })
     }
 

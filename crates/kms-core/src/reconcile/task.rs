@@ -197,7 +197,11 @@ impl Place<'_> {
             Step::Destroy => self.end_resource(set, record?)?,
             Step::CreateResource => self.creation(set?, holder?, self.properties(set?, holder?)?),
             Step::Install { materials, complete } => self.install(set?, record?, materials, complete)?,
-            Step::ReportReady => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
+            Step::ReportReady => match record?.deletion().filter(|it| it.at.is_none() && !self.regional.is_held(it)) {
+                // A former primary has returned, and may lack its replicas. No caller has begun its waiting period.
+                Some(date) => Task::Submit(RegionalBody::HoldDates(vec![date])),
+                None => Task::Propose(ControlBody::ReplicaReady { key_id, added_at: holder?.added_at }),
+            },
             Step::Reseal { region, materials } => {
                 Task::Reseal { to: Arc::clone(self.control.region(&region)?), materials }
             }
@@ -277,6 +281,7 @@ impl Place<'_> {
             HolderStatus::Creating(initial) => KeptProperties {
                 properties: initial.clone(),
                 enabled: holder.kept.as_ref().is_none_or(|kept| kept.enabled),
+                awaits_deletion: false,
                 stamps: match &holder.kept {
                     Some(kept) => kept.stamps.clone(),
                     None => Some(KeyStamps::since(self.control.beginning(&set.key_id, self.region, holder))),
@@ -302,7 +307,12 @@ impl Place<'_> {
         // If no other Region holds the key, its policy is lost. The default policy keeps the key manageable.
         kept.or_else(|| {
             let properties = InitialProperties { policy: (self.default_policy)(&set.account), ..Default::default() };
-            (set.holders.len() == 1).then_some(KeptProperties { properties, enabled: true, stamps: None })
+            (set.holders.len() == 1).then_some(KeptProperties {
+                properties,
+                enabled: true,
+                awaits_deletion: false,
+                stamps: None,
+            })
         })
     }
 }

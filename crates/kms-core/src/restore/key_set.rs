@@ -74,7 +74,9 @@ impl Restorer {
             let id = &version.material_id;
             version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
         });
-        let merge = (holder.is_some() || joins).then(|| self.plan_rows(offer, rows, existing, present, report));
+        let is_holder = holder.is_some() || joins;
+        let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));
+        let merge = is_holder.then(|| self.plan_rows(offer, rows, existing, present, report));
         if let Some(body) = addition {
             // A refused version keeps no revocation from the key resource.
             let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
@@ -89,7 +91,8 @@ impl Restorer {
             report.obstacle = imports.any(|version| is_owed(&version.material_id)).then_some(Obstacle::NotHeld);
             return None;
         };
-        self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control).or(merge.flatten())
+        let installation = self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control);
+        installation.or(merge.flatten()).or(settings.flatten())
     }
 
     /// Plans what a holder must do before its key resource has the `wanted` versions, and knows all others.
@@ -265,6 +268,7 @@ impl Restorer {
             on_demand_rotations: saved.on_demand_rotations,
             joins: joining_with,
             primary_epoch: (joins && saved.primary == self.region).then_some(saved.epoch),
+            rotation: None,
             on_behalf_of: None,
         })
     }

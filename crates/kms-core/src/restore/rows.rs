@@ -132,7 +132,7 @@ impl Restorer {
                 _ => None,
             })
             .collect();
-        count_materials(report, record, existing, &materials);
+        count_materials(report, record, existing.or(regional.key(&record.key_id)), &materials);
         let has_other = |alias: &&Arc<AliasRecord>| {
             let is_taken = regional.alias(&alias.account, &alias.name).is_some_and(|it| it.target != alias.target);
             lists && is_taken && !report.aliases.contains(&alias.name)

@@ -155,7 +155,7 @@ impl FolderMerge {
     }
 
     /// Adds a state of a key set. An older copy writes sets that lack later versions, so every version stays that was
-    /// ever activated.
+    /// ever activated, and so does the later rotation schedule.
     pub fn add_key_set(&mut self, set: Arc<KeySet>) {
         let progress = |set: &KeySet| (set.epoch, set.current().map(|it| it.created_at));
         let (mut set, other) = match self.sets.key_set(&set.key_id).cloned() {
@@ -163,6 +163,10 @@ impl FolderMerge {
             Some(known) => (set, known),
             None => (Arc::clone(&set), set),
         };
+        if other.rotation_set_at > set.rotation_set_at {
+            let set = Arc::make_mut(&mut set);
+            (set.rotation, set.rotation_set_at) = (other.rotation, other.rotation_set_at);
+        }
         for version in other.materials.iter().filter(|version| version.activation.is_some()) {
             if set.material(&version.material_id).is_some_and(|known| known.activation.is_some()) {
                 continue;

@@ -27,6 +27,7 @@ pub(super) fn message(set: &KeySet) -> pb::KeySet {
         epoch: set.epoch,
         holders: set.holders.iter().map(|(region, h)| holder(region, h)).collect(),
         rotation: set.rotation.map(schedule),
+        rotation_set_at_ms: set.rotation_set_at.millis(),
         on_demand_rotations: set.on_demand_rotations,
         materials: set.materials.iter().map(material).collect(),
     }
@@ -55,6 +56,7 @@ pub(super) fn parse(m: pb::KeySet) -> Result<KeySet, FormatError> {
         epoch: m.epoch,
         holders: m.holders.into_iter().map(parse_holder).collect::<Result<_, _>>()?,
         rotation: m.rotation.map(parse_schedule),
+        rotation_set_at: Timestamp::from_millis(m.rotation_set_at_ms),
         on_demand_rotations: m.on_demand_rotations,
         materials: m.materials.into_iter().map(parse_material).collect::<Result<_, _>>()?,
     })

@@ -1,7 +1,7 @@
 //! Encodes commands and parts of rows for the recovery of a Region that lost its disk.
 
 use super::{key_set, parts};
-use crate::format::Format;
+use crate::format::{Format, parse_schedule, schedule};
 use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
@@ -56,6 +56,8 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             on_demand_rotations: b.on_demand_rotations,
             joins: b.joins.as_ref().map(kept),
             primary_epoch: b.primary_epoch,
+            rotation: b.rotation.and_then(|(value, _)| value).map(schedule),
+            rotation_set_at_ms: b.rotation.map(|(_, set_at)| set_at.millis()),
             on_behalf_of: b.on_behalf_of.as_ref().map(ToString::to_string),
         }),
         RecoveryBody::ReportFingerprints(report) => {
@@ -110,6 +112,7 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             on_demand_rotations: m.on_demand_rotations,
             joins: m.joins.map(|kept| parse_kept(format, kept)).transpose()?,
             primary_epoch: m.primary_epoch,
+            rotation: m.rotation_set_at_ms.map(|ms| (m.rotation.map(parse_schedule), Timestamp::from_millis(ms))),
             on_behalf_of: m.on_behalf_of.map(|region| format.region(&region)).transpose()?,
         })),
         Body::ReportFingerprints(m) => {
@@ -176,13 +179,19 @@ pub(super) fn kept(value: &KeptProperties) -> pb::KeptProperties {
     pb::KeptProperties {
         properties: Some(parts::initial(&value.properties)),
         enabled: value.enabled,
+        awaits_deletion: value.awaits_deletion,
         stamps: value.stamps.as_ref().map(stamps::message),
     }
 }
 
 pub(super) fn parse_kept(format: Format, value: pb::KeptProperties) -> Result<KeptProperties, FormatError> {
     let properties = parts::parse_initial(format.required(value.properties, "kept properties")?);
-    Ok(KeptProperties { properties, enabled: value.enabled, stamps: value.stamps.map(stamps::parse).transpose()? })
+    Ok(KeptProperties {
+        properties,
+        enabled: value.enabled,
+        awaits_deletion: value.awaits_deletion,
+        stamps: value.stamps.map(stamps::parse).transpose()?,
+    })
 }
 
 pub(super) fn material_ids(ids: &BTreeSet<KeyMaterialId>) -> Vec<Vec<u8>> {

@@ -1,5 +1,7 @@
 //! Backups, and keys that return from them into a Region with an empty store.
 
+mod key_sets;
+
 use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::identity::{IdentityBody, PrincipalChange};

@@ -4,6 +4,7 @@
 use super::World;
 use super::access::Withdrawal;
 use kms_core::behind::{Baseline, Knowledge};
+use kms_core::control::HolderStatus;
 use kms_core::regional::{KeyDate, RegionalBody, Resolution};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -54,8 +55,14 @@ impl World {
     /// due. Returns whether any date was held.
     pub(crate) fn resolve_held_dates(&mut self, at: usize) -> bool {
         let regional = Arc::clone(&self.sites[at].disk.regional);
+        let site = &self.sites[at];
+        // An operator is slower than a node's report that a key is ready, before which the node holds a waiting deletion again.
+        let is_returning = |date: &KeyDate| {
+            let holder = site.view.state.key_set(&date.key_id).and_then(|set| set.holders.get(&site.region));
+            date.at.is_none() && holder.is_some_and(|holder| holder.status != HolderStatus::Ready)
+        };
         let dates: Vec<KeyDate> =
-            regional.held_dates(None).copied().filter(|_| self.sites[at].baseline.is_none()).collect();
+            regional.held_dates(None).copied().filter(|it| site.baseline.is_none() && !is_returning(it)).collect();
         for date in &dates {
             let is_wanted = match date.material_id {
                 Some(material_id) => self.has_ended(at, (date.key_id, material_id)),

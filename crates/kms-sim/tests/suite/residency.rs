@@ -40,7 +40,12 @@ struct Drawn {
 
 fn properties(is_tagged: bool) -> KeptProperties {
     let tags = is_tagged.then(|| ("data".to_owned(), "home".to_owned())).into_iter().collect();
-    KeptProperties { properties: InitialProperties { tags, ..Default::default() }, enabled: true, stamps: None }
+    KeptProperties {
+        properties: InitialProperties { tags, ..Default::default() },
+        enabled: true,
+        awaits_deletion: false,
+        stamps: None,
+    }
 }
 
 fn any_region(random: &mut Random, count: usize) -> RegionName {
@@ -135,6 +140,7 @@ impl Run {
                 epoch: 2,
                 holders: BTreeMap::from([(region.clone(), Holder::new(created_at, initial))]),
                 rotation: None,
+                rotation_set_at: kms_types::Timestamp::default(),
                 on_demand_rotations: 0,
                 materials: vec![version(id, &region, [&region].into_iter())],
             };
@@ -213,6 +219,7 @@ impl Run {
                     on_demand_rotations: 0,
                     joins,
                     primary_epoch: None,
+                    rotation: None,
                     on_behalf_of,
                 };
                 ("join", proposer, recovery(RecoveryBody::RestoreMaterial(Box::new(body))), tagged)

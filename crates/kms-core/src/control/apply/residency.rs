@@ -116,7 +116,7 @@ impl ControlState {
                 (ControlBody::WithdrawImportedMaterial { material_id, .. }, _, Some(new)) => {
                     history.with_withdrawal(&new.primary, *material_id, mark)
                 }
-                (_, Some(old), _) => history.with_empty_removals(old, new, mark),
+                (_, Some(old), _) => history.with_empty_removals(old, new, mark, cause),
                 _ => history,
             };
             (before != Some(&history)).then_some(history)

@@ -1,6 +1,6 @@
 //! Key sets and material versions that return from a backup.
 
-use super::{Step, put};
+use super::{Step, check_schedule, put};
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HolderStatus, KeptProperties, KeyEnd, KeySet, MaterialVersion,
     Refusal, RestoreKeySet, RestoreMaterial, SealedBox,
@@ -34,6 +34,8 @@ impl ControlState {
         if self.format_level >= FormatLevel::STAMPS {
             // An empty box names a version that the backup lacks. Only the history keeps it.
             set.materials.retain(|version| version.boxes.values().all(|sealed| !sealed.bytes.is_empty()));
+        } else {
+            set.rotation_set_at = Timestamp::default();
         }
         put(set)
     }
@@ -53,10 +55,14 @@ impl ControlState {
         let may_add = is_confirmed && self.may_add_versions(&set, region);
         if let Some(kept) = &body.joins {
             self.join(&mut set, region, at, kept)?;
-            // The key set has the epoch after that of the backup from which it returned.
-            if let Some(epoch) = body.primary_epoch.filter(|epoch| epoch.saturating_add(1) >= set.epoch) {
-                set.epoch = set.epoch.max(epoch).saturating_add(1);
-                set.primary = region.clone();
+        }
+        if set.is_held_by(region) {
+            if let Some(epoch) = body.primary_epoch.and_then(|saved| set.epoch_after_backup(region, saved)) {
+                (set.primary, set.epoch) = (region.clone(), epoch);
+            }
+            if let Some((schedule, set_at)) = body.rotation.filter(|(_, set_at)| *set_at > set.rotation_set_at) {
+                check_schedule(&set, schedule)?;
+                (set.rotation, set.rotation_set_at) = (schedule, set_at);
             }
         }
         // The key keeps the versions, and a holder that a rule forbids lacks them until the rule allows it.

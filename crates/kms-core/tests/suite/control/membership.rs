@@ -294,8 +294,25 @@ fn a_region_cannot_make_itself_a_holder_of_a_key_that_never_left_the_cluster() {
             on_demand_rotations: 0,
             joins,
             primary_epoch: None,
+            rotation: None,
             on_behalf_of: None,
         };
         log.refuses(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))), Refusal::NoReplica);
+    }
+}
+
+#[test]
+fn a_region_that_left_with_the_last_usable_copy_may_join_the_key_again() {
+    for awaits_deletion in [false, true] {
+        let mut log = log();
+        log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
+        let (added_at, kept) = (log.added_at(&a()), KeptProperties { awaits_deletion, ..KeptProperties::default() });
+        log.does(&a(), ControlBody::Recovery(RecoveryBody::KeepProperties { key_id: key(), added_at, kept }));
+        log.does(&a(), change(MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() }));
+        log.does(&a(), change(MembershipBody::ReleaseReplicas { node_id: 2, keys: BTreeSet::from([key()]) }));
+        log.does(&a(), change(MembershipBody::FinishRemoval { node_id: 2 }));
+        log.does(&a(), change(MembershipBody::Add(node(3, b()))));
+        log.does(&b(), register(&[3], RegionRole::Full));
+        assert_eq!(log.state.may_join(&key(), &b()), awaits_deletion);
     }
 }

@@ -193,7 +193,7 @@ fn properties_with_an_epoch_are_proposed_only_when_every_member_reads_them() {
     let bodies = |initial: InitialProperties| {
         let ControlBody::CreateKeySet(set) = create(KeySpec::SymmetricDefault) else { unreachable!() };
         let (key_id, boxes, primary_tags) = (set.key_id, BTreeMap::new(), BTreeMap::new());
-        let kept = KeptProperties { properties: initial.clone(), enabled: true, stamps: None };
+        let kept = KeptProperties { properties: initial.clone(), enabled: true, awaits_deletion: false, stamps: None };
         [
             ControlBody::CreateKeySet(CreateKeySet { initial: initial.clone(), ..set }),
             ControlBody::AddReplica(AddReplica {

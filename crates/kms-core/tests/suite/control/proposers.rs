@@ -106,6 +106,7 @@ fn restored() -> (Log, RestoreMaterial) {
         on_demand_rotations: 0,
         joins,
         primary_epoch: None,
+        rotation: None,
         on_behalf_of: None,
     };
     (log, request)

@@ -127,6 +127,7 @@ fn with_late_tag(level: FormatLevel) -> Log {
     let tag = ("data".to_owned(), "home".to_owned());
     log.does(&a(), put(0, vec![ResidencyRule { tag: Some(tag.clone()), ..rule(&[a()]) }], &[]));
     let kept = KeptProperties {
+        awaits_deletion: false,
         properties: InitialProperties { tags: [tag].into(), ..Default::default() },
         enabled: true,
         stamps: None,

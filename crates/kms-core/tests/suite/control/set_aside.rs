@@ -8,7 +8,7 @@ use super::*;
 use crate::regional::grants;
 use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
-use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, SetAlias};
+use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, ScheduleDeletion, SetAlias};
 use kms_core::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_types::{AliasName, DayLength, ImportType, KeyState};
 
@@ -146,6 +146,24 @@ fn a_key_that_is_given_up_or_lost_is_set_aside_and_returns_as_it_was() {
         assert_eq!(site.state, store);
         assert!(site.log.state.key_set(&key()).unwrap().is_not_enabled_in_primary());
     }
+}
+
+#[test]
+fn a_primary_that_returns_without_its_replicas_starts_no_waiting_period() {
+    let mut site = Site::new(a());
+    let before = site.log.state.clone();
+    site.create(Origin::AwsKms);
+    site.replicate(Origin::AwsKms);
+    site.settle();
+    let waiting = ScheduleDeletion { key_id: key(), window_days: 7, deletion_date: None };
+    edit(&mut site.state, RegionalBody::ScheduleDeletion(waiting));
+    site.settle();
+    site.log.state = before;
+    assert!(site.settle());
+    site.log.does(&a(), site.return_command().unwrap());
+    assert!(!site.settle());
+    let record = site.state.key(&key()).unwrap();
+    assert_eq!((record.state(), site.state.is_deletion_held(record)), (KeyState::PendingReplicaDeletion, true));
 }
 
 #[test]

@@ -252,12 +252,17 @@ pub struct RestoreMaterial {
     /// The properties with which the proposing Region becomes a holder again.
     #[prost(message, optional, tag = "4")]
     pub joins: ::core::option::Option<KeptProperties>,
-    /// The epoch in the backup, if the joining Region was the primary then.
+    /// The epoch in the backup, if the Region was the primary then. Without `joins` it needs format level 8.
     #[prost(uint64, optional, tag = "5")]
     pub primary_epoch: ::core::option::Option<u64>,
     /// The Region whose backup it is, if the proposer is a holder that confirms it. Needs format level 8.
     #[prost(string, optional, tag = "70")]
     pub on_behalf_of: ::core::option::Option<::prost::alloc::string::String>,
+    /// When a caller last set the backup's rotation schedule; absent if the command leaves the schedule. Needs format level 8.
+    #[prost(uint64, optional, tag = "71")]
+    pub rotation_set_at_ms: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "72")]
+    pub rotation: ::core::option::Option<RotationSchedule>,
 }
 /// A row of the directory of principals that returns from a backup, as it is stored.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -341,6 +346,9 @@ pub struct KeptProperties {
     /// Needs format level 8.
     #[prost(message, optional, tag = "40")]
     pub stamps: ::core::option::Option<KeyStamps>,
+    /// Needs format level 8.
+    #[prost(bool, tag = "41")]
+    pub awaits_deletion: bool,
 }
 /// Reports single-Region keys that the proposing Region has destroyed.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1223,6 +1231,9 @@ pub struct KeySet {
     /// Oldest first.
     #[prost(message, repeated, tag = "13")]
     pub materials: ::prost::alloc::vec::Vec<MaterialVersion>,
+    /// When a caller last set the rotation schedule. Needs format level 8.
+    #[prost(uint64, tag = "70")]
+    pub rotation_set_at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Holder {

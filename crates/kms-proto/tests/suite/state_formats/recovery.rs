@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
     let (key_id, added_at) = (multi(), at(2));
     let boxes = BTreeMap::from([(material(1), sealed(1)), (material(2), sealed(2))]);
-    let kept = KeptProperties { properties: initial(), enabled: true, stamps: None };
+    let kept = KeptProperties { properties: initial(), enabled: true, awaits_deletion: false, stamps: None };
     let bodies = vec![
         ("keep-sealing-key", keep(false)),
         ("keep-keys-after-loss", keep(true)),
@@ -72,7 +72,7 @@ fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChang
 
 pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let mut set = crate::state_formats::samples::key_set();
-    let kept = Some(KeptProperties { properties: initial(), enabled: false, stamps: None });
+    let kept = Some(KeptProperties { properties: initial(), enabled: false, awaits_deletion: false, stamps: None });
     let unopened = BTreeSet::from([material(1), material(2)]);
     set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
     vec![
@@ -142,6 +142,12 @@ fn file_kind() -> impl Strategy<Value = FileKind> {
 }
 
 pub(crate) fn kept() -> impl Strategy<Value = KeptProperties> {
-    (strategies::initial(), any::<bool>(), option::of(crate::state_formats::stamps::of_key()))
-        .prop_map(|(properties, enabled, stamps)| KeptProperties { properties, enabled, stamps })
+    (strategies::initial(), any::<[bool; 2]>(), option::of(crate::state_formats::stamps::of_key())).prop_map(
+        |(properties, [enabled, awaits_deletion], stamps)| KeptProperties {
+            properties,
+            enabled,
+            awaits_deletion,
+            stamps,
+        },
+    )
 }

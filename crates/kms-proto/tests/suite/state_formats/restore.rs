@@ -4,7 +4,7 @@ use crate::state_formats::samples::{at, history, initial, ireland, key_set, mult
 use crate::state_formats::{identity, recovery, strategies};
 use kms_core::control::identity::{IdentityBody, IdentityChange};
 use kms_core::control::{
-    ControlBody, ControlChange, HoldingEnd, KeptProperties, KeyHistory, RecoveryBody, RestoreMaterial,
+    ControlBody, ControlChange, HoldingEnd, KeptProperties, KeyHistory, KeySet, RecoveryBody, RestoreMaterial,
 };
 use proptest::option;
 use proptest::prelude::*;
@@ -15,13 +15,17 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
         key_id: multi(),
         versions: key_set().materials,
         on_demand_rotations: 2,
-        joins: Some(KeptProperties { properties: initial(), enabled: true, stamps: None }),
+        joins: Some(KeptProperties { properties: initial(), enabled: true, awaits_deletion: false, stamps: None }),
         primary_epoch: Some(3),
+        rotation: None,
         on_behalf_of: None,
     };
     let on_behalf_of = kms_types::RegionName::parse("eu-west-1").ok();
     let confirmed = RestoreMaterial { versions: Vec::new(), on_behalf_of, ..material.clone() };
+    let rotation = Some((key_set().rotation, at(3)));
+    let settings = RestoreMaterial { versions: Vec::new(), joins: None, rotation, ..material.clone() };
     vec![
+        ("restore-settings", ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(settings)))),
         ("restore-confirmed", ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(confirmed)))),
         ("restore-material", ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(material)))),
         ("restore-directory-row", ControlBody::Identity(IdentityBody::Restore(IdentityChange::PutRestoredAsOf(at(2))))),
@@ -33,7 +37,11 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     history.holdings.iter_mut().for_each(|holding| holding.ended = Some((holding.from, HoldingEnd::KeyGivenUp)));
     let empty_removals = [(ireland(), history.holdings[0].from)].into();
     let without_material = KeyHistory { holdings: Vec::new(), empty_removals, ..history.clone() };
+    let mut set = KeySet { rotation_set_at: at(3), ..key_set() };
+    let kept = KeptProperties { properties: initial(), enabled: false, awaits_deletion: true, stamps: None };
+    set.holders.values_mut().for_each(|holder| holder.kept = Some(kept.clone()));
     vec![
+        ("key-set-awaits-deletion", ControlChange::PutKeySet(Arc::new(set))),
         ("history-empty-removal", ControlChange::PutKeyHistory(Arc::new(without_material))),
         ("history-given-up", ControlChange::PutKeyHistory(Arc::new(history))),
         ("directory-restored", ControlChange::Identity(IdentityChange::PutRestoredAsOf(at(2)))),
@@ -51,6 +59,7 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
                 on_demand_rotations,
                 joins,
                 primary_epoch,
+                rotation: primary_epoch.map(|_| (set.rotation, set.rotation_set_at)),
                 on_behalf_of: None,
             };
             ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))

@@ -410,6 +410,7 @@ pub(crate) fn key_set() -> KeySet {
         epoch: 7,
         holders: BTreeMap::from([(virginia(), ready), (ireland(), creating)]),
         rotation: Some(schedule()),
+        rotation_set_at: kms_types::Timestamp::default(),
         on_demand_rotations: 1,
         materials: vec![
             version(1, None, Some(Activation { at: at(1), without: BTreeSet::new(), by: None })),
@@ -433,6 +434,7 @@ fn external_key_set(versions: Vec<u8>) -> KeySet {
     KeySet {
         origin: Origin::External,
         rotation: None,
+        rotation_set_at: kms_types::Timestamp::default(),
         on_demand_rotations: 0,
         materials: versions.into_iter().map(version).collect(),
         ..key_set()

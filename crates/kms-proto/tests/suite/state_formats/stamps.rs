@@ -20,7 +20,7 @@ fn sample() -> KeyStamps {
 }
 
 pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
-    let kept = KeptProperties { properties: initial(), enabled: true, stamps: Some(sample()) };
+    let kept = KeptProperties { properties: initial(), enabled: true, awaits_deletion: false, stamps: Some(sample()) };
     let keep = RecoveryBody::KeepProperties { key_id: multi(), added_at: at(2), kept };
     vec![
         ("keep-stamped-properties", ControlBody::Recovery(keep)),
