@@ -27,7 +27,7 @@ pub struct KeySet {
     pub created_at: Timestamp,
     /// The primary Region, which is one of the holders.
     pub primary: RegionName,
-    /// The number of changes of the primary, starting from 1.
+    /// The number of changes of the primary, starting from 1. It includes those in a cluster from which the key has returned.
     pub epoch: u64,
     /// Every Region that holds the key, including the primary.
     pub holders: BTreeMap<RegionName, Holder>,

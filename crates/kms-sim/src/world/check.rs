@@ -3,7 +3,7 @@
 use super::access::Withdrawal;
 use super::{Excuse, SealingKey, Sent, World};
 use crate::claims;
-use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet};
+use kms_core::control::{ControlBody, ControlState, HolderStatus, KeySet, RecoveryBody};
 use kms_core::regional::{KeyRecord, Lifecycle};
 use kms_types::{KeyId, Origin};
 
@@ -113,10 +113,16 @@ impl World {
                 return Err(format!("{key_id}: {} is ready without its replica", sent.command.region));
             }
         }
+        // The epoch also counts the moves in a lost cluster, of which the primary Region's backup knows.
+        let restored_epoch = match body {
+            ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)) => body.primary_epoch.map(|saved| saved + 1),
+            _ => None,
+        };
         for key_id in self.touched.clone() {
             let (old, new) = (before.key_set(&key_id), after.key_set(&key_id));
             if let (Some(old), Some(new)) = (old, new)
                 && new.epoch.cmp(&old.epoch) != (new.primary != old.primary).cmp(&false)
+                && !(new.epoch > old.epoch && Some(new.epoch) == restored_epoch)
             {
                 return Err(format!("{key_id}: from epoch {} to {}", old.epoch, new.epoch));
             }
