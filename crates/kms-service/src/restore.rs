@@ -135,6 +135,7 @@ impl Restore<'_> {
             }
             let left = self.plan(offered);
             (report.obstacle, report.lacks_material) = (left.report.obstacle, left.report.lacks_material);
+            report.imports_left_out = left.report.imports_left_out;
             step = left.step;
         }
         Ok(KeyReport { obstacle: Some(Obstacle::Unfinished), ..report })

@@ -108,3 +108,18 @@ async fn a_key_is_deleted_only_if_a_caller_has_asked_that_for_its_last_copy() {
         assert_eq!(merge(&cluster, HERE, &terms(&cluster), &own).await, Fate::Destroyed, "{case:?}");
     }
 }
+
+#[tokio::test]
+async fn an_import_that_the_key_set_lacks_is_reported_as_returning() {
+    let before = two_regions(0);
+    let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
+    let empty = back_up(&before).await.remove(0);
+    before.advance_days(1);
+    before.door(HERE, &key_id).await.import(&[7; 32]).await.unwrap();
+    before.settle().await;
+    let imported = back_up(&before).await.remove(0);
+    let after = two_regions(2);
+    merge(&after, HERE, &in_new_cluster(&before), &empty).await;
+    let report = restore(&after, &in_new_cluster(&before), &imported).await.unwrap();
+    assert_eq!((report.fate, report.imports, report.imports_left_out), (Fate::Completes, 1, 0));
+}
