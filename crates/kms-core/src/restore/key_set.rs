@@ -78,11 +78,7 @@ impl Restorer {
         let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));
         let merge = is_holder.then(|| self.plan_rows(offer, rows, existing, present, report));
         if let Some(body) = addition {
-            // The key resource takes these imports once the key set has their versions.
-            let added = body.versions.iter().filter(|it| set.material(&it.material_id).is_none()).count();
-            let added = added.min(report.imports_left_out);
-            (report.imports, report.imports_left_out) =
-                (report.imports.saturating_add(added), report.imports_left_out.saturating_sub(added));
+            report.add_imports(body.versions.iter().filter(|it| set.material(&it.material_id).is_none()).count());
             // A refused version keeps no revocation from the key resource.
             let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
             return self.plan_addition(body, set, record, control, report).or(rows);

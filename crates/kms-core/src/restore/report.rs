@@ -146,6 +146,13 @@ impl KeyReport {
                 != (new.lifecycle, &new.description, &new.tags, new.rotation);
     }
 
+    /// Counts imports as returning that the merge has left out only because the key set has yet to get these `versions`.
+    pub(super) fn add_imports(&mut self, versions: usize) {
+        let added = versions.min(self.imports_left_out);
+        self.imports = self.imports.saturating_add(added);
+        self.imports_left_out = self.imports_left_out.saturating_sub(added);
+    }
+
     /// Gives an existing key the fate that its changes amount to.
     pub(super) fn settle(&mut self) {
         let adds = self.materials > 0 || self.imports > 0 || !self.aliases.is_empty() || !self.grants.is_empty();
