@@ -8,7 +8,7 @@ use crate::regional::{
     ExpectMaterial, ImportMaterial, ImportedMaterial, KeyDate, KeyRecord, Lifecycle, LocalMaterial, RegionalChange,
     RegionalRefusal, RegionalState,
 };
-use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KmsOperation, Origin, RotationType, Timestamp};
+use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KeyState, KmsOperation, Origin, RotationType, Timestamp};
 
 impl RegionalState {
     pub(super) fn import_material(&self, at: Timestamp, body: &ImportMaterial) -> Step {
@@ -106,7 +106,7 @@ impl RegionalState {
             import.pending = false;
         }
         begin_waiting(&mut record, was_waiting);
-        Ok(vec![put(record)])
+        Ok(vec![self.still_disabled(put(record))])
     }
 
     /// Removes a version. A late command does not affect a version that was offered again since, which has another
@@ -115,7 +115,17 @@ impl RegionalState {
         let record = self.shared_import(key_id)?;
         let version = record.material(material_id).filter(|version| version.created_at == created_at);
         version.ok_or(RegionalRefusal::MaterialNotFound)?;
-        Ok(remove_version(record, material_id))
+        Ok(remove_version(record, material_id).into_iter().map(|row| self.still_disabled(row)).collect())
+    }
+
+    /// Disables a key again whose wait for an import ends without one. Only a caller's import enables it.
+    fn still_disabled(&self, row: RegionalChange) -> RegionalChange {
+        match &row {
+            RegionalChange::PutKey(new) if new.state() == KeyState::Enabled && self.stamps(new).waits_disabled => {
+                put(KeyRecord { lifecycle: Lifecycle::Disabled, ..KeyRecord::clone(new) })
+            }
+            _ => row,
+        }
     }
 
     /// Returns a key with imported material whose state allows the operation.

@@ -1,6 +1,7 @@
 //! EXTERNAL keys, whose resources count also without material.
 
 use super::*;
+use kms_core::regional::ExpectMaterial;
 use kms_core::restore::Fate;
 
 impl Site {
@@ -77,4 +78,22 @@ fn a_deleted_replica_without_material_gives_no_grant_to_a_new_one() {
     site.replicate_without_boxes();
     assert!(!site.settle());
     assert_eq!((site.state.key(&key()).is_some(), site.state.grant_count_of(&key())), (true, 0));
+}
+
+#[test]
+fn a_disabled_key_stays_disabled_if_the_log_loses_the_version_that_it_waits_for() {
+    let mut site = Site::holding(b(), Origin::External);
+    edit(&mut site.state, RegionalBody::DisableKey(key()));
+    site.settle();
+    let expected = ExpectMaterial {
+        key_id: key(),
+        material_id: material(2),
+        created_at: at(site.log.now),
+        description: String::new(),
+        pending: false,
+    };
+    edit(&mut site.state, RegionalBody::ExpectMaterial(Box::new(expected)));
+    assert_eq!(site.state.key(&key()).unwrap().state(), KeyState::PendingImport);
+    site.settle();
+    assert_eq!(site.state.key(&key()).unwrap().state(), KeyState::Disabled);
 }
