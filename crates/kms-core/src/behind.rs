@@ -35,6 +35,8 @@ pub struct Baseline {
     dates: BTreeSet<KeyDate>,
     /// The key sets below [`FormatLevel::STAMPS`], whose copies of properties show no age.
     unstamped: BTreeMap<KeyId, Arc<KeySet>>,
+    /// Whether the store had reached that level. Properties without stamps are then no later than its own.
+    is_stamped: bool,
 }
 
 impl Baseline {
@@ -51,7 +53,8 @@ impl Baseline {
         let keys =
             regional.multi_region_keys().filter(|_| !interrupted && control.format_level() < FormatLevel::STAMPS);
         let unstamped = keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
-        Self { region: region.clone(), started: Stamp::at(started), dates: regional.dates(), unstamped }
+        let is_stamped = !interrupted && control.format_level() >= FormatLevel::STAMPS;
+        Self { region: region.clone(), started: Stamp::at(started), dates: regional.dates(), unstamped, is_stamped }
     }
 
     /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
@@ -72,7 +75,7 @@ impl Baseline {
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
                 let copy = unstamped::OlderCopy { region: &self.region, regional, control, started: self.started };
                 later.extend(
-                    is_copy
+                    (is_copy && !self.is_stamped)
                         .then(|| copy.later_in_log(record, then, holder))
                         .flatten()
                         .and_then(|it| change(regional, it)),

@@ -9,7 +9,7 @@ use crate::control::{
     SharedChange,
 };
 use crate::lost_versions::versions_of;
-use crate::regional::{KeyRecord, Lifecycle, LocalMaterial};
+use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property};
 use kms_types::{KeyId, KeyMaterialId, Origin, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,9 +65,14 @@ fn was_import_deleted(
 ) -> bool {
     let mut holdings = control.history(&record.key_id).into_iter().flat_map(|history| &history.holdings);
     let last = holdings.rfind(|it| it.region == *region && it.material_id == version.material_id);
-    last.and_then(|it| it.ended).is_some_and(|(mark, end)| {
-        mark.at >= record.created_at && matches!(end, HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn)
-    })
+    let Some((mark, end)) = last.and_then(|it| it.ended).filter(|(mark, _)| mark.at >= record.created_at) else {
+        return false;
+    };
+    // A Region also reports an import as removed after the loss of its disk. Only a caller leaves a tombstone.
+    let holder = control.key_set(&record.key_id).and_then(|set| set.holders.get(region));
+    let stamps = holder.filter(|it| it.added_at <= mark.at).and_then(|it| it.kept.as_ref()?.stamps.as_ref());
+    let is_loss = stamps.is_some_and(|it| !it.own.contains_key(&Property::Import(version.material_id)));
+    end == HoldingEnd::Withdrawn || end == HoldingEnd::ImportRemoved && !is_loss
 }
 
 /// Returns the multi-Region keys that a Region no longer holds because a caller has deleted them there, each with the time.

@@ -269,7 +269,16 @@ impl Place<'_> {
             if may_be_outdated && holder.status == HolderStatus::Ready && !kept.properties.match_record(record) {
                 return Some(self.creation(set, holder, kept));
             }
-            disabled = !kept.enabled;
+            // A proposal of a lost store may have been committed since the resource was created.
+            if !kept.properties.match_record(record)
+                && let Some(later) = later_in_log(self.regional, record, holder)
+            {
+                return Some(Task::Submit(later));
+            }
+            // A control log that has gone back lacks the key state with which the resource was created.
+            let logged = kept.stamps.as_ref().map(|stamps| stamps.of(&Property::State));
+            let own = self.regional.stamps(record).own.get(&Property::State).copied();
+            disabled = !kept.enabled || own > logged;
         }
         Some(Task::Install(Install { set: Arc::clone(set), materials: ids, complete, disabled }))
     }

@@ -40,6 +40,8 @@ pub(crate) struct Ledger {
     pub(super) outdated: BTreeSet<Resource>,
     /// Resources that may be destroyed: their waiting period is over, or their Region was removed.
     pub(super) released: BTreeSet<Resource>,
+    /// What each renewed resource was before. An older copy still has it as that one, and its deletion covers both.
+    pub(super) renewed: BTreeMap<Resource, Resource>,
     /// When imported material was deleted at a site, or expires there.
     pub(super) import_ends: BTreeMap<(usize, Version), Timestamp>,
     /// Versions that a site has destroyed on request, or has imported with an expiry.

@@ -170,7 +170,9 @@ impl World {
                 if !self.may_delete(at, *key_id) && !self.excuse(Excuse::ImageNotNoticed, is_unnoticed) {
                     return Err(format!("the deletion of {key_id} was not requested, was cancelled, or is not due"));
                 }
-                self.ledger().released.insert(resource(key_id));
+                let earlier = |it: &_| self.ledger.renewed.get(it).copied().filter(|earlier| earlier < it);
+                let released: Vec<_> = std::iter::successors(Some(resource(key_id)), earlier).collect();
+                self.ledger().released.extend(released);
                 let scheduled = before.stamps(before.key(key_id).unwrap()).of(&Property::State).time();
                 if self.excuse(Excuse::EnabledSinceDeletion, self.ledger.enabled.get(&(at, *key_id)) > Some(&scheduled))
                 {
@@ -184,6 +186,9 @@ impl World {
                 if self.ledger.withdrawn.contains(&(*key_id, *material_id)) =>
             {
                 self.ledger().import_ends.insert((at, (*key_id, *material_id)), now);
+            }
+            RegionalBody::RenewReplica { new, .. } => {
+                self.ledger().renewed.insert((at, new.key_id, new.created_at), resource(&new.key_id));
             }
             RegionalBody::StartDeletionClock { key_id, .. } => {
                 self.ledger().deletions.entry((at, *key_id)).and_modify(|since| *since = now);

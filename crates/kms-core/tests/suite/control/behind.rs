@@ -3,7 +3,7 @@
 use super::*;
 use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::behind::Baseline;
-use kms_core::control::{FormatLevel, OfferImportedMaterial};
+use kms_core::control::{FormatLevel, KeptProperties, OfferImportedMaterial, RecoveryBody};
 use kms_core::reconcile::{Place, Task};
 use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
 use kms_core::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
@@ -360,4 +360,44 @@ fn a_lost_disk_does_not_count_as_a_deletion_of_imported_material() {
     assert!(is_deleted(&site), "a caller's request counts although the store lacks the material");
     site.start(&copy, true, Vec::new());
     assert!(!site.record(key()).has_material(&material(1)));
+}
+
+#[test]
+fn a_new_disk_takes_a_late_policy_of_the_lost_one_before_the_key_is_usable() {
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    site.settle();
+    site.edit(RegionalBody::PutKeyPolicy(key(), "strict".into(), NameEpoch::FIRST));
+    let Some(Task::Propose(in_flight)) = site.task(Knowledge::Current) else { panic!("the policy is not kept") };
+    site.state = RegionalState::default();
+    let Some(Task::Submit(creation)) = site.task(Knowledge::Current) else { panic!("the key is not created") };
+    site.edit(creation);
+    site.log.does(&a(), in_flight);
+    let Some(Task::Submit(merge)) = site.task(Knowledge::Current) else { panic!("the material comes first") };
+    site.edit(merge);
+    assert_eq!(&*site.state.key(&key()).unwrap().policy, "strict");
+    assert!(matches!(site.task(Knowledge::Current), Some(Task::Install(_))));
+}
+
+#[test]
+fn a_log_that_goes_back_during_the_creation_of_a_disabled_key_does_not_enable_it() {
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let earlier = site.log.state.clone();
+    site.does(RegionalBody::DisableKey(key()));
+    site.state = RegionalState::default();
+    let Some(Task::Submit(creation)) = site.task(Knowledge::Current) else { panic!("the key is not created") };
+    site.edit(creation);
+    site.log.state = earlier;
+    site.settle();
+    assert_eq!(site.record(key()).state(), KeyState::Disabled);
+}
+
+#[test]
+fn properties_without_stamps_undo_nothing_in_a_copy_that_has_stamps() {
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::COPIES).unwrap();
+    let body = RecoveryBody::KeepProperties { key_id: key(), added_at: site.log.added_at(&a()), kept };
+    site.log.does(&a(), ControlBody::Recovery(body));
+    site.edit(RegionalBody::DisableKey(key()));
+    site.start(&site.copy(), true, Vec::new());
+    assert_eq!(site.record(key()).state(), KeyState::Disabled);
 }

@@ -254,3 +254,31 @@ fn imported_material_outlasts_a_control_state_that_lacks_the_replica_or_the_vers
     assert_eq!((record.state(), record.created_at), (KeyState::Enabled, site.log.added_at(&b())));
     assert_eq!(site.state.grant_count_of(&key()), 0, "a new replica has no grant of a former one");
 }
+
+#[test]
+fn a_copy_keeps_its_import_if_the_renewed_replica_has_lost_it_with_a_disk() {
+    for is_deleted in [false, true] {
+        let mut site = Site::new(b());
+        site.create(Origin::External);
+        site.offer(1);
+        let without_replica = site.log.state.clone();
+        site.replicate_without_boxes();
+        site.import(1);
+        let copy = site.state.clone();
+        site.log.state = without_replica;
+        site.replicate_without_boxes();
+        site.settle();
+        if is_deleted {
+            edit(
+                &mut site.state,
+                RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: Some(material(1)) },
+            );
+        } else {
+            site.state = RegionalState::default();
+        }
+        site.settle();
+        site.state = copy;
+        site.settle();
+        assert_eq!(site.has_material(), !is_deleted);
+    }
+}
