@@ -81,10 +81,18 @@ class Run:
             for region in regions:
                 self.ledger.confirm(self._agreeing(region, end))
 
-    def _agreeing(self, region: str, end: float) -> Reading:
+    def check_directory(self) -> None:
+        """Compares only the access keys, for Regions that still lack changes of their keys."""
+        self.say("check the access keys")
+        with self.traffic.paused():
+            self.site.await_health()
+            for region in REGIONS:
+                self._agreeing(region, time.monotonic() + AGREEMENT_SECONDS, with_keys=False)
+
+    def _agreeing(self, region: str, end: float, with_keys: bool = True) -> Reading:
         while True:
             try:
-                reading = read_keys(self.site, self.ledger, region)
+                reading = read_keys(self.site, self.ledger, region) if with_keys else Reading(region, self.site.now())
                 read_access_keys(self.site, self.traffic.directory.secrets, reading)
                 differences = self.ledger.differences(reading)
             except NoAnswer as error:

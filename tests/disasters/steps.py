@@ -245,6 +245,8 @@ def restored_cluster(run: Run, last: str) -> None:
         run.try_work(others(last)[0])
         run.say(f"{last}: start")
         site.launch(last)
+        # Its disk has the revocations, so they need no restore.
+        run.check_directory()
     restore_all_folders(run, since)
 
 

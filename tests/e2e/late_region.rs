@@ -1,9 +1,10 @@
-//! A Region that returns after the others were restored from older copies takes their state, and loses no key material.
+//! A Region that returns after the others were restored from older copies takes their state, and loses no key material and
+//! no revocation.
 
 use aws_sdk_kms::types::KeyState;
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, keys};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::Command;
 
 async fn set_aside(cluster: &Installed) -> Vec<Value> {
@@ -105,4 +106,33 @@ async fn a_rotation_that_only_the_late_region_has_reaches_the_others_and_outlast
     std::fs::remove_dir_all(cluster.data_dir(AP)).unwrap();
     cluster.start_again(AP).await;
     eventually("the late Region has it again", || decrypts(&ap, &ciphertexts[0])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revocations_that_only_the_late_region_has_reach_the_others_and_its_audit_log() {
+    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    cluster.until_keys_are_kept(US).await;
+    drop(cluster.cli(&["identity", "user", "create", "leaver"]).await.done());
+    copy_others(&mut cluster).await;
+    drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());
+    drop(cluster.cli(&["identity", "user", "create", "joiner"]).await.done());
+    // Its own changes make the late Region apply those before, and its log the longer one.
+    for _ in 0..10 {
+        cluster.done(AP, "CreateKey", &json!({ "MultiRegion": true })).await;
+    }
+    restore_others(&mut cluster).await;
+    cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await;
+    let has_leaver =
+        async |cluster: &Installed| cluster.cli(&["identity", "user", "list"]).await.done().stdout.contains("leaver");
+    assert!(has_leaver(&cluster).await);
+
+    cluster.start_again(AP).await;
+    eventually("the user is deleted again", || async { (!has_leaver(&cluster).await).then_some(()) }).await;
+    let names_joiner = |line: &str| line.contains("are lost; repeat them") && line.contains("joiner");
+    eventually("the lost user is named", || async { cluster.log(AP).lines().any(names_joiner).then_some(()) }).await;
+    eventually("the deletion is recorded", || async {
+        let search = ["audit", "search", "--operation", "ApplyControlChange", "--region", AP, "--output", "json"];
+        cluster.cli(&search).await.stdout.contains("ChangePrincipals").then_some(())
+    })
+    .await;
 }

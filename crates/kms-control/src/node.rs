@@ -31,6 +31,7 @@ mod standing;
 mod status;
 mod ticks;
 pub(crate) mod transfer;
+mod withdrawals;
 
 use crate::ControlError;
 use crate::config::{ControlConfig, Member};

@@ -9,12 +9,13 @@ mod snapshots;
 
 use crate::ControlError;
 use crate::ports::ControlObserver;
-use crate::snapshot::SnapshotStore;
+use crate::snapshot::{self, SnapshotStore};
 use crate::types::{Entry, LogId, OutcomeBytes, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::wire;
 use futures::{Stream, StreamExt};
 use kms_core::LogPosition;
 use kms_core::control::{Applied, ControlChange, ControlState};
+use kms_core::restore::LostChanges;
 use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
 use kms_store::{Keyspace, Store, WriteBatch};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
@@ -31,6 +32,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use digests::Digests;
 pub(crate) use digests::StateDigest;
 use install::Prepared;
+pub(crate) use load::state_in;
 pub(crate) use replace::Replacement;
 pub use snapshots::{SnapshotBuilder, SnapshotData};
 
@@ -159,7 +161,7 @@ impl StateMachine {
     /// # Errors
     /// [`ControlError`] when the store fails or a row cannot be read.
     pub fn open(store: Arc<dyn Store>, observer: Arc<dyn ControlObserver>) -> Result<Self, ControlError> {
-        let snapshots = Arc::new(SnapshotStore::open(Arc::clone(&store))?);
+        let mut snapshots = Arc::new(SnapshotStore::open(Arc::clone(&store))?);
         let (current, digests) = match snapshots.interrupted_install()? {
             Some(snapshot) => {
                 let read = load::read(&snapshot)?;
@@ -168,6 +170,13 @@ impl StateMachine {
             }
             None => load::load(&*store)?,
         };
+        // openraft would install a snapshot that had just arrived when the node stopped, without the check for divergence.
+        if let Some(later) = snapshots.current().filter(|snapshot| snapshot.meta.last_log_id > current.last)
+            && LostChanges::include_withdrawals(&current.state, &load::read(&later)?.0.state)
+        {
+            snapshot::remove_unless_installing(&*store)?;
+            snapshots = Arc::new(SnapshotStore::open(Arc::clone(&store))?);
+        }
         snapshots.forget_taken_after(current.last);
         observer.replaced(current.last.map_or(0, |id| id.index), &current.state);
         let shared = Arc::new(Shared::new(current, digests));

@@ -6,6 +6,7 @@
 //! The Region's own rows get their [merge](crate::merge) with the source. A key set gets the versions that it lacks, and
 //! later settings.
 
+mod diverged;
 mod key_set;
 mod report;
 mod rows;
@@ -14,6 +15,7 @@ mod shared;
 mod source;
 mod step;
 
+pub use diverged::LostChanges;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
 pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};

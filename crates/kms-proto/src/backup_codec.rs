@@ -48,7 +48,7 @@ pub struct BackupHeader {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BackupItem {
     /// Users, roles, access keys, deleted principals or residency rules.
-    Shared(SharedBackup),
+    Shared(Box<SharedBackup>),
     /// Tombstones.
     Removals(Vec<(Removal, Stamp)>),
     /// The names and lengths of other files in the folder whose whole contents this one has.
@@ -233,7 +233,7 @@ pub fn encode_item(item: &BackupItem) -> Vec<u8> {
 /// [`FormatError`] when [`encode_item`] would not write these bytes.
 pub fn decode_item(bytes: &[u8]) -> Result<BackupItem, FormatError> {
     if pb::BackupShared::decode(bytes).is_ok_and(|message| !message.rows.is_empty()) {
-        return decode_shared(bytes).map(BackupItem::Shared);
+        return decode_shared(bytes).map(Box::new).map(BackupItem::Shared);
     }
     if pb::BackupRemovals::decode(bytes).is_ok_and(|message| !message.rows.is_empty()) {
         return decode_removals(bytes).map(BackupItem::Removals);

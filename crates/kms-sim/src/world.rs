@@ -308,6 +308,9 @@ impl World {
 
     /// Brings a Region up to a state of the log, by entries or by a snapshot.
     pub(crate) fn follow(&mut self, at: usize, view: &View) {
+        let is_late = self.sites[at].view.index < self.went_back_at && self.went_back_at <= view.index;
+        let with_withdrawals = (is_late && self.return_withdrawals(at)).then(|| self.latest.clone());
+        let view = with_withdrawals.as_ref().unwrap_or(view);
         let site = &mut self.sites[at];
         if site.view.index < view.index {
             // Entries are on the disk before later ones arrive.

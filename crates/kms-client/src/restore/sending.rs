@@ -53,7 +53,7 @@ impl Sending<'_> {
         }
         // In a new cluster, the last directory decides whom the names in keys mean.
         let directory = shared.first().map(|(state, _)| *state).filter(|_| self.source.is_foreign);
-        let batches = backup.source.batches(shared, &self.options.brought_back);
+        let batches = backup.source.batches(shared, self.source.is_foreign, &self.options.brought_back);
         let (mut sent, mut shown, mut taken) = (0, Instant::now(), None);
         for batch in batches.collect::<Vec<_>>() {
             let mut request = RestoreKeysRequest::default();

@@ -5,19 +5,23 @@
 //! entries without applying them, so each message is checked before openraft gets it.
 //!
 //! ```text
-//! detect    by the IDs in a leader's message, or by the index that it returns for a read or a proposal
+//! detect    by the IDs in a leader's message, by the index that it returns, or by a snapshot that lacks a revocation
 //! refuse    no vote, no acknowledgement, no read barrier and so no lease; the observer stops requests
 //! fetch     the leader's state, including everything that is committed
+//! return    the revocations that this state lacks, and fetch it again
 //! restart   end openraft, drop the log, install that state, start openraft
 //! ```
 
 use super::standing::Doubt;
-use super::{ControlNode, Inner, refill};
+use super::{ControlNode, Inner, refill, withdrawals};
 use crate::ControlError;
-use crate::links::Link;
+use crate::links::{CallError, Link};
 use crate::snapshot::StoredSnapshot;
+use crate::state_machine::state_in;
 use crate::types::{Entry, LogId, Vote};
 use futures::future::join_all;
+use kms_core::control::ControlState;
+use kms_core::restore::LostChanges;
 use kms_proto::peer::v1 as pb;
 use kms_service::ControlLogError;
 use openraft::async_runtime::WatchReceiver as _;
@@ -76,6 +80,13 @@ impl Inner {
             self.note_divergence(applied);
         }
         if self.has_diverged() { Err(ControlLogError::NoMajority { sent: false }) } else { Ok(()) }
+    }
+
+    /// Checks a state of the same or a later index before it replaces this node's. A snapshot has no entries to compare.
+    pub(crate) fn check_withdrawals(&self, own: &ControlState, later: &ControlState) {
+        if LostChanges::include_withdrawals(own, later) {
+            self.note_divergence(self.applied_index());
+        }
     }
 
     pub(super) fn applied_index(&self) -> u64 {
@@ -158,26 +169,31 @@ async fn take_state(inner: &Arc<Inner>) -> Result<(), ControlError> {
     inner.log.barrier().await?;
     let Some((leader, committed)) = inner.find_leader().await else { return Ok(()) };
     let from = &leader.member.region;
-    let snapshot = match refill::fetch(inner, &leader, committed).await {
-        Ok(snapshot) => snapshot,
-        Err(error) => {
-            tracing::warn!(%from, %error, "no control state from the leader yet");
-            return Ok(());
-        }
-    };
+    let failed = |error: &CallError| tracing::warn!(%from, %error, "no control state from the leader yet");
+    let Ok(mut snapshot) = refill::fetch(inner, &leader, committed).await.inspect_err(failed) else { return Ok(()) };
+    let leaders = state_in(&snapshot).await?;
+    let lost = LostChanges::find(&inner.config.region, &inner.shared.state(), &leaders);
+    drop(leaders);
+    let returned = withdrawals::send(inner, from, lost).await;
+    if returned.is_none_or(|index| index > committed) {
+        inner.snapshots.discard_unless_current(&snapshot)?;
+        let Some(returned) = returned else { return Ok(()) };
+        let Ok(later) = refill::fetch(inner, &leader, returned).await.inspect_err(failed) else { return Ok(()) };
+        snapshot = later;
+    }
     // A task of its own, so that a shutdown does not interrupt it.
     let node = Arc::clone(inner);
     let restarted = inner.spawn(async move { node.restart_from(snapshot).await }).await;
     restarted.unwrap_or_else(|_panicked| Err(ControlError::Raft("replacing the log panicked".into())))?;
-    tracing::warn!(%from, "the control state was replaced with the leader's; the entries that it lacks are lost");
+    tracing::warn!(%from, "the control state was replaced with the leader's");
     Ok(())
 }
 
 impl ControlNode {
-    /// Returns whether the control state has gone back to the leader's since this node started.
+    /// Returns how often the control state has gone back to the leader's since this node started.
     #[must_use]
-    pub fn was_rewound(&self) -> bool {
-        self.inner.raft.count() > 1
+    pub fn rewinds(&self) -> usize {
+        self.inner.raft.count().saturating_sub(1)
     }
 }
 

@@ -142,6 +142,16 @@ impl Inner {
         }
     }
 
+    /// Proposes once at the leader in a Region, and returns the outcome with its index. A node whose log has diverged
+    /// cannot wait for its own change.
+    pub(super) async fn propose_once(&self, leader: &RegionName, body: ControlBody) -> Option<(ControlOutcome, u64)> {
+        let (proposal_id, at) = ((self.ports.draw_proposal_id)(), self.ports.clock.now());
+        match encode_readable(&ControlCommand { proposal_id, region: self.config.region.clone(), at, body }) {
+            Ok(command) => self.propose_at(Leader::At(leader.clone()), command).await.ok(),
+            Err(_) => Some((ControlOutcome::Refused(Refusal::Malformed), 0)),
+        }
+    }
+
     /// Returns the outcome after the deadline, if it is known by then.
     fn outcome_after_deadline(
         &self,

@@ -6,7 +6,7 @@ use super::{agreement, transfer};
 use crate::ControlError;
 use crate::links::{CallError, Link, within};
 use crate::snapshot::StoredSnapshot;
-use crate::state_machine::Replacement;
+use crate::state_machine::{Replacement, state_in};
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::install_snapshot_request::Part;
 use std::sync::Arc;
@@ -25,13 +25,18 @@ pub(super) async fn replace_state(inner: &Arc<Inner>) -> Result<bool, ControlErr
         if inner.status().role == ControlRole::Leader {
             hand_over(inner, source.member.node_id).await;
         }
+        let (own, applied) = inner.shared.state_at_index();
         let fetched = tokio::select! {
-            fetched = fetch(inner, source, inner.applied_index()) => fetched,
+            fetched = fetch(inner, source, applied) => fetched,
             // The other member may never reach this node's index.
             () = inner.until_diverged_is(true) => return Ok(false),
         };
         match fetched {
             Ok(snapshot) => {
+                inner.check_withdrawals(&own, &*state_in(&snapshot).await?);
+                if inner.has_diverged() {
+                    return Ok(false);
+                }
                 inner.replacement().install(snapshot).await?;
                 tracing::info!(from = %source.member.region, "the control state was replaced with another Region's");
                 break;

@@ -85,18 +85,26 @@ async fn install(
     incoming: Arc<Incoming>,
     _turn: Turn,
 ) -> Result<Vote, Status> {
-    let shared = Arc::clone(&inner.shared);
+    let (node, index) = (Arc::clone(&inner), meta.last_log_id.map_or(0, |last| last.index));
     let snapshot = transfer::blocking(move || {
         let snapshot = incoming.finish()?;
-        shared.prepare(&snapshot);
+        let (own, applied) = node.shared.state_at_index();
+        if let Some(state) = node.shared.prepare(&snapshot).filter(|_| index >= applied) {
+            node.check_withdrawals(&own, &state);
+        }
         Ok(snapshot)
     });
     let snapshot = snapshot.await?;
     let data = SnapshotData::Stored(Arc::clone(&snapshot));
-    let installed = inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: data }).await;
+    let installed = async {
+        inner.check_leader(&vote, &[], &[])?;
+        let installed = inner.raft.install_full_snapshot(vote, Snapshot { meta, snapshot: data }).await;
+        Ok(installed.map_err(|fatal| fatal_status(&fatal))?.vote)
+    }
+    .await;
     inner.shared.forget_prepared();
     discard_unless_current(&inner, snapshot).await;
-    Ok(installed.map_err(|fatal| fatal_status(&fatal))?.vote)
+    installed
 }
 
 fn own_vote(inner: &Inner) -> Vote {

@@ -4,6 +4,7 @@
 use super::{Current, Digests, Shared, StateMachine, load};
 use crate::ControlError;
 use crate::snapshot::StoredSnapshot;
+use kms_core::control::ControlState;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -15,10 +16,12 @@ pub(super) struct Prepared {
 }
 
 impl Shared {
-    /// Reads a snapshot before its installation, which reports the error if this fails. Blocks for the store.
-    pub(crate) fn prepare(&self, snapshot: &Arc<StoredSnapshot>) {
+    /// Reads a snapshot before its installation, which reports the error if this returns `None`. Blocks for the store.
+    pub(crate) fn prepare(&self, snapshot: &Arc<StoredSnapshot>) -> Option<Arc<ControlState>> {
         let read = load::read(snapshot).ok();
+        let state = read.as_ref().map(|(current, _)| Arc::clone(&current.state));
         *self.prepared() = read.map(|state| Prepared { snapshot: Arc::clone(snapshot), state });
+        state
     }
 
     /// Drops the state that was read, if it was not installed.

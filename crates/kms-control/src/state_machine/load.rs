@@ -56,6 +56,16 @@ pub(super) fn read(snapshot: &StoredSnapshot) -> Result<(Current, Digests), Cont
     Ok((Current { state: Arc::new(state), last, membership }, digests))
 }
 
+/// Reads a snapshot's state, off the async threads.
+///
+/// # Errors
+/// As [`read`].
+pub(crate) async fn state_in(snapshot: &Arc<StoredSnapshot>) -> Result<Arc<ControlState>, ControlError> {
+    let snapshot = Arc::clone(snapshot);
+    let state = tokio::task::spawn_blocking(move || Ok(read(&snapshot)?.0.state)).await;
+    state.unwrap_or_else(|_panicked| Err(ControlError::Raft("reading a snapshot panicked".into())))
+}
+
 /// Adds a row to the state and to its checksum.
 fn take_row(key: &[u8], value: &[u8], state: &mut ControlState, digests: &mut Digests) -> Result<(), ControlError> {
     let change = row_to_change(key, value).map_err(ControlError::row("row of the control state"))?;

@@ -3,10 +3,11 @@
 use crate::harness::{Cluster, ELECTION_MAX, REGIONS, TIMEOUT, eventually, region, registered};
 use futures::FutureExt as _;
 use kms_control::{ControlRole, Doubt, PeerProbe};
-use kms_core::control::ProposalId;
+use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, OperatorBody, ProposalId};
 use kms_proto::peer::v1 as pb;
 use kms_service::{ControlLog, ControlLogError};
 use kms_store::{Keyspace, MemoryStore, Store, WriteBatch};
+use kms_types::SerialNumber;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -166,9 +167,11 @@ async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
     eventually("the new disk is filled", || cluster.node(0).is_undoubted().then_some(())).await;
 }
 
-/// Lets the third node get `entries` more than the copies of the others have, after `elections`. Then stops it, and starts
-/// the others from their copies.
+/// Lets the third node get `entries` more than the copies of the others have, after `elections`, and a revocation. Then
+/// stops it, and starts the others from their copies.
 async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries: u8) {
+    eventually("the latest level", || (cluster.node(0).state().format_level() == FormatLevel::LATEST).then_some(()))
+        .await;
     cluster.register(0, 1).await;
     cluster.same_state(&[0, 1, 2]).await;
     let copies = [0, 1].map(|index| copy_of(cluster, index));
@@ -180,6 +183,8 @@ async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries:
     for key in 0..entries {
         cluster.register(2, 100 + key).await;
     }
+    let revocation = ControlBody::Operators(OperatorBody::RevokeSerial(SerialNumber::parse("7a").unwrap()));
+    assert_eq!(cluster.node(2).propose(revocation).await.unwrap().outcome, ControlOutcome::Done);
     cluster.stores[2].barrier().unwrap();
     for index in [2, 1, 0] {
         cluster.kill(index).await;
@@ -189,14 +194,15 @@ async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries:
     }
 }
 
-/// Starts the third node, which must take the state of the others and follow them, also after a restart.
+/// Starts the third node, which must return its revocation and follow the others, also after a restart.
 async fn the_third_follows(cluster: &mut Cluster) {
     cluster.leader_among(&[0, 1]).await;
     cluster.register(0, 2).await;
     cluster.start_node(2).await;
     cluster.node(2).catch_up(TIMEOUT).await.unwrap();
     assert_eq!(key_of(cluster, 2, 0), 2, "no read succeeds on the diverged state");
-    assert!(cluster.node(2).state().region(&region(2)).is_none() && cluster.node(2).was_rewound());
+    assert_eq!(cluster.node(2).state().operators().revoked_serials.len(), 1);
+    assert!(cluster.node(2).state().region(&region(2)).is_none() && cluster.node(2).rewinds() == 1);
     eventually("the third node votes again", || cluster.node(2).is_undoubted().then_some(())).await;
     assert_eq!(cluster.observers[2].seen().diverged, [true, false]);
     assert!(cluster.node(2).stopped().now_or_never().is_none());
@@ -233,6 +239,23 @@ async fn a_node_that_is_ahead_of_restored_disk_images_follows_them_without_a_com
         cluster.start_node(index).await;
     }
     leave_the_third_ahead(&mut cluster, 0, 40).await;
+    the_third_follows(&mut cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_a_longer_log_undoes_no_revocation() {
+    let mut cluster = start_with_markers().await;
+    cluster.snapshot_log_entries = 16;
+    leave_the_third_ahead(&mut cluster, 0, 1).await;
+    for index in [0, 1] {
+        assert!(cluster.node(index).accept_store().await.unwrap());
+    }
+    cluster.leader_among(&[0, 1]).await;
+    let past_the_third = cluster.node(0).applied_index() + 10;
+    for key in 10..110 {
+        cluster.register(0, key).await;
+    }
+    cluster.purged(&[0, 1], past_the_third).await;
     the_third_follows(&mut cluster).await;
 }
 

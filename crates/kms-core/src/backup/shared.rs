@@ -1,7 +1,7 @@
 //! What a backup has of the state that all Regions share, apart from key sets.
 
-use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId, Position};
-use crate::control::{ControlChange, ControlState, FormatLevel, ResidencyRules};
+use crate::control::identity::{IdentityChange, IdentityState, Meant, NameId, Position, Switch};
+use crate::control::{ControlChange, ControlState, FormatLevel, Operators, ResidencyRules};
 use crate::regional::GrantRecord;
 use kms_types::NameEpoch;
 use std::collections::BTreeSet;
@@ -10,26 +10,34 @@ use std::sync::Arc;
 /// Most rows in a part whose rows do not depend on each other.
 const ROWS_PER_PART: usize = 100;
 
-/// Users with their access keys, roles, managed policies, deleted principals, the switch of the IAM API and residency
-/// rules, or a part of them. Session token keys are left out, so sessions end with their cluster.
+/// Users with their access keys, roles, managed policies, deleted principals, the switch of the IAM API, residency rules
+/// and operators, or a part of them. Session token keys are left out, so sessions end with their cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedBackup {
     /// The directory of principals.
     pub directory: IdentityState,
     /// The residency rules.
     pub rules: Option<Arc<ResidencyRules>>,
+    /// The operators and the revoked certificates. They do not return to a new cluster, which has another authority.
+    pub operators: Option<Arc<Operators>>,
 }
 
 impl SharedBackup {
-    /// Returns what a backup has of a control state. That is nothing below [`FormatLevel::COPIES`], because earlier
-    /// versions must be able to read the backups until an upgrade is finished.
+    /// Returns what a backup has of a control state.
     #[must_use]
     pub fn of(control: &ControlState) -> Self {
-        if control.format_level() < FormatLevel::COPIES {
-            return Self::default();
-        }
         let directory = control.identities().rows().map(ControlChange::Identity);
-        directory.chain(control.residency().cloned().map(ControlChange::PutResidencyRules)).collect()
+        let rules = control.residency().cloned().map(ControlChange::PutResidencyRules);
+        let operators = Some(control.operators()).filter(|list| **list != Operators::default());
+        let rows = directory.chain(rules).chain(operators.map(ControlChange::PutOperators));
+        rows.filter(|row| Self::level_of(row) <= control.format_level()).collect()
+    }
+
+    /// Returns the format level from which backups have a row. Earlier versions must be able to read the backups until an
+    /// upgrade is finished.
+    #[must_use]
+    pub const fn level_of(row: &ControlChange) -> FormatLevel {
+        if matches!(row, ControlChange::PutOperators(_)) { FormatLevel::STAMPS } else { FormatLevel::COPIES }
     }
 
     /// Returns whether backups have rows of this kind.
@@ -38,7 +46,7 @@ impl SharedBackup {
         use IdentityChange::{DeleteSessionKey, PutRestoredAsOf, PutSessionKey};
         match change {
             ControlChange::Identity(row) => !matches!(row, PutSessionKey(_) | DeleteSessionKey(_) | PutRestoredAsOf(_)),
-            ControlChange::PutResidencyRules(_) => true,
+            ControlChange::PutResidencyRules(_) | ControlChange::PutOperators(_) => true,
             _ => false,
         }
     }
@@ -48,6 +56,7 @@ impl SharedBackup {
         match change {
             ControlChange::Identity(row) if Self::has_row(change) => self.directory.absorb(row),
             ControlChange::PutResidencyRules(rules) => self.rules = Some(Arc::clone(rules)),
+            ControlChange::PutOperators(operators) => self.operators = Some(Arc::clone(operators)),
             _ => {}
         }
     }
@@ -55,7 +64,8 @@ impl SharedBackup {
     /// Returns every row.
     pub fn rows(&self) -> impl Iterator<Item = ControlChange> {
         let rules = self.rules.clone().map(ControlChange::PutResidencyRules);
-        self.directory.rows().map(ControlChange::Identity).chain(rules)
+        let operators = self.operators.clone().map(ControlChange::PutOperators);
+        self.directory.rows().map(ControlChange::Identity).chain(rules).chain(operators)
     }
 
     /// Returns whether there is nothing to restore. The switch of the IAM API matters only together with principals.
@@ -89,12 +99,39 @@ impl SharedBackup {
         ]
     }
 
-    /// Returns the parts that can withdraw access from the cluster that made the backup: deletions, and what is disabled.
+    /// Returns the stages for the cluster that made the backup: the withdrawals, and then what a restore only names.
+    #[must_use]
+    pub fn stages_for_own_cluster(&self) -> [Vec<Self>; 4] {
+        let [_, _, policies, principals] = self.stages();
+        let opened = self.directory.switches().filter(|switch| switch.position == Position::On);
+        [self.withdrawals(), in_parts(opened.cloned().map(IdentityChange::PutSwitch)), policies, principals]
+    }
+
+    /// Returns the parts that can withdraw access from the cluster that made the backup: what is deleted, disabled or
+    /// revoked. Certificates come last, because the operator who restores may use one of them.
     #[must_use]
     pub fn withdrawals(&self) -> Vec<Self> {
-        let former = self.directory.former_principals().cloned().map(IdentityChange::PutFormer);
-        let closed = self.directory.switches().filter(|switch| switch.position != Position::On);
-        in_parts(former.chain(closed.cloned().map(IdentityChange::PutSwitch)))
+        let mut parts = in_parts(self.directory.deleted_principals().cloned().map(IdentityChange::PutFormer));
+        parts.extend(in_parts(self.closed_switches().cloned().map(IdentityChange::PutSwitch)));
+        parts.extend(self.operators.clone().map(|list| Self::from_iter([ControlChange::PutOperators(list)])));
+        parts
+    }
+
+    /// Returns whether this state has every withdrawal of another one, or a later request in its place. That holds for
+    /// every later state of the same control log.
+    #[must_use]
+    pub fn has_withdrawals_of(&self, other: &Self) -> bool {
+        let (directory, operators) = (&self.directory, self.operators.clone().unwrap_or_default());
+        other
+            .directory
+            .deleted_principals()
+            .all(|former| directory.deletion_of(&former.id, &former.unique_id).is_some())
+            && other.closed_switches().all(|switch| !switch.supersedes(directory.switch(&switch.of)))
+            && other.operators.iter().all(|list| operators.missing_of(list).next().is_none())
+    }
+
+    fn closed_switches(&self) -> impl Iterator<Item = &Switch> {
+        self.directory.switches().filter(|switch| switch.position != Position::On)
     }
 
     /// Returns the deleted principals that texts of these epochs follow. A new cluster finds its own epochs for the

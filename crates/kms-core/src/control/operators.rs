@@ -52,6 +52,19 @@ impl Default for Operators {
 }
 
 impl Operators {
+    /// Returns the changes that add the operators and revocations of another list. Operators come first, because only a
+    /// listed one can be revoked, and only while another administrator is listed.
+    pub(crate) fn missing_of(&self, other: &Self) -> impl Iterator<Item = OperatorBody> {
+        let is_revoked = |list: &Self, name| list.named.get(name).is_some_and(|entry| entry.revoked_at.is_some());
+        let unlisted = other.named.iter().filter(|(name, _)| !self.named.contains_key(name));
+        let revoked = other.named.keys().filter(move |name| is_revoked(other, *name) && !is_revoked(self, *name));
+        let serials = other.revoked_serials.keys().filter(|serial| !self.revoked_serials.contains_key(serial));
+        unlisted
+            .map(|(name, entry)| OperatorBody::Create(name.clone(), entry.rights))
+            .chain(revoked.cloned().map(OperatorBody::Revoke))
+            .chain(serials.cloned().map(OperatorBody::RevokeSerial))
+    }
+
     /// Returns the list after a change.
     pub(super) fn changed(mut self, at: Timestamp, body: &OperatorBody) -> Result<Self, Refusal> {
         match body {

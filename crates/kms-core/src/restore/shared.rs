@@ -1,8 +1,8 @@
 //! Users, roles, managed policies and residency rules in a restore.
 //!
-//! Deletions and [`Switch`]es are merged from every source. For the rest, the control log orders the states
-//! ([`Revision`]). A new cluster gets the latest state, in whichever order the backups of the Regions are restored. In a
-//! cluster that has lost changes with its majority, the report names them.
+//! Deletions, [`Switch`]es and revoked certificates are merged from every source. For the rest, the control log orders
+//! the states ([`Revision`]). A new cluster gets the latest state, in whichever order the backups of the Regions are
+//! restored. In a cluster that has lost changes with its majority, the report names them.
 
 use super::Restorer;
 use crate::backup::SharedBackup;
@@ -10,8 +10,8 @@ use crate::control::identity::{
     AccessKeyEntry, FormerPrincipal, IdentityBody, IdentityChange, IdentityState, NameId, PolicyEntry, PolicyId,
     Position, PrincipalEntry, ProfileEntry, ProfileId, Revision, RoleEntry, Switch, Switched, with_enabled,
 };
-use crate::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRules};
-use kms_types::{AccessKeyId, Timestamp};
+use crate::control::{ControlBody, ControlState, OperatorBody, PutResidencyRules, ResidencyRules};
+use kms_types::{AccessKeyId, OperatorName, SerialNumber, Timestamp};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +33,10 @@ pub enum SharedItem {
     IamApi(bool),
     /// The residency rules.
     Rules,
+    /// An operator.
+    Operator(OperatorName),
+    /// A certificate.
+    Certificate(SerialNumber),
 }
 
 impl fmt::Display for SharedItem {
@@ -48,6 +52,8 @@ impl fmt::Display for SharedItem {
                 write!(f, "IAM API (switched {} in the backup)", if *enabled { "on" } else { "off" })
             }
             Self::Rules => f.write_str("residency rules"),
+            Self::Operator(name) => write!(f, "operator {name}"),
+            Self::Certificate(serial) => write!(f, "certificate {serial}"),
         }
     }
 }
@@ -59,7 +65,7 @@ pub enum SharedFate {
     Returns,
     /// It returned from an older backup, and gets the properties of this one.
     Replaced,
-    /// It returned from an older backup, and this one shows that it was deleted.
+    /// It returned from an older backup, and this one shows that it was deleted or revoked.
     Deleted,
     /// Nothing changes that an operator sees.
     Unchanged,
@@ -108,6 +114,9 @@ impl Restorer {
         let former = saved.former_principals().map(|former| (former, plan_former(former, directory)));
         let mut plans: Vec<_> = former.filter(|(former, plan)| is_wanted(former, plan)).map(|(_, plan)| plan).collect();
         plans.extend(saved.switches().filter_map(|switch| self.plan_switch(switch, directory)));
+        if let Some(operators) = part.operators.as_ref().filter(|_| !self.terms.new_cluster) {
+            plans.extend(control.operators().missing_of(operators).map(plan_operator));
+        }
         if self.terms.new_cluster {
             plans.extend(self.plan_entries(part, control));
         } else if self.needs_shared(control) {
@@ -345,6 +354,16 @@ fn plan_former(former: &Arc<FormerPrincipal>, directory: &IdentityState) -> Shar
         }
     };
     SharedPlan { item: SharedItem::Principal(former.id.clone()), fate, body: body.map(ControlBody::Identity) }
+}
+
+/// Plans a change of the operators. To list one gives no access, because its certificate states its rights.
+fn plan_operator(body: OperatorBody) -> SharedPlan {
+    let (item, fate) = match &body {
+        OperatorBody::Create(name, _) => (SharedItem::Operator(name.clone()), SharedFate::Unchanged),
+        OperatorBody::Revoke(name) => (SharedItem::Operator(name.clone()), SharedFate::Deleted),
+        OperatorBody::RevokeSerial(serial) => (SharedItem::Certificate(serial.clone()), SharedFate::Deleted),
+    };
+    SharedPlan { item, fate, body: Some(ControlBody::Operators(body)) }
 }
 
 /// Reduces a plan to its report. The cluster may have changed the item since its recovery.

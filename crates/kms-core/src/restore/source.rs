@@ -55,11 +55,18 @@ impl Source {
     pub fn batches<'a>(
         &'a self,
         shared: impl IntoIterator<Item = (&'a SharedBackup, bool)>,
+        new_cluster: bool,
         brought_back: &BTreeSet<KeyId>,
     ) -> impl Iterator<Item = Batch<'a>> {
-        let shared = shared.into_iter().flat_map(|(state, is_needed)| {
-            let stages = if is_needed { state.stages().into() } else { vec![state.withdrawals()] }.into_iter();
-            let parts = stages.flat_map(|stage| stage.chunks(SHARED_PER_BATCH).map(<[_]>::to_vec).collect::<Vec<_>>());
+        let shared = shared.into_iter().flat_map(move |(state, is_needed)| {
+            let stages = match (new_cluster, is_needed) {
+                (true, _) => state.stages().into(),
+                (false, true) => state.stages_for_own_cluster().into(),
+                (false, false) => vec![state.withdrawals()],
+            };
+            let parts = stages
+                .into_iter()
+                .flat_map(|stage| stage.chunks(SHARED_PER_BATCH).map(<[_]>::to_vec).collect::<Vec<_>>());
             parts.map(|parts| Batch::Shared(state, parts)).chain(is_needed.then_some(Batch::EndOfShared(state)))
         });
         let is_alive = |key: &&KeyBackup| !self.has_destroyed(key) || brought_back.contains(&key.record.key_id);
@@ -95,12 +102,15 @@ fn key_batches<'a>(keys: &[KeyBackup]) -> Vec<Batch<'a>> {
 }
 
 /// Adds a directory to those of a folder, of which the latest of each group stays, oldest first. Without a revision, the one
-/// that is added last decides.
+/// that is added last decides. Disk images can give a group two histories, so a state with other withdrawals stays too.
 pub fn keep_latest<T>(all: &mut Vec<T>, new: T, state: impl Fn(&T) -> &SharedBackup) {
     all.push(new);
     all.sort_by_key(|it| state(it).directory.revision());
     all.reverse();
-    all.dedup_by_key(|it| state(it).directory.revision().map(|revision| revision.group_epoch));
+    let group = |it: &T| state(it).directory.revision().map(|revision| revision.group_epoch);
+    all.dedup_by(|earlier, later| {
+        group(earlier) == group(later) && (group(later).is_none() || state(later).has_withdrawals_of(state(earlier)))
+    });
     all.reverse();
 }
 

@@ -22,6 +22,7 @@ mod roles;
 mod session_keys;
 mod set_aside;
 mod turns;
+mod withdrawals;
 
 use kms_core::behind::Knowledge;
 use kms_core::control::{

@@ -9,7 +9,8 @@ use kms_core::backup::SharedBackup;
 use kms_core::control::identity::{
     CreatePrincipal, IdentityBody, IdentityChange, IdentityState, PrincipalChange, RecipientBox, RecipientBoxes,
 };
-use kms_core::control::{ControlBody, ControlState, RegionRole};
+use kms_core::control::{ControlBody, ControlState, MemberStanding, Operators, RegionRole};
+use kms_core::restore::LostChanges;
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,11 +36,16 @@ pub enum Revocation {
 pub(super) struct Saved {
     pub(super) state: SharedBackup,
     pub(super) revoked: Revoked,
+    operators: Arc<Operators>,
 }
 
 impl Saved {
     pub(super) fn of(view: &View) -> Self {
-        Self { state: SharedBackup::of(&view.state), revoked: Arc::clone(&view.revoked) }
+        Self {
+            state: SharedBackup::of(&view.state),
+            revoked: Arc::clone(&view.revoked),
+            operators: view.state.operators(),
+        }
     }
 }
 
@@ -139,8 +145,37 @@ impl World {
         self.check_revocations()
     }
 
-    /// Binds the log to the revocations of a source that has been restored.
-    pub(super) fn tell_of_directory(&mut self, saved: &Saved) {
+    /// Lets a late Region return its withdrawals before it takes the leader's state. Returns whether it had any.
+    pub(super) fn return_withdrawals(&mut self, at: usize) -> bool {
+        let site = &self.sites[at];
+        // An operator has given up the disk of a Region that leaves.
+        let stays = self.latest.state.member(site.node_id).is_some_and(|it| it.standing == MemberStanding::Present);
+        if site.witness || !stays {
+            return false;
+        }
+        let (saved, lost) =
+            (Saved::of(&site.view), LostChanges::find(&site.region, &site.view.state, &self.latest.state));
+        let (has_any, waiting) = (!lost.withdrawals.is_empty(), std::mem::take(&mut self.in_flight));
+        for body in lost.begin.into_iter().chain(lost.withdrawals.into_iter().map(|(_, body)| body)) {
+            self.propose(at, body);
+        }
+        for sent in std::mem::replace(&mut self.in_flight, waiting) {
+            if let Err(why) = self.commit(&sent) {
+                self.fail(why);
+            }
+        }
+        self.tell_of_directory(&saved, true);
+        has_any
+    }
+
+    /// Binds the log to the revocations of a source that has been restored. Those of operators bind only its own cluster.
+    pub(super) fn tell_of_directory(&mut self, saved: &Saved, is_own_cluster: bool) {
+        let present = self.latest.state.operators();
+        for (name, _) in saved.operators.named.iter().filter(|(_, it)| is_own_cluster && it.revoked_at.is_some()) {
+            if present.named.get(name).is_none_or(|it| it.revoked_at.is_none()) {
+                self.fail(format!("access: the revoked operator {name} is accepted"));
+            }
+        }
         Arc::make_mut(&mut self.latest.revoked).extend(saved.revoked.iter().cloned());
         if let Err(why) = self.check_revocations() {
             self.fail(why);

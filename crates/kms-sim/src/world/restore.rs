@@ -61,7 +61,8 @@ impl World {
             };
             let directories = signed.directories.iter().rev().map(|saved| (&saved.state, is_needed(&saved.state)));
             let shared = |state: &SharedBackup, parts| Stage::Shared(Box::new(state.landmarks([])), parts, 0);
-            stages.extend(signed.source.batches(directories, &BTreeSet::new()).map(|batch| match batch {
+            let is_new = self.terms(signed).new_cluster;
+            stages.extend(signed.source.batches(directories, is_new, &BTreeSet::new()).map(|batch| match batch {
                 Batch::Shared(state, parts) => (part, shared(state, Some(parts))),
                 Batch::EndOfShared(state) => (part, shared(state, None)),
                 Batch::Removals(removals) => (part, Stage::Removals(removals)),

@@ -58,7 +58,9 @@ impl World {
         for key_id in self.keys.clone() {
             backup.parts.iter().for_each(|signed| self.tell_of_key(backup.at, key_id, &signed.told, true));
         }
-        backup.parts.iter().flat_map(|signed| &signed.directories).for_each(|saved| self.tell_of_directory(saved));
+        for signed in &backup.parts {
+            signed.directories.iter().for_each(|saved| self.tell_of_directory(saved, signed.cluster == self.cluster));
+        }
     }
 
     /// Releases a store from the properties of a key resource that it has destroyed.

@@ -8,11 +8,11 @@ mod session_key;
 
 use super::Step;
 use crate::control::identity::{
-    AccessKeyEntry, CreatePrincipal, FormerPrincipal, IdentityBody, IdentityChange, ManagedPolicies, NameId,
+    AccessKeyEntry, CreatePrincipal, FormerPrincipal, IdentityBody, IdentityChange, ManagedPolicies, NameId, Position,
     PrincipalChange, PrincipalEntry, RecipientBox, RecipientBoxes,
 };
 use crate::control::{ControlChange, ControlState, FormatLevel, Mark, Refusal, RegionRole};
-use kms_types::{AccessKeyId, IamName, IamPath, NameEpoch, PrincipalId, RegionName, Timestamp, limits};
+use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId, RegionName, Timestamp, limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -22,10 +22,23 @@ const CERTIFICATE_BYTES_MAX: usize = 2_048;
 
 type Changes = Result<Vec<IdentityChange>, Refusal>;
 
+/// Returns whether a command is among those of [`crate::restore::LostChanges`].
+fn is_withdrawal(body: &IdentityBody) -> bool {
+    match body {
+        IdentityBody::Restore(IdentityChange::PutSwitch(switch)) => switch.position != Position::On,
+        IdentityBody::Restore(IdentityChange::PutFormer(_) | IdentityChange::PutRevision(_))
+        | IdentityBody::DeletePrincipal { .. }
+        | IdentityBody::DeleteRole { .. } => true,
+        _ => false,
+    }
+}
+
 impl ControlState {
     pub(super) fn change_identity(&self, region: &RegionName, mark: Mark, body: &IdentityBody) -> Step {
-        // The founder may be a witness, and may not have registered yet.
-        if !matches!(body, IdentityBody::Begin(_)) {
+        // The founder may be a witness, and may not have registered yet. A late member returns its withdrawals also to a
+        // control log that has lost its registration; `check_witness` has refused a witness.
+        let is_member = self.format_level >= FormatLevel::STAMPS && !self.members.is_empty() && self.takes_keys(region);
+        if !(is_member && is_withdrawal(body) || matches!(body, IdentityBody::Begin(_))) {
             self.check_holds_keys(region)?;
         }
         let Mark { index, at } = mark;
@@ -117,8 +130,8 @@ impl ControlState {
 
     /// Returns the row for a deleted principal, if every member can read such rows.
     fn former(&self, index: u64, id: NameId, path: &IamPath, unique_id: &str) -> Option<IdentityChange> {
-        let (deleted, path, unique_id) = (NameEpoch(index), path.clone(), unique_id.to_owned());
-        let line = FormerPrincipal { deleted, id, path, unique_id };
+        let deleted = self.identities.revision().unwrap_or_default().name_epoch(index);
+        let line = FormerPrincipal { deleted, id, path: path.clone(), unique_id: unique_id.to_owned() };
         (self.format_level >= FormatLevel::IDENTITIES).then(|| IdentityChange::PutFormer(Arc::new(line)))
     }
 

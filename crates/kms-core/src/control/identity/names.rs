@@ -7,6 +7,7 @@
 
 use super::{IdentityState, PrincipalEntry};
 use kms_types::{AccountId, IamName, IamPath, NameEpoch, Partition, PrincipalId, RoleId};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -61,7 +62,7 @@ impl NameId {
 /// A user or role that was deleted, or a former name of a renamed user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FormerPrincipal {
-    /// The control log index of its deletion. Texts of an earlier epoch that name it mean it.
+    /// The place of its deletion in the control log. Texts of an earlier epoch that name it mean it.
     pub deleted: NameEpoch,
     /// Account and name.
     pub id: NameId,
@@ -170,6 +171,12 @@ impl IdentityState {
     #[must_use]
     pub fn deletion_of(&self, id: &NameId, unique_id: &str) -> Option<NameEpoch> {
         self.former_of(id, None).find(|former| former.unique_id == unique_id).map(|former| former.deleted)
+    }
+
+    /// Returns the records of deleted users and roles, without the former names of users that still exist.
+    pub fn deleted_principals(&self) -> impl Iterator<Item = &Arc<FormerPrincipal>> {
+        let renamed: BTreeSet<&str> = self.renamed_users().map(|user| user.user_id()).collect();
+        self.former_principals().filter(move |former| !renamed.contains(split(&former.unique_id).0))
     }
 
     /// Returns the user that has this ARN now.

@@ -4,8 +4,11 @@
 use super::{IdentityBody, IdentityChange};
 use crate::backup::SharedBackup;
 use crate::control::{ControlBody, ControlChange, ControlState, FormatLevel};
-use kms_types::Timestamp;
+use kms_types::{NameEpoch, Timestamp};
 use std::time::Duration;
+
+/// More entries than one group commits: 1,000 a second for 34 years.
+const INDEXES_PER_GROUP: u64 = 1 << 40;
 
 /// The place of a state in the control log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,6 +34,12 @@ impl Revision {
     #[must_use]
     pub const fn end_epoch(self) -> ControlBody {
         ControlBody::Identity(IdentityBody::Restore(IdentityChange::PutRevision(self)))
+    }
+
+    /// Returns the epoch of a deletion at an index. A log that has gone back uses indexes again, and the deletion must still
+    /// follow every text that the Regions have kept from before.
+    pub(in crate::control) const fn name_epoch(self, index: u64) -> NameEpoch {
+        NameEpoch(self.group_epoch.saturating_mul(INDEXES_PER_GROUP).saturating_add(index))
     }
 
     /// Returns this revision after that command for `ended`, or `None` if another epoch has ended since.

@@ -25,7 +25,7 @@ fn upgraded_cluster() -> Log {
     log
 }
 
-fn create(who: &str) -> IdentityBody {
+pub(super) fn create(who: &str) -> IdentityBody {
     let (id, unique_id) = (name(who), format!("AIDA{who}"));
     let user = CreatePrincipal { id, unique_id, path: IamPath::default(), certificate: None, tags: BTreeMap::new() };
     IdentityBody::CreatePrincipal(Box::new(user))
@@ -59,7 +59,7 @@ impl Log {
     }
 
     #[track_caller]
-    fn edits(&mut self, edit: DirectoryEdit) {
+    pub(super) fn edits(&mut self, edit: DirectoryEdit) {
         self.changes(self.guarded(edit));
     }
 
@@ -78,7 +78,7 @@ impl Log {
     }
 
     /// Restores the shared items of another cluster's backup. Returns their fates, and whether the log accepted each.
-    fn restore(&mut self, backup: &SharedBackup, taken_at: u64) -> Vec<(SharedItem, SharedFate, bool)> {
+    pub(super) fn restore(&mut self, backup: &SharedBackup, taken_at: u64) -> Vec<(SharedItem, SharedFate, bool)> {
         self.restore_on(Terms { new_cluster: true, ..terms(taken_at) }, backup)
     }
 

@@ -1,7 +1,8 @@
 //! Members that join, leave and are given up, and keys that return from backups.
 
-use super::directory::register;
+use super::directory::{name, register};
 use super::{Log, a, b, key};
+use kms_core::control::identity::IdentityBody;
 use kms_core::control::{
     ControlBody, ControlChange, DestroyedKey, FormatLevel, Holder, KeptProperties, KeyEnd, KeySet, MemberStanding,
     MembershipBody, NewMember, RecoveryBody, Refusal, RegionRole, ReportDestroyed, RestoreKeySet, RestoreMaterial,
@@ -315,4 +316,16 @@ fn a_region_that_left_with_the_last_usable_copy_may_join_the_key_again() {
         log.does(&b(), register(&[3], RegionRole::Full));
         assert_eq!(log.state.may_join(&key(), &b()), awaits_deletion);
     }
+}
+
+#[test]
+fn a_member_withdraws_access_also_without_its_registration() {
+    let mut log = log();
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
+    log.changes(super::managed::create("ada"));
+    let deletion = ControlBody::Identity(IdentityBody::DeletePrincipal { id: name("ada") });
+    log.refuses(&c(), deletion.clone(), Refusal::RegionUnknown);
+    log.does(&a(), change(MembershipBody::Add(node(3, c()))));
+    log.does(&c(), deletion);
+    log.refuses(&c(), ControlBody::Identity(super::managed::create("eve")), Refusal::RegionUnknown);
 }

@@ -4,11 +4,11 @@ use super::*;
 use kms_core::control::{FormatLevel, OperatorBody};
 use kms_types::{OperatorName, Rights};
 
-fn create(name: &str, rights: Rights) -> ControlBody {
+pub(super) fn create(name: &str, rights: Rights) -> ControlBody {
     ControlBody::Operators(OperatorBody::Create(OperatorName::parse(name).unwrap(), rights))
 }
 
-fn revoke(name: &str) -> ControlBody {
+pub(super) fn revoke(name: &str) -> ControlBody {
     ControlBody::Operators(OperatorBody::Revoke(OperatorName::parse(name).unwrap()))
 }
 

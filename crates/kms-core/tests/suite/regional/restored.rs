@@ -79,7 +79,7 @@ pub(super) fn restore_with(
         assert_eq!(outcome, Ok(()));
         written(region, &changes);
     };
-    for batch in backup.source.batches([], &backup.terms.brought_back) {
+    for batch in backup.source.batches([], false, &backup.terms.brought_back) {
         let parts = match batch {
             Batch::Keys(parts) => parts,
             Batch::Removals(removals) => {

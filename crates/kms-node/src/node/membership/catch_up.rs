@@ -71,7 +71,7 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     // A control state that has gone back has earlier checkpoints than the store remembers. They prove no copy.
-    let signed = || signed.as_deref().filter(|_| !parts.control.was_rewound());
+    let signed = || signed.as_deref().filter(|_| parts.control.rewinds() == 0);
     let work = async {
         caught_up.run(&parts, timeout, async { review.attempt(&parts, signed()).await }).await;
         tokio::join!(missing.await_first_try(&parts.pending, &stop), review.run(&parts, signed(), timeout));

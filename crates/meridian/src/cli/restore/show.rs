@@ -111,7 +111,7 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
         &format!("users, roles, access keys, policies or residency rules {return_}"),
     );
     add(&items(ItemFate::Replaced), CHECKED_MAX, "get the properties of this newer backup");
-    add(&items(ItemFate::Deleted), CHECKED_MAX, "were deleted before this newer backup and are deleted again");
+    add(&items(ItemFate::Deleted), CHECKED_MAX, "are deleted or revoked again, as in this backup");
     add(&items(ItemFate::Taken), CHECKED_MAX, "are skipped, because the cluster has others of these names");
     add(
         &items(ItemFate::Skipped),

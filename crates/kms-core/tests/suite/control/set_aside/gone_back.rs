@@ -223,7 +223,7 @@ fn the_alias_of_a_replica_that_a_source_has_as_destroyed_leaves_its_earlier_key(
     let alias = SetAlias { account, name: name.clone(), target: key(), alias_limit: 1 };
     edit(&mut site.state, RegionalBody::CreateAlias(alias));
     let source = Source { keys: vec![site.back_up()], removals: [(Removal::Key(key()), Stamp::at(at(99)))].into() };
-    let Some(Batch::Removals(removals)) = source.batches([], &BTreeSet::new()).next() else { panic!() };
+    let Some(Batch::Removals(removals)) = source.batches([], false, &BTreeSet::new()).next() else { panic!() };
     assert!(removals.iter().any(|(removal, _)| *removal == Removal::Alias(account, name.clone())));
 }
 

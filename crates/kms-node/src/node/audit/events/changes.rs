@@ -6,7 +6,7 @@
 
 use super::Events;
 use futures::future::join_all;
-use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Search, ServiceEvent};
+use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Found, Search, ServiceEvent};
 use kms_core::control::JournalEntry;
 use kms_store::{Keyspace, Store};
 use std::collections::BTreeSet;
@@ -36,6 +36,8 @@ pub(super) struct Changes {
     /// Whether the log may have more records than the row shows: after a start, and after a record with unknown
     /// outcome.
     ask_log: bool,
+    /// How often the control state had gone back at the last poll.
+    rewinds: usize,
 }
 
 impl Changes {
@@ -46,7 +48,7 @@ impl Changes {
             let index = row.try_into().map_err(|_row| anyhow::anyhow!("the row of recorded changes is damaged"))?;
             recorded_to.0.store(u64::from_be_bytes(index), Ordering::Release);
         }
-        Ok(Self { recorded_to, ask_log: true })
+        Ok(Self { recorded_to, ask_log: true, rewinds: 0 })
     }
 }
 
@@ -57,11 +59,12 @@ impl Events {
     /// Fails when a record or the row cannot be written. The next poll continues there.
     pub(super) async fn record_changes(&self, changes: &mut Changes) -> anyhow::Result<()> {
         // Read before the state, which then holds everything up to here.
-        let applied = self.parts.control.applied_index();
-        if applied < changes.recorded_to.index() {
-            // The control log has gone back to the leader's, and uses the later indexes again.
-            self.note(applied).await?;
-            changes.recorded_to.0.store(applied, Ordering::Release);
+        let (rewinds, applied) = (self.parts.control.rewinds(), self.parts.control.applied_index());
+        if rewinds != changes.rewinds || applied < changes.recorded_to.index() {
+            // The leader's log uses indexes again, also for the revocations that this Region has returned to it.
+            self.note(0).await?;
+            changes.recorded_to.0.store(0, Ordering::Release);
+            (changes.rewinds, changes.ask_log) = (rewinds, true);
         }
         let own = self.own_changes_after(changes.recorded_to.index());
         let known = if changes.ask_log && !own.is_empty() { self.recorded_changes().await? } else { BTreeSet::new() };
@@ -87,20 +90,25 @@ impl Events {
         state.journal_after(index).filter(|entry| entry.region == *region).cloned().collect()
     }
 
-    async fn record_change(&self, entry: &JournalEntry, known: &BTreeSet<String>) -> Result<(), AuditError> {
+    async fn record_change(&self, entry: &JournalEntry, known: &BTreeSet<(String, String)>) -> Result<(), AuditError> {
         let event = ServiceEvent::ApplyControlChange { change: entry.change.as_str() };
         let event_id = self.parts.audit.event_id(&event, &[&entry.index.to_be_bytes()]);
-        if known.contains(&event_id.to_string()) {
+        if known.contains(&(event_id.to_string(), entry.change.as_str().to_owned())) {
             return Ok(());
         }
         self.parts.audit.record_event(event_id, event, Some(entry.index)).await
     }
 
-    /// Returns the IDs of the change records in the log. Another thread reads it, because it can be long.
-    async fn recorded_changes(&self) -> anyhow::Result<BTreeSet<String>> {
+    /// Returns the ID and the kind of each change record, because a lost change can have the index of a later one. Another
+    /// thread reads the log, which can be long.
+    async fn recorded_changes(&self) -> anyhow::Result<BTreeSet<(String, String)>> {
         let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
         let files = self.parts.audit.files()?;
-        let search = move || Search::new(files, filter).map(|found| Ok(found?.event.event_id)).collect();
+        let identify = |found: Found| -> anyhow::Result<_> {
+            let record: serde_json::Value = serde_json::from_str(&found.text)?;
+            Ok((found.event.event_id, record["serviceEventDetails"]["change"].as_str().unwrap_or_default().to_owned()))
+        };
+        let search = move || Search::new(files, filter).map(|found| identify(found?)).collect();
         spawn_blocking(search).await?
     }
 

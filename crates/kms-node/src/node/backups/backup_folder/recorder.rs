@@ -5,8 +5,8 @@ use super::changes_file::Appender;
 use super::ledger::batches_key;
 use crate::node::process::system::SystemEntropy;
 use kms_backup::FolderFile;
-use kms_core::backup::KeyBackup;
-use kms_core::control::{ControlChange, FormatLevel};
+use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::control::ControlChange;
 use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_crypto::{BackupSealer, KeyMaterial};
 use kms_proto::control_codec;
@@ -172,14 +172,12 @@ impl Records<'_> {
     fn add_shared(
         &mut self,
         folder: &BackupFolder,
-        changes: impl ExactSizeIterator<Item = ControlChange>,
+        changes: impl Iterator<Item = ControlChange>,
     ) -> anyhow::Result<()> {
-        // Below this level full backups have no shared rows, and single ones would be taken for all.
-        let level = || self.recorder.service.published().read(|_, control| control.format_level());
-        if changes.len() == 0 || level() < FormatLevel::COPIES {
-            return Ok(());
-        }
         for change in changes {
+            if SharedBackup::level_of(&change) > folder.published.read(|_, control| control.format_level()) {
+                continue;
+            }
             let change = self.recorder.service.shared_row_for_backup(change, &folder.recipient)?;
             self.add(&FolderChange::Shared(control_codec::change_to_row(&change)), &[])?;
         }

@@ -92,7 +92,7 @@ impl Pass<'_> {
         let shared =
             backup.shared.iter().filter(|_| self.is_certain).map(|state| (state, restore(Some(state)).needs_shared()));
         let (shared, keys, details): (Vec<_>, _, _) = (shared.collect(), restore(None), AuditDetails::default());
-        for batch in backup.source.batches(shared, &BTreeSet::new()) {
+        for batch in backup.source.batches(shared, false, &BTreeSet::new()) {
             (self.progress)();
             match batch {
                 Batch::Shared(state, parts) => {

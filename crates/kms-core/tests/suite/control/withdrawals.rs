@@ -1,0 +1,130 @@
+//! Withdrawals that a control log has lost with its end, and their return.
+
+use super::directory::name;
+use super::managed::create;
+use super::{Log, a, operators};
+use kms_core::backup::SharedBackup;
+use kms_core::control::identity::{DirectoryEdit, IdentityBody, Meant, NameId, PrincipalChange};
+use kms_core::control::{ControlBody, FormatLevel, OperatorBody};
+use kms_core::restore::{LostChanges, SharedItem, keep_latest};
+use kms_types::{IamPath, Rights, SerialNumber};
+
+fn cluster_at(level: FormatLevel) -> Log {
+    let mut log = Log::with_key(true);
+    log.changes(IdentityBody::Begin(level));
+    log.changes(create("ada"));
+    log.changes(create("bob"));
+    log
+}
+
+fn two_histories() -> [Log; 2] {
+    [FormatLevel::STAMPS; 2].map(cluster_at)
+}
+
+fn enable(who: &str, enabled: bool) -> IdentityBody {
+    IdentityBody::ChangePrincipal { id: name(who), change: PrincipalChange::Enabled(enabled) }
+}
+
+/// Returns the withdrawals of `late` to `leader`. The result has what an operator must repeat.
+fn give_back(late: &Log, leader: &mut Log) -> Vec<SharedItem> {
+    let lost = LostChanges::find(&a(), &late.state, &leader.state);
+    assert_eq!(LostChanges::include_withdrawals(&late.state, &leader.state), !lost.withdrawals.is_empty());
+    for body in lost.begin.into_iter().chain(lost.withdrawals.into_iter().map(|(_, body)| body)) {
+        leader.does(&a(), body);
+    }
+    assert!(!LostChanges::include_withdrawals(&late.state, &leader.state));
+    assert!(LostChanges::find(&a(), &late.state, &leader.state).withdrawals.is_empty());
+    lost.to_repeat
+}
+
+#[test]
+fn withdrawals_return_and_additions_are_named() {
+    let [mut late, mut leader] = two_histories();
+    late.changes(enable("ada", false));
+    late.changes(IdentityBody::DeletePrincipal { id: name("bob") });
+    late.changes(create("eve"));
+    assert_eq!(give_back(&late, &mut leader), [SharedItem::Principal(NameId::User(name("eve")))]);
+    let users: Vec<_> = leader.state.identities().principals().map(|user| (user.id.clone(), user.enabled)).collect();
+    assert_eq!(users, [(name("ada"), false)]);
+
+    leader.changes(enable("ada", true));
+    give_back(&late, &mut leader);
+    assert!(leader.state.identities().principal(&name("ada")).unwrap().enabled, "the later request wins");
+}
+
+#[test]
+fn a_lost_rename_deletes_no_user() {
+    let [mut late, mut leader] = two_histories();
+    let unique_id = late.state.identities().principal(&name("ada")).unwrap().unique_id_after_rename();
+    late.edits(DirectoryEdit::Rename {
+        user: name("ada"),
+        name: name("eve").name,
+        path: IamPath::default(),
+        unique_id,
+    });
+    assert_eq!(give_back(&late, &mut leader), [SharedItem::Principal(NameId::User(name("eve")))]);
+    assert!(leader.state.identities().principal(&name("ada")).is_some());
+
+    late.changes(IdentityBody::DeletePrincipal { id: name("eve") });
+    give_back(&late, &mut leader);
+    assert!(leader.state.identities().principal(&name("ada")).is_none());
+}
+
+#[test]
+fn revoked_certificates_return_to_their_own_cluster_only() {
+    let [mut late, mut leader] = two_histories();
+    late.does(&a(), operators::create("pager", Rights::Failover));
+    late.does(&a(), operators::create("second", Rights::Admin));
+    late.does(&a(), operators::revoke("pager"));
+    late.does(&a(), operators::revoke("operator"));
+    late.does(&a(), ControlBody::Operators(OperatorBody::RevokeSerial(SerialNumber::parse("7a").unwrap())));
+    give_back(&late, &mut leader);
+    let list = leader.state.operators();
+    let revoked: Vec<_> = list.named.iter().filter_map(|(name, it)| it.revoked_at.map(|_| name.to_string())).collect();
+    assert_eq!((revoked.join(" "), list.revoked_serials.len()), ("operator pager".to_owned(), 1));
+
+    let mut new = cluster_at(FormatLevel::STAMPS);
+    new.restore(&SharedBackup::of(&late.state), 100);
+    assert_eq!(new.state.operators(), Default::default());
+}
+
+#[test]
+fn backups_have_no_operators_while_version_0_2_must_read_them() {
+    let mut log = cluster_at(FormatLevel::COPIES);
+    log.does(&a(), operators::create("pager", Rights::Failover));
+    assert_eq!(SharedBackup::of(&log.state).operators, None);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::STAMPS));
+    assert_eq!(SharedBackup::of(&log.state).operators, Some(log.state.operators()));
+}
+
+#[test]
+fn a_later_directory_of_a_folder_replaces_an_earlier_one_only_with_its_withdrawals() {
+    let kept = |logs: [&Log; 2]| {
+        let mut all = Vec::new();
+        logs.iter().for_each(|log| keep_latest(&mut all, SharedBackup::of(&log.state), |state| state));
+        all.len()
+    };
+    let [mut lost, mut image] = two_histories();
+    lost.changes(enable("ada", false));
+    image.changes(create("eve"));
+    image.changes(create("joe"));
+    assert_eq!(kept([&lost, &image]), 2);
+    image.changes(enable("ada", false));
+    assert_eq!(kept([&lost, &image]), 1);
+}
+
+#[test]
+fn a_text_from_the_lost_end_gives_nothing_to_a_later_user_of_its_name() {
+    const BOB: &str = "arn:aws:iam::111122223333:user/bob";
+    let [mut late, mut leader] = two_histories();
+    for _ in 0..5 {
+        late.changes(IdentityBody::DeletePrincipal { id: name("ada") });
+        late.changes(create("ada"));
+    }
+    late.changes(IdentityBody::DeletePrincipal { id: name("bob") });
+    let written = late.state.identities().epoch_of([BOB]);
+    leader.does(&a(), leader.state.identities().revision().unwrap().end_epoch());
+    leader.changes(IdentityBody::DeletePrincipal { id: name("bob") });
+    leader.changes(create("bob"));
+    assert!(matches!(leader.state.identities().meant(BOB, written), Meant::Gone { .. }));
+}
