@@ -33,6 +33,12 @@ async fn started(folder: &BackupFolder) -> Installed {
     cluster
 }
 
+fn empty(folder: &BackupFolder) {
+    let is_own = |file: &std::path::PathBuf| file.to_str().unwrap().contains(US);
+    let files = ["backup", "changes"].into_iter().flat_map(|kind| folder.files(kind)).filter(is_own);
+    files.for_each(|file| std::fs::remove_file(file).unwrap());
+}
+
 fn lose_disk(cluster: &mut Installed) {
     cluster.kill(US);
     std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
@@ -104,6 +110,14 @@ async fn an_older_copy_needs_no_majority() {
     [US, EU, AP].into_iter().for_each(|region| cluster.kill(region));
 
     put_back(&older, &data);
+    let away = folder.path.with_file_name("away");
+    std::fs::rename(&folder.path, &away).unwrap();
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, &new).await, "DependencyTimeoutException");
+    let listed = us.list_grants().key_id(&old).grant_id("0".repeat(64)).send().await;
+    assert_eq!(refused(listed).code, "DependencyTimeoutException");
+    cluster.kill(US);
+    std::fs::rename(&away, &folder.path).unwrap();
     cluster.start_again(US).await;
     assert_eq!(keys::decrypt(&us, &ciphertext).await, b"text");
     assert_eq!(grants(&us, &old).await, [""; 0]);
@@ -147,17 +161,15 @@ async fn only_an_operator_ends_the_wait_for_a_folder_that_is_lost() {
     let us = cluster.kms(US);
     let lost = keys::create(&us).await;
     lose_disk(&mut cluster);
-    let is_own = |file: &std::path::PathBuf| file.to_str().unwrap().contains(US);
-    let files = ["backup", "changes"].into_iter().flat_map(|kind| folder.files(kind)).filter(is_own);
-    files.for_each(|file| std::fs::remove_file(file).unwrap());
+    empty(&folder);
 
-    for _start in 0..2 {
+    for is_disk_lost_again in [false, true, false] {
         cluster.start_again(US).await;
         folder_becomes(&cluster, "current").await;
         assert_eq!(error_for(&us, &lost).await, "DependencyTimeoutException");
         let shown = cluster.cli(&["status"]).await;
         assert!(shown.code == 69 && shown.stdout.contains("meridian region stop-waiting us-east-1"), "{shown:?}");
-        cluster.kill(US);
+        if is_disk_lost_again { lose_disk(&mut cluster) } else { cluster.kill(US) }
     }
     cluster.start_again(US).await;
     let stopped = cluster.cli(&["region", "stop-waiting", US, "--yes", "--output", "json"]).await.done().json();
@@ -165,6 +177,27 @@ async fn only_an_operator_ends_the_wait_for_a_folder_that_is_lost() {
     cluster.kill(US);
     cluster.start_again(US).await;
     assert_eq!(error_for(&us, &lost).await, "NotFoundException");
+    folder_becomes(&cluster, "current").await;
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, &lost).await, "NotFoundException", "the next disk does not wait for it again");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_beside_an_empty_mount_point_holds_the_dates() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    us.schedule_key_deletion().key_id(keys::create(&us).await).send().await.unwrap();
+    for is_empty in [false, true] {
+        cluster.kill(US);
+        if is_empty {
+            empty(&folder);
+        }
+        cluster.start_again(US).await;
+        let shown = cluster.cli(&["status"]).await.stdout;
+        assert_eq!(shown.contains("holds 1 deletion"), is_empty, "{shown}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

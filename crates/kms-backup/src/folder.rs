@@ -51,6 +51,14 @@ pub struct Folder {
     pub torn: Vec<String>,
 }
 
+impl Folder {
+    /// Returns whether the Region wrote all files that were read while it was waiting for others.
+    #[must_use]
+    pub fn is_partial(&self) -> bool {
+        self.signatures.iter().all(|(_, signed)| signed.header.is_partial)
+    }
+}
+
 /// A file after it was read.
 struct Opened {
     file: FolderFile,
@@ -79,12 +87,13 @@ impl FolderReader<'_> {
             let name = self.files.name(file);
             // The changes of the directory apply to the state in their full backup, so that is read with them.
             let needs_base = |last: &Opened| last.file.generation == file.generation && last.file.kind == Kind::Changes;
-            if opened.last().is_some_and(needs_base) {
+            let is_covered = covered.contains_key(&name);
+            if self.reads_covered || opened.last().is_some_and(needs_base) {
                 covered.remove(&name);
             }
             match self.file(file, &covered, &mut folder) {
                 Ok(Some(mut read)) => {
-                    if let Some(missing) = missing_beside(file, listed) {
+                    if let Some(missing) = missing_beside(file, listed, is_covered) {
                         let text = format!("{} is missing", self.files.name(missing));
                         folder.damage.extend((!folder.damage.contains(&text)).then_some(text));
                         // No listing shows the missing file, so only this one can keep its generation from counting as merged.
@@ -92,7 +101,7 @@ impl FolderReader<'_> {
                     }
                     let is_trusted = (self.is_own)(&read.signed) == Some(true);
                     let key = (!is_trusted).then_some(read.signed.end.signing_key_id);
-                    for (name, bytes) in read.whole.iter().filter(|_| !self.reads_covered) {
+                    for (name, bytes) in &read.whole {
                         covered.entry(name.clone()).or_insert((*bytes, key));
                     }
                     opened.push(read);
@@ -165,8 +174,12 @@ impl FolderReader<'_> {
     }
 }
 
-/// Returns the file of changes that must be in the folder beside a file that is read, and is not.
-fn missing_beside(file: FolderFile, listed: &[FolderFile]) -> Option<FolderFile> {
+/// Returns the file that must be in the folder beside a file that is read, and is not.
+fn missing_beside(file: FolderFile, listed: &[FolderFile], is_covered: bool) -> Option<FolderFile> {
+    // A node removes earlier generations only after a complete full backup.
+    if file.kind == Kind::Changes && file.generation.number > 1 && listed.first() == Some(&file) && !is_covered {
+        return Some(FolderFile { kind: Kind::Full, ..file });
+    }
     let needed = match file.kind {
         // A file of changes is created before its full backup.
         Kind::Full => file.number,

@@ -125,8 +125,9 @@ pub async fn apply(client: &Client, plan: &Plan, identity: &BackupIdentity, entr
             .insert(key_id.clone(), "it lacks later changes from the folder: repeat the restore".to_owned());
     }
     report.complete_from(&plan.findings);
-    if plan.folder.as_ref().is_some_and(|it| it.has_own_folder) && report.obstacles.is_empty() && !options.keys_only {
-        folder::confirm(client, region, &plan.sources).await?;
+    let is_complete = report.obstacles.is_empty() && !options.keys_only;
+    if let Some(facts) = plan.folder.as_ref().filter(|it| it.has_own_folder && is_complete) {
+        folder::confirm(client, region, &plan.sources, facts).await?;
     }
     Ok(report)
 }

@@ -42,6 +42,8 @@ pub struct BackupHeader {
     pub signing_key_id: Option<[u8; 32]>,
     /// The data key, sealed to the Region's own sealing key. Empty unless the Region restores itself from this file.
     pub region_data_key: Vec<u8>,
+    /// Whether that Region was waiting for changes that it lacked.
+    pub is_partial: bool,
 }
 
 /// A record between the header and the end of a backup file.
@@ -89,6 +91,7 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         recipient: header.recipient.to_vec(),
         signing_key_id: header.signing_key_id.map(Vec::from).unwrap_or_default(),
         region_data_key: header.region_data_key.clone(),
+        is_partial: header.is_partial,
     }
     .encode_to_vec()
 }
@@ -113,6 +116,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         recipient: HEADER.required(m.recipient.try_into().ok(), "recipient")?,
         signing_key_id: m.signing_key_id.try_into().ok(),
         region_data_key: m.region_data_key,
+        is_partial: m.is_partial,
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

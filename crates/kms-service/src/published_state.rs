@@ -138,10 +138,16 @@ impl PublishedState {
         self.is_folder_unread.load(Ordering::Acquire)
     }
 
+    /// Returns whether this Region knows that it lacks changes from its backup folder.
+    #[must_use]
+    pub fn awaits_changes(&self) -> bool {
+        self.awaits_changes.load(Ordering::Acquire)
+    }
+
     /// Refuses to answer for something that is missing here while it may still return from the backup folder. A client
     /// such as Terraform would create it again.
     pub(crate) fn check_complete(&self) -> Result<(), KmsError> {
-        if self.awaits_changes.load(Ordering::Acquire) { Err(KmsError::Restoring) } else { Ok(()) }
+        if self.awaits_changes() { Err(KmsError::Restoring) } else { Ok(()) }
     }
 
     /// Returns whether a deletion was cancelled or an expiry was changed since the last call.

@@ -29,6 +29,7 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         recipient: identity.recipient().fingerprint(),
         signing_key_id: None,
         region_data_key: Vec::new(),
+        is_partial: false,
     }
 }
 

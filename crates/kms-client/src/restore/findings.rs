@@ -115,6 +115,10 @@ impl Findings {
         for (_, keys) in marks.into_iter().filter(|(applies, _)| *applies) {
             keys.insert(key_id.clone());
         }
+        // This source has the versions that a later one lacks.
+        if key.materials > 0 && !key.lacks_material {
+            self.lacking_material.remove(&key_id);
+        }
         // Another part or source of the key has had more effect.
         let has_changed = self.returning.contains(&key_id) || self.completing.contains(&key_id);
         match fate {
@@ -198,6 +202,15 @@ mod tests {
             findings.add_key(RestoredKey { key_id: "key".to_owned(), fate: fate.into(), ..RestoredKey::default() });
         }
         findings
+    }
+
+    #[test]
+    fn a_version_is_not_missing_if_another_source_has_it() {
+        let (mut findings, key) = (Findings::default(), RestoredKey { key_id: "key".to_owned(), ..Default::default() });
+        findings.add_key(RestoredKey { lacks_material: true, ..key.clone() });
+        assert!(findings.lacking_material.contains("key"));
+        findings.add_key(RestoredKey { materials: 1, ..key });
+        assert!(findings.lacking_material.is_empty());
     }
 
     #[test]

@@ -33,6 +33,7 @@ pub struct FolderFacts {
     pub destroyed: Names,
     pub(super) has_own_folder: bool,
     has_merged: bool,
+    is_partial: bool,
 }
 
 /// Returns the state of the Region's own folder, once the Region has finished its full backup or has failed to.
@@ -74,6 +75,7 @@ pub(super) async fn sources(
     status: &pb::BackupFolderStatus,
     options: &Options,
 ) -> Result<(Vec<Source>, FolderFacts)> {
+    let is_partial = folder.is_partial();
     let Folder { backups, signatures, damage, locked, torn } = folder;
     let mut is_own = Vec::new();
     for files in signatures.chunks(ITEMS_PER_CALL) {
@@ -106,6 +108,7 @@ pub(super) async fn sources(
         locked: locked.map(|(_, why)| why).collect(),
         damage,
         torn,
+        is_partial,
         has_present_store,
         has_own_folder: !status.directory.is_empty(),
         has_merged: status.last_merge.is_some(),
@@ -144,12 +147,18 @@ impl FolderFacts {
 }
 
 /// Reports how much of which files the Region has now, so that it may remove them from its folder.
-pub(super) async fn confirm(client: &Client, region: &RegionName, sources: &[Source]) -> Result<()> {
+pub(super) async fn confirm(
+    client: &Client,
+    region: &RegionName,
+    sources: &[Source],
+    facts: &FolderFacts,
+) -> Result<()> {
     let files = sources.iter().flat_map(|source| &source.backup.files);
     let files: Vec<_> = files.map(|(name, bytes)| pb::MergedFile { name: name.clone(), bytes: *bytes }).collect();
     let mut service = client.backup_folder(region)?;
     for files in files.chunks(ITEMS_PER_CALL) {
-        let request = pb::ConfirmRestoreRequest { files: files.to_vec(), ..Default::default() };
+        let request =
+            pb::ConfirmRestoreRequest { files: files.to_vec(), is_partial: facts.is_partial, ..Default::default() };
         client.change(region, service.confirm_restore(request)).await.map_err(|error| {
             let text = "everything has returned, but the Region did not record that; repeat the command";
             ClientError::new(error.kind(), format!("{text}: {error}"))

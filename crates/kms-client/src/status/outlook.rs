@@ -229,7 +229,7 @@ fn held_dates(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.held_date_count);
     (count > 0).then(|| {
         format!(
-            "{region} holds {count} deletion or expiry dates from an older copy or a restore, which \
+            "{region} holds {count} deletion or expiry dates from an older copy, a restore or another folder, which \
              destroy nothing: see `meridian region held-dates {region}`."
         )
     })

@@ -44,7 +44,8 @@ impl BackupFolderService {
         let recording = spawn_blocking(move || {
             if !files.is_empty() {
                 let summary = "an operator has run `meridian restore`".to_owned();
-                recorded.record_merge(&files, pb::FolderMerge { at_ms, summary, problems: Vec::new() })?;
+                let merge = pb::FolderMerge { at_ms, summary, problems: Vec::new(), is_partial: request.is_partial };
+                recorded.record_merge(&files, merge)?;
             }
             if request.ends_wait { recorded.end_wait() } else { Ok(()) }
         });

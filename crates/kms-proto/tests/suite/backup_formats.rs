@@ -44,6 +44,7 @@ fn header() -> BackupHeader {
         recipient: [7; 32],
         signing_key_id: None,
         region_data_key: Vec::new(),
+        is_partial: false,
     }
 }
 

@@ -64,7 +64,7 @@ impl Service {
         material_id: KeyMaterialId,
     ) -> Result<(), KmsError> {
         let key_id = entry.record.key_id;
-        let not_found = || KmsError::KeyMaterialNotFound { key: entry.arn(), material_id };
+        let not_found = || self.missing(KmsError::KeyMaterialNotFound { key: entry.arn(), material_id });
         if entry.record.material(&material_id).is_none() {
             return Err(not_found());
         }

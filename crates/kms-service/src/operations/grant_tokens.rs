@@ -20,6 +20,6 @@ impl Service {
     pub(crate) fn grant_of_token(&self, token: &str) -> Result<(KeyId, GrantId), KmsError> {
         let (key_id, grant_id) = self.keyring().open_grant_token(token).ok_or(KmsError::InvalidGrantToken)?;
         let exists = self.published().key(&key_id).is_some_and(|entry| entry.live.grants.has(&grant_id));
-        if exists { Ok((key_id, grant_id)) } else { Err(KmsError::InvalidGrantToken) }
+        if exists { Ok((key_id, grant_id)) } else { Err(self.missing(KmsError::InvalidGrantToken)) }
     }
 }

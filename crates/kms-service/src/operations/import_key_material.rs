@@ -69,6 +69,10 @@ impl Service {
                 "The key material does not have the key material ID in the request.",
             ));
         }
+        if entry.set.is_none() && entry.record.material(&material_id).is_none() {
+            // The backup folder may have another import, and a merge cannot keep two first or two pending ones.
+            self.published().check_complete()?;
+        }
         let import_type = match &entry.set {
             Some(_) => {
                 self.settle_in_set(&caller.details, &entry, &material_id, &request).await?;

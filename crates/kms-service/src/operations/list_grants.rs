@@ -56,7 +56,7 @@ impl Service {
         let after = pages.after(request.marker.as_deref())?;
         let after = after.map(|id| GrantId::parse(&id)).transpose().map_err(|_foreign| KmsError::InvalidMarker)?;
         let name = |grant: &GrantListEntry| grant.grant_id.to_string();
-        let (grants, next_marker) = self.published().read(|regional, control| {
+        let (grants, next_marker): (Vec<_>, _) = self.published().read(|regional, control| {
             let directory = control.identities();
             let entry = |grant: &Arc<GrantRecord>| self.grant_entry(grant, directory);
             // A grant to an earlier principal of the same name does not belong to this grantee.
@@ -78,6 +78,9 @@ impl Service {
                 (None, None) => pages.take(size, regional.grants_of(&key_id, after).map(entry), name),
             }
         });
+        if only.is_some() && grants.is_empty() {
+            self.published().check_complete()?;
+        }
         Ok(ListGrantsResponse { grants, next_marker })
     }
 }

@@ -348,6 +348,19 @@ async fn a_region_that_awaits_changes_from_its_folder_does_not_say_that_anything
 }
 
 #[tokio::test]
+async fn a_region_that_waits_for_its_folder_imports_known_material_only() {
+    let cluster = cluster();
+    let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
+    let door = cluster.door(HERE, &key_id).await;
+    cluster.at(HERE).published().set_folder(false, true);
+    assert!(matches!(door.import(&[7; 32]).await, Err(KmsError::Restoring)));
+    for waits in [false, true] {
+        cluster.at(HERE).published().set_folder(false, waits);
+        door.import(&[7; 32]).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn time_destroys_nothing_while_the_folder_is_unread() {
     let cluster = cluster();
     let key_id = cluster.key(HERE).await;

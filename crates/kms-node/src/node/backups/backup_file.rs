@@ -133,7 +133,8 @@ pub(crate) fn begin(
     if !is_for_region || header.signing_key_id.is_none() {
         return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
     }
-    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, ..header });
+    let is_partial = source.service.published().awaits_changes();
+    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, is_partial, ..header });
     BackupSealer::begin_for_region(
         recipient,
         &source.registration.keyring.sealing_public_key(),
@@ -156,5 +157,6 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         recipient: recipient.fingerprint(),
         signing_key_id: (level >= FormatLevel::STAMPS).then(|| source.registration.signer.public().id()),
         region_data_key: Vec::new(),
+        is_partial: false,
     }
 }

@@ -68,7 +68,7 @@ pub(crate) struct BackupFolder {
 #[derive(Debug, Default)]
 struct Unwritten {
     key_sets: BTreeSet<KeyId>,
-    /// The last change of each row of users, roles and residency rules.
+    /// The last change of each row of a [`SharedBackup`].
     shared: BTreeMap<Vec<u8>, ControlChange>,
 }
 
@@ -209,6 +209,8 @@ impl BackupFolder {
     pub(crate) fn end_wait(&self) -> Result<(), StoreError> {
         self.ledger.set_lacks_since(None)?;
         self.update(|health| health.lacks_since = None);
+        // The files so far would make the next store wait again.
+        self.needs_full.store(true, Ordering::Release);
         Ok(())
     }
 

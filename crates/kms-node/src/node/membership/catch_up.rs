@@ -50,6 +50,11 @@ impl CaughtUp {
             Err(ControlLogError::Stopped) => return,
             Err(ControlLogError::NoMajority { .. } | ControlLogError::EarlierVersions) => {
                 tracing::warn!("no majority of Regions within reach: shared properties may be out of date");
+                if matches!(parts.control.is_copy(), Ok(true))
+                    && let Err(error) = parts.note_lack().await
+                {
+                    tracing::error!(%error, "the wait for the backup folder could not be recorded");
+                }
             }
         }
         self.is_reviewed.store(true, Ordering::Release);

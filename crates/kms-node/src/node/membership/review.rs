@@ -36,6 +36,14 @@ pub(crate) struct ReviewParts {
     pub(crate) backup_folder: Option<Arc<BackupFolder>>,
 }
 
+impl ReviewParts {
+    /// Records that the store may lack changes which its backup folder has.
+    pub(super) async fn note_lack(&self) -> anyhow::Result<()> {
+        let Some(folder) = self.backup_folder.clone() else { return Ok(()) };
+        Ok(spawn_blocking(move || folder.note_lack()).await??)
+    }
+}
+
 /// The review of this Region's store.
 #[derive(Debug)]
 pub(crate) struct Review {
@@ -118,8 +126,8 @@ impl Review {
         let last = control.state().checkpoints(self.published.region()).last().map(|checkpoint| checkpoint.head());
         let is_marked = control.is_copy()?;
         let is_copy = is_marked || signed.zip(last).is_some_and(|(signed, last)| !signed.contains(&last));
-        if let Some(folder) = parts.backup_folder.clone().filter(|_| is_copy) {
-            spawn_blocking(move || folder.note_lack()).await??;
+        if is_copy {
+            parts.note_lack().await?;
         }
         let corrections = parts.service.correct_store(&baseline, is_copy).await?;
         let held = self.published.read(|regional, _| regional.held_dates(None).count());

@@ -43,6 +43,9 @@ pub struct FolderMerge {
     /// What could not be merged, as sentences.
     #[prost(string, repeated, tag = "3")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Region wrote all merged files while it was waiting for others, so they do not end its wait.
+    #[prost(bool, tag = "4")]
+    pub is_partial: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeBackupFolderRequest {
@@ -87,6 +90,9 @@ pub struct ConfirmRestoreRequest {
     /// The operator gives up the changes that the Region still waits for.
     #[prost(bool, tag = "41")]
     pub ends_wait: bool,
+    /// As in FolderMerge.
+    #[prost(bool, tag = "42")]
+    pub is_partial: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MergedFile {

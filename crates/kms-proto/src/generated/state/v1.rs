@@ -2271,6 +2271,9 @@ pub struct BackupHeader {
     /// In a folder of a Region that restores itself: the data key once more, sealed to the Region's sealing key.
     #[prost(bytes = "vec", tag = "41")]
     pub region_data_key: ::prost::alloc::vec::Vec<u8>,
+    /// In such a folder: the Region was waiting for changes that it lacked.
+    #[prost(bool, tag = "42")]
+    pub is_partial: bool,
 }
 /// A key, or a part of a key with very many grants. Its material follows in the same record of the file.
 #[derive(Clone, PartialEq, ::prost::Message)]

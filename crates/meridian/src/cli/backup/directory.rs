@@ -82,6 +82,7 @@ mod tests {
             recipient: recipient.fingerprint(),
             signing_key_id: None,
             region_data_key: Vec::new(),
+            is_partial: false,
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

@@ -41,6 +41,7 @@ struct LastPass {
     ended: Instant,
     pause: Duration,
     problems: Vec<String>,
+    summary: Option<String>,
 }
 
 impl Inspector {
@@ -95,19 +96,21 @@ impl Inspector {
                 if is_mergeable {
                     folder.note_lack()?;
                 }
-                self.leave_opening();
-                Ok(self.runtime.block_on(source.service.hold_all_dates())?)
+                self.hold_dates()
             })?;
             mergeable.extend(is_mergeable.then_some((generation, bytes)));
             unrestored.push(generation);
         }
-        // An empty mount point is no evidence that the store has everything.
+        if before.surveys == 0 {
+            self.check_same_folder(&survey)?;
+        }
+        // An empty mount point is no evidence that the store has everything, and neither is what the Region writes there.
         let since = before.lacks_since.unwrap_or(folder.started);
-        let oldest = survey.0.iter().find(|it| !foreign.contains(&it.file.generation)).map(|it| it.file.generation);
-        let is_earlier =
-            oldest.and_then(|it| self.header(files, &survey, it)).is_some_and(|it| it.origin.taken_at < since);
-        let has_all =
-            unrestored.is_empty() && (is_earlier || before.last_merge.is_some_and(|it| it.at_ms >= since.millis()));
+        let mut own = survey.0.iter().map(|it| it.file.generation).filter(|it| !foreign.contains(it));
+        let is_evidence = |header: &BackupHeader| !header.is_partial && header.origin.taken_at < since;
+        let has_merged = before.last_merge.is_some_and(|it| !it.is_partial && it.at_ms >= since.millis());
+        let has_all = unrestored.is_empty()
+            && (has_merged || own.any(|generation| self.header(files, &survey, generation).is_some_and(is_evidence)));
         if has_all && before.lacks_since.is_some() {
             folder.end_wait()?;
         }
@@ -116,6 +119,23 @@ impl Inspector {
             health.surveys += 1;
         });
         Ok((survey, mergeable))
+    }
+
+    /// Holds the dates if this is not the folder that the store wrote last, such as an empty mount point. The store may be a
+    /// disk image, and only that folder could show it.
+    fn check_same_folder(&self, survey: &Survey) -> anyhow::Result<()> {
+        let is_absent = |id| !survey.0.iter().any(|it| it.file.generation.id == id);
+        let has_dates = || self.folder.published.read(|regional, _| !regional.dates().is_empty());
+        if self.folder.ledger.last_written()?.is_some_and(is_absent) && has_dates() {
+            tracing::warn!("the backup folder lacks this store's last files, so deletion and expiry dates are held");
+            self.hold_dates()?;
+        }
+        Ok(())
+    }
+
+    fn hold_dates(&self) -> anyhow::Result<()> {
+        self.leave_opening();
+        Ok(self.runtime.block_on(self.source.service.hold_all_dates())?)
     }
 
     fn header(&mut self, files: &RegionFiles, survey: &Survey, generation: Generation) -> Option<&BackupHeader> {
@@ -152,8 +172,15 @@ impl Inspector {
             return Ok(false);
         }
         let pass = Pass { source, files, is_certain, progress: &|| folder.progress() };
-        let (summary, problems, merged) = match pass.run(survey, &input.0.keys().copied().collect(), &self.runtime) {
-            Ok(outcome) => (outcome.summary(), outcome.problems(), outcome.merged),
+        let outcome = pass.run(survey, &input.0.keys().copied().collect(), &self.runtime);
+        let is_partial = outcome.as_ref().map_or(true, |it| it.is_partial);
+        // A repeated pass finds nothing of what the one before has merged.
+        let earlier = self.last_pass.as_ref().filter(|it| it.input.0 == input.0).and_then(|it| it.summary.clone());
+        let found = outcome.as_ref().ok().and_then(|it| it.summary()).or(earlier);
+        let (summary, problems, merged) = match outcome {
+            Ok(outcome) => {
+                (found.as_deref().unwrap_or("nothing was missing").to_owned(), outcome.problems(), outcome.merged)
+            }
             Err(error) => ("it was interrupted and will continue".to_owned(), vec![format!("{error:#}")], Vec::new()),
         };
         if last.is_none_or(|last| last.problems != problems) {
@@ -164,11 +191,12 @@ impl Inspector {
             problems.iter().for_each(|text| self.audit(ServiceEvent::ReportFault { component: COMPONENT, text }));
         }
         if last.is_none_or(|last| last.problems != problems) || !merged.is_empty() {
-            let merge = FolderMerge { at_ms: source.clock.now().millis(), summary, problems: problems.clone() };
+            let merge =
+                FolderMerge { at_ms: source.clock.now().millis(), summary, problems: problems.clone(), is_partial };
             folder.record_merge(&merged, merge)?;
         }
         let pause = last.map_or(RETRY_PAUSE, |last| (last.pause * 2).min(RETRY_PAUSE_MAX));
-        self.last_pass = Some(LastPass { input, ended: Instant::now(), pause, problems });
+        self.last_pass = Some(LastPass { input, ended: Instant::now(), pause, problems, summary: found });
         Ok(true)
     }
 

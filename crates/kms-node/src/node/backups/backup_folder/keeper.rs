@@ -223,6 +223,7 @@ impl Keeper {
         let (sealer, start) = self.signed_start(header)?;
         let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
         self.next_id = random_id();
+        ledger.set_last_written(generation)?;
 
         let mut recorder = folder.recorder.lock();
         // Counts as a batch, because the full backup may have changes that no batch in the folder has.

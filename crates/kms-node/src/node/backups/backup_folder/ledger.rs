@@ -6,6 +6,7 @@
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/lacks            since when it knows that it lacks changes
 //!           backup/last-merge       meridian.cluster.v1.FolderMerge
+//!           backup/last-written     ID of the last generation that it has begun
 //! ```
 //! Numbers and times in milliseconds have 8 bytes, big endian.
 
@@ -20,6 +21,7 @@ use std::sync::Arc;
 const BATCHES_PREFIX: u8 = 0x0b;
 const LACKS: &[u8] = b"backup/lacks";
 const LAST_MERGE: &[u8] = b"backup/last-merge";
+const LAST_WRITTEN: &[u8] = b"backup/last-written";
 
 #[derive(Debug)]
 pub(super) struct Ledger(pub(super) Arc<dyn Store>);
@@ -41,6 +43,14 @@ impl Ledger {
 
     pub(super) fn set_batches(&self, generation: Generation, batches: u64) -> Result<(), StoreError> {
         self.0.put_durably(Keyspace::Regional, &batches_key(generation), &batches.to_be_bytes())
+    }
+
+    pub(super) fn last_written(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Node, LAST_WRITTEN)?.map(|[id]| id))
+    }
+
+    pub(super) fn set_last_written(&self, generation: Generation) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, LAST_WRITTEN, &generation.id.to_be_bytes())
     }
 
     /// Returns when this store has merged a file, if it has merged this many bytes of it.

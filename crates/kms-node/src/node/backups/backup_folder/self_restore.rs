@@ -31,6 +31,8 @@ pub(super) struct Pass<'a> {
 pub(super) struct Outcome {
     /// The files whose whole contents the store has now.
     pub(super) merged: Vec<(String, u64)>,
+    /// See [`kms_backup::Folder::is_partial`].
+    pub(super) is_partial: bool,
     /// What has not returned, as sentences.
     problems: Vec<String>,
     is_incomplete: bool,
@@ -73,8 +75,9 @@ impl Pass<'_> {
         let reader = FolderReader { files: self.files, opening, is_own, progress: self.progress, reads_covered: false };
         let listed: Vec<_> = survey.0.iter().map(|entry| entry.file).collect();
         let folder = reader.read(&listed, |file| wanted.contains(&file.generation))?;
+        let is_partial = folder.is_partial();
         let problems = folder.damage.into_iter().chain(folder.locked.into_iter().map(|(_, why)| why)).collect();
-        let mut outcome = Outcome { problems, ..Outcome::default() };
+        let mut outcome = Outcome { is_partial, problems, ..Outcome::default() };
         for backup in folder.backups {
             outcome.is_incomplete = !self.is_certain;
             runtime.block_on(self.merge(&backup, &mut outcome))?;
@@ -167,8 +170,8 @@ impl Outcome {
         }
     }
 
-    /// Returns what was merged, as a sentence without its full stop.
-    pub(super) fn summary(&self) -> String {
+    /// Returns what was merged, as a sentence without its full stop; `None` if nothing was.
+    pub(super) fn summary(&self) -> Option<String> {
         let counts = [
             (self.returned.len(), "keys returned"),
             (self.updated.len(), "keys updated"),
@@ -180,7 +183,7 @@ impl Outcome {
         ];
         let counts: Vec<_> =
             counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{what}: {count}")).collect();
-        if counts.is_empty() { "nothing was missing".to_owned() } else { counts.join(", ") }
+        (!counts.is_empty()).then(|| counts.join(", "))
     }
 
     /// Returns the first problems, and the number of the others.

@@ -71,8 +71,11 @@ impl Survey {
 
     /// Returns the last readable header of a generation.
     pub(super) fn header(&self, files: &RegionFiles, generation: Generation) -> Option<BackupHeader> {
-        let mut own = self.0.iter().rev().filter(|it| it.file.generation == generation);
-        own.find_map(|it| read_header(&files.path(it.file), it.file.kind).ok())
+        let mut own =
+            self.0.iter().rev().filter(|it| it.file.generation == generation && it.file.kind != Kind::Restored);
+        let unreadable =
+            |error: &ReadError| tracing::warn!(%generation, %error, "a file in the backup folder cannot be read");
+        own.find_map(|it| read_header(&files.path(it.file), it.file.kind).inspect_err(unreadable).ok())
     }
 
     /// Returns the files before `full` whose contents this store has.
