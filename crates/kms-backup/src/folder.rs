@@ -93,7 +93,9 @@ impl FolderReader<'_> {
             }
             match self.file(file, &covered, &mut folder) {
                 Ok(Some(mut read)) => {
-                    if let Some(missing) = missing_beside(file, listed, is_covered) {
+                    // Without stamps, no full backup says which files it covers.
+                    let is_needed = !is_covered && read.signed.header.signing_key_id.is_some();
+                    if let Some(missing) = missing_beside(file, listed, is_needed) {
                         let text = format!("{} is missing", self.files.name(missing));
                         folder.damage.extend((!folder.damage.contains(&text)).then_some(text));
                         // No listing shows the missing file, so only this one can keep its generation from counting as merged.
@@ -175,9 +177,9 @@ impl FolderReader<'_> {
 }
 
 /// Returns the file that must be in the folder beside a file that is read, and is not.
-fn missing_beside(file: FolderFile, listed: &[FolderFile], is_covered: bool) -> Option<FolderFile> {
-    // A node removes earlier generations only after a complete full backup.
-    if file.kind == Kind::Changes && file.generation.number > 1 && listed.first() == Some(&file) && !is_covered {
+fn missing_beside(file: FolderFile, listed: &[FolderFile], is_needed: bool) -> Option<FolderFile> {
+    // No earlier file has the state at which the oldest changes begin.
+    if file.kind == Kind::Changes && listed.first() == Some(&file) && is_needed {
         return Some(FolderFile { kind: Kind::Full, ..file });
     }
     let needed = match file.kind {

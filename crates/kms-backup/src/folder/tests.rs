@@ -234,10 +234,10 @@ fn a_damaged_file_gives_what_comes_before_the_damage_and_does_not_count_as_merge
 #[test]
 fn changes_do_not_count_as_merged_without_any_state_before_them() {
     let site = Site::new();
-    site.write_changes((3, 1), REGION, &[FolderChange::Key(site.key(2))]);
+    site.write_changes((1, 1), REGION, &[FolderChange::Key(site.key(2))]);
     site.write_full((4, 1), REGION, &[], false);
     let Folder { backups, damage, .. } = site.read();
-    let missing = format!("{} is missing", site.name(3, 1, Kind::Full));
+    let missing = format!("{} is missing", site.name(1, 1, Kind::Full));
     assert_eq!((numbers(&backups[0]), backups[0].files.len(), damage), (vec![2], 2, vec![missing]));
     site.write_full((5, 1), REGION, &[1, 2], true);
     assert_eq!(site.read_with(&|_| None, true).damage, [""; 0], "a node may stop while it removes covered files");

@@ -237,8 +237,8 @@ impl Keeper {
         folder.update(|health| {
             match health.phase {
                 Phase::Current if health.generation == Some(generation) => {}
-                // Without stamps the changes of a new generation are compared with its first full backup.
-                Phase::Opening if continued.is_none() && !is_stamped => {}
+                // A restore needs the first full backup of a folder, and without stamps that of each generation.
+                Phase::Opening if before.0.is_empty() || continued.is_none() && !is_stamped => {}
                 _ => health.enter(Phase::CatchingUp),
             }
             health.generation = Some(generation);
