@@ -1,8 +1,10 @@
 //! What a backup has of a Region. [`crate::restore`] decides what returns from it.
 
 mod shared;
+mod voucher;
 
 pub use shared::SharedBackup;
+pub use voucher::Vouchers;
 
 use crate::control::{ControlState, FormatLevel, Holder, HolderStatus, KeySet};
 use crate::regional::{AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, RegionalChange, RegionalState};
@@ -23,6 +25,8 @@ pub struct KeyBackup {
     pub stamps: Option<KeyStamps>,
     /// The key set of a multi-Region key, without sealed material.
     pub set: Option<Arc<KeySet>>,
+    /// The Region's statements that the versions belong to this key.
+    pub vouchers: Vouchers,
     /// The aliases; only in the first part, like the last use.
     pub aliases: Vec<Arc<AliasRecord>>,
     /// The last use.
@@ -50,6 +54,7 @@ impl KeyBackup {
                 record: Arc::clone(record),
                 stamps: is_stamped.then(|| regional.stamps(record).into_owned()),
                 set: control.key_set(key_id).cloned().or_else(implied),
+                vouchers: Vouchers::new(),
                 aliases: aliases.cloned().collect(),
                 last_use: regional.last_use(key_id).cloned(),
                 grants: regional.grants_of(key_id, None).cloned().collect(),
@@ -64,7 +69,8 @@ impl KeyBackup {
     #[must_use]
     pub fn of_resource(record: &Arc<KeyRecord>, stamps: Option<KeyStamps>, set: Option<&KeySet>) -> Self {
         let (record, set) = (Arc::clone(record), set.map(|set| Arc::new(without_boxes(set))));
-        Self { record, stamps, set, aliases: Vec::new(), last_use: None, grants: Vec::new(), part: 0, more: false }
+        let (vouchers, aliases, grants) = Default::default();
+        Self { record, stamps, set, vouchers, aliases, last_use: None, grants, part: 0, more: false }
     }
 
     /// Returns the rows of the regional state, in the order of a file.

@@ -58,7 +58,7 @@ pub(crate) fn return_command(
     };
     let mut versions: Vec<_> = versions_of(record).filter(is_lost).collect();
     let added = versions.iter().filter(|version| set.material(&version.material_id).is_none()).count();
-    let fits = set.has_room_for(set.materials.len().saturating_add(added));
+    let fits = set.has_room_for(set.materials.len().saturating_add(added), control.format_level());
     if versions.is_empty() || !fits || control.format_level() < FormatLevel::STAMPS || !control.takes_keys(region) {
         return None;
     }

@@ -111,6 +111,8 @@ pub struct Present<'a> {
     pub now: Timestamp,
     /// Returns whether the principals file has an ARN.
     pub in_principals_file: &'a dyn Fn(&str) -> bool,
+    /// Returns whether these bytes have this signature under a present or former signing key of the Region.
+    pub has_signed: &'a dyn Fn(&[u8], &[u8]) -> bool,
 }
 
 impl std::fmt::Debug for Present<'_> {

@@ -3,8 +3,9 @@
 
 use arc_swap::ArcSwap;
 use kms_audit::{Signature, Signer, SignerError, SigningKeyId, Verifier};
+use kms_core::backup::KeyBackup;
 use kms_core::control::ControlState;
-use kms_crypto::{SigningKey, SigningPublicKey};
+use kms_crypto::{CryptoError, SigningKey, SigningPublicKey};
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,11 @@ impl RegionSigner {
     /// Returns the public key, for the list of Regions.
     pub(crate) fn public(&self) -> SigningPublicKey {
         self.0.load().public()
+    }
+
+    /// Adds this Region's vouchers to a key for a backup.
+    pub(crate) fn vouch(&self, key: KeyBackup) -> Result<KeyBackup, CryptoError> {
+        key.vouched(|bytes| self.0.load().sign(bytes))
     }
 
     /// Signs with another key from now on.

@@ -126,12 +126,17 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
 #[must_use]
 pub fn encode_key(key: &KeyBackup) -> Vec<u8> {
     let key_set = key.set.as_ref().map(|set| control_codec::change_to_row(&ControlChange::PutKeySet(Arc::clone(set))));
+    let vouchers = key.vouchers.iter().map(|(id, signature)| pb::backup_key::Voucher {
+        material_id: id.as_bytes().to_vec(),
+        signature: signature.clone(),
+    });
     pb::BackupKey {
         format: VERSION,
         part: key.part,
         more: key.more,
         rows: key.rows().map(regional_row).collect(),
         key_set: key_set.and_then(|row| row.value),
+        vouchers: vouchers.collect(),
     }
     .encode_to_vec()
 }
@@ -163,10 +168,12 @@ pub fn decode_key(bytes: &[u8]) -> Result<KeyBackup, FormatError> {
         }
     }
     let set = m.key_set.as_deref().map(|value| decode_key_set(&record.key_id, value)).transpose()?;
+    let voucher = |it: pb::backup_key::Voucher| Ok((KEY.material_id(&it.material_id)?, it.signature));
     let key = KeyBackup {
         record,
         stamps,
         set,
+        vouchers: m.vouchers.into_iter().map(voucher).collect::<Result<_, FormatError>>()?,
         aliases,
         last_use: last_use.map(Arc::unwrap_or_clone),
         grants,

@@ -14,7 +14,7 @@ use kms_core::merge::stamp_time;
 use kms_core::regional::{RegionalRefusal, Removal, Stamp};
 use kms_core::restore::{Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms};
 use kms_core::unstamped::Amendment;
-use kms_crypto::KeyMaterial;
+use kms_crypto::{KeyMaterial, SigningPublicKey};
 use kms_types::{GrantId, KeyId, KeyMaterialId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -82,7 +82,12 @@ impl Restore<'_> {
         let in_principals_file = &|arn: &str| published.file_names().has(arn);
         published.read(|regional, control| {
             let now = stamp_time(now, self.service.region(), control);
-            self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file })
+            let has_signed = &|bytes: &[u8], signature: &[u8]| {
+                let entry = control.region(self.service.region()).into_iter();
+                let mut keys = entry.flat_map(|it| it.former_signing_keys.iter().chain([&it.signing_public_key]));
+                keys.any(|key| SigningPublicKey::from_bytes(key).is_ok_and(|key| key.verify(bytes, signature)))
+            };
+            self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file, has_signed })
         })
     }
 

@@ -141,9 +141,10 @@ impl Sum {
         }
     }
 
-    /// Takes the key set of a key, and returns its other rows.
+    /// Takes the key set and the vouchers of a key, and returns its other rows.
     fn rows_of(&mut self, key: KeyBackup) -> Vec<RegionalChange> {
         key.set.iter().for_each(|set| self.merge.add_key_set(set.clone()));
+        self.merge.add_vouchers(key.record.key_id, &key.vouchers);
         key.rows().collect()
     }
 

@@ -76,7 +76,7 @@ impl Findings {
     }
 
     /// Adds the answer about a key, or about a part of one.
-    fn add_key(&mut self, key: RestoredKey) {
+    fn add_key(&mut self, mut key: RestoredKey) {
         let (fate, key_id) = (key.fate(), key.key_id);
         if !key.residency_rule.is_empty() {
             let rule = key.residency_rule;
@@ -88,8 +88,12 @@ impl Findings {
             self.to_send.insert(key_id.clone());
         }
         if !key.obstacle.is_empty() {
-            self.obstacles.insert(key_id, key.obstacle);
-            return;
+            self.obstacles.insert(key_id.clone(), key.obstacle);
+            if !key.has_steps {
+                return;
+            }
+            // Only its material is refused. The operator must see and agree to the rest.
+            (key.materials, key.imports, key.imports_left_out, key.others_must_import) = (0, 0, 0, false);
         }
         self.grants_left_out += u64::from(key.grants_left_out);
         self.aliases_removed += u64::from(key.aliases_removed);
@@ -202,6 +206,16 @@ mod tests {
             findings.add_key(RestoredKey { key_id: "key".to_owned(), fate: fate.into(), ..RestoredKey::default() });
         }
         findings
+    }
+
+    #[test]
+    fn a_plan_shows_the_other_changes_of_a_key_whose_material_is_refused() {
+        for has_steps in [true, false] {
+            let key = RestoredKey { key_id: "key".to_owned(), obstacle: "refused".to_owned(), ..Default::default() };
+            let mut plan = Findings::default();
+            plan.add_key(RestoredKey { has_steps, replaces: true, enables: true, materials: 1, ..key });
+            assert_eq!((plan.has_work(), plan.enabled.contains("key"), plan.materials), (has_steps, has_steps, 0));
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The shared properties of a multi-Region key.
 
-use super::{InitialProperties, KeptProperties};
+use super::{FormatLevel, InitialProperties, KeptProperties};
 use crate::RotationSchedule;
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -159,9 +159,11 @@ impl KeySet {
     }
 
     /// Returns whether the key can have this many versions.
-    pub(crate) fn has_room_for(&self, versions: usize) -> bool {
+    pub(crate) fn has_room_for(&self, versions: usize, level: FormatLevel) -> bool {
+        // A log that has gone back can accept a second first import, and a merge keeps both.
+        let merges_imports = self.is_external() && level >= FormatLevel::STAMPS;
         versions.saturating_mul(self.holders.len()) <= BOXES_MAX
-            && (self.spec == KeySpec::SymmetricDefault || versions <= 1)
+            && (self.spec == KeySpec::SymmetricDefault || merges_imports || versions <= 1)
     }
 
     /// Returns whether the material is imported, separately in each Region.

@@ -144,11 +144,13 @@ impl KeyCells {
 
     /// Returns whether other cells can be of the same key.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
-        // Only symmetric keys have several versions.
-        let has_one = self.resource.kind.0 != KeySpec::SymmetricDefault
-            && !(self.versions.is_empty() || other.versions.is_empty());
-        let has_other = has_one && !self.versions.keys().eq(other.versions.keys());
-        (self.resource.account, self.resource.kind) == (other.resource.account, other.resource.kind) && !has_other
+        (self.resource.account, self.resource.kind) == (other.resource.account, other.resource.kind)
+    }
+
+    /// Drops the versions that other cells lack, so that a merge with those adds none.
+    pub(crate) fn keep_versions_of(&mut self, other: &Self) {
+        self.imports.retain(|id, _| other.versions.contains_key(id) || !self.versions.contains_key(id));
+        self.versions.retain(|id, _| other.versions.contains_key(id));
     }
 
     /// Returns the key resource as callers see it, and its stamps. `stored` is the resource that the result replaces.

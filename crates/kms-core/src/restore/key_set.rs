@@ -2,6 +2,7 @@
 
 use super::step::Draft;
 use super::{Action, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
+use crate::backup::KeyBackup;
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
     ResealMaterial, RestoreMaterial, SealedBox, Subject,
@@ -9,7 +10,7 @@ use crate::control::{
 use crate::copies::{Absence, Availability, Report, availability};
 use crate::lost_versions;
 use crate::regional::{InstallMaterial, KeyRecord, KeyStamps, Lifecycle, Property, RegionalBody, Stamp};
-use kms_types::{KeyMaterialId, RegionName, Timestamp};
+use kms_types::{KeyMaterialId, KeySpec, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Restorer {
@@ -81,7 +82,7 @@ impl Restorer {
             report.add_imports(body.versions.iter().filter(|it| set.material(&it.material_id).is_none()).count());
             // A refused version keeps no revocation from the key resource.
             let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
-            return self.plan_addition(body, set, record, control, report).or(rows);
+            return self.plan_addition(body, set, offer.key, present, report).or(rows);
         }
         let Some(holder) = holder else {
             // Without an obstacle the source would count as merged, and a folder would drop it.
@@ -140,19 +141,19 @@ impl Restorer {
         &self,
         mut body: RestoreMaterial,
         set: &KeySet,
-        record: &KeyRecord,
-        control: &ControlState,
+        key: &KeyBackup,
+        present: &Present<'_>,
         report: &mut KeyReport,
     ) -> Option<Step> {
-        report.obstacle = self.obstacle_to(&body, set, record, control);
+        report.obstacle = self.obstacle_to(&body, set, key, present);
         if report.obstacle == Some(Obstacle::NotHeld) {
             // The known versions return first. Without them, no holder may be able to replicate the key as advised.
             body.versions.retain(|version| set.material(&version.material_id).is_some());
             if !body.versions.is_empty() {
-                report.obstacle = self.obstacle_to(&body, set, record, control);
+                report.obstacle = self.obstacle_to(&body, set, key, present);
             }
         }
-        self.add_proof(&mut body, set, record, control);
+        self.add_proof(&mut body, set, &key.record, present.control);
         report.obstacle.is_none().then(|| Step(Draft::Material(Box::new(body))))
     }
 
@@ -275,23 +276,29 @@ impl Restorer {
     }
 
     /// Returns why an addition cannot be proposed. Whoever adds a version or a holder must have material of the key
-    /// already: with a made-up backup, an operator could otherwise obtain a key or choose its next material.
+    /// already, or vouchers: with a made-up backup, an operator could otherwise obtain a key or choose its next material.
     fn obstacle_to(
         &self,
         body: &RestoreMaterial,
         set: &KeySet,
-        record: &KeyRecord,
-        control: &ControlState,
+        key: &KeyBackup,
+        Present { control, has_signed, .. }: &Present<'_>,
     ) -> Option<Obstacle> {
-        let adds_version = body.versions.iter().any(|version| set.material(&version.material_id).is_none());
+        let mut added =
+            body.versions.iter().map(|it| &it.material_id).filter(|id| set.material(id).is_none()).peekable();
+        let adds_version = added.peek().is_some();
         let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
-        let mut present = record.materials.iter().filter(|version| version.is_present());
+        let mut present = key.record.materials.iter().filter(|version| version.is_present());
         let has_proof = set.materials.is_empty() || present.any(|it| control.has_had(set, &it.material_id));
         // After `recover`, the control log may lack every import that this cluster has signed in a backup.
-        let is_own_import = set.is_external() && !self.terms.new_cluster;
-        if needs_proof && !has_proof && !is_own_import {
+        let is_own_import = set.is_external() && set.spec == KeySpec::SymmetricDefault && !self.terms.new_cluster;
+        let needs_vouchers = needs_proof && !has_proof && !is_own_import;
+        // A voucher is the word of this Region, which the holders of generated material do not take.
+        let is_unconfirmed =
+            needs_vouchers && !set.is_external() && !control.confirming_holders(set, &self.region).is_empty();
+        if needs_vouchers && !(adds_version && added.all(|id| key.has_voucher(id, has_signed))) {
             Some(Obstacle::OtherKey)
-        } else if adds_version && !control.may_add_versions(set, &self.region) {
+        } else if is_unconfirmed || adds_version && !control.may_add_versions(set, &self.region) {
             Some(Obstacle::NotHeld)
         } else {
             (control.format_level() < FormatLevel::COPIES).then_some(Obstacle::Upgrade)

@@ -32,7 +32,7 @@ pub enum Obstacle {
     /// Only a holder can get the material.
     #[error("only a replica can take its material: replicate the key to this Region, then repeat the restore")]
     NotHeld,
-    /// The existing key and the backup share no material, or are of different kinds.
+    /// The existing key and the backup are of different kinds, or share no material and the backup has no vouchers.
     #[error("the existing key has other material than the backup, and nothing shows that they are the same key")]
     OtherKey,
     /// More would be replaced than the operator agreed to.

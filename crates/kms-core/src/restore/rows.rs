@@ -11,7 +11,7 @@ use crate::regional::{
     RegionalChange, RegionalState, Removal, Stamp,
 };
 use crate::unstamped;
-use kms_types::{KeyId, KeyMaterialId, Origin};
+use kms_types::{KeyId, KeyMaterialId, KeySpec, Origin};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -105,6 +105,11 @@ impl Restorer {
             if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
                 cell.take_properties(&own);
             }
+            if !record.is_multi_region() && !may_add_versions(key, existing, present) {
+                // A refused version keeps no revocation from the key.
+                report.obstacle = Some(Obstacle::OtherKey);
+                cell.keep_versions_of(&own);
+            }
             self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
             let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
             // A resource gets a key state only after its material. The other cells do not wait for that.
@@ -119,8 +124,7 @@ impl Restorer {
         if key.part > 0 && grants.after.is_none() || key.more && until.is_none() {
             cell.listed = Stamp::UNKNOWN;
         }
-        let Some(rows) = regional.merged_rows(&cells, grants).ok().filter(|_| is_of_one_origin(record, existing))
-        else {
+        let Ok(rows) = regional.merged_rows(&cells, grants) else {
             report.obstacle = Some(Obstacle::OtherKey);
             return None;
         };
@@ -260,12 +264,18 @@ impl Restorer {
     }
 }
 
-/// Returns whether a source may add versions to a single-Region key with generated material. Every true source has the key's
-/// first version. A made-up one could otherwise choose the key's next material.
-fn is_of_one_origin(saved: &KeyRecord, existing: Option<&Arc<KeyRecord>>) -> bool {
-    let Some(existing) = existing else { return true };
-    let shares_a_version = saved.materials.iter().any(|version| existing.has_material(&version.material_id));
-    shares_a_version || saved.is_multi_region() || saved.origin == Origin::External
+/// Returns whether a source may add its versions to a single-Region key. A made-up one could otherwise choose the key's next
+/// material.
+fn may_add_versions(key: &KeyBackup, existing: &KeyRecord, present: &Present<'_>) -> bool {
+    let (is_symmetric, is_imported) = (existing.spec == KeySpec::SymmetricDefault, existing.origin == Origin::External);
+    let (versions, is_known) = (&key.record.materials, |id: &KeyMaterialId| existing.material(id).is_some());
+    let takes_any = existing.materials.is_empty() || is_symmetric && is_imported;
+    let shares_material = versions.iter().any(|it| it.is_present() && is_known(&it.material_id));
+    let is_vouched = |id: &KeyMaterialId| is_known(id) || key.has_voucher(id, present.has_signed);
+    // No request gives an asymmetric or HMAC key a second version, but two stores can each accept a first import.
+    takes_any
+        || shares_material && (is_symmetric || is_imported)
+        || versions.iter().all(|it| is_vouched(&it.material_id))
 }
 
 /// Reports the versions that a merge brings, and the imports of the source that it leaves out.

@@ -1,6 +1,6 @@
 //! What a restore reads, and the order in which it returns. The command, the node and the simulation all follow it.
 
-use crate::backup::{KeyBackup, SharedBackup};
+use crate::backup::{KeyBackup, SharedBackup, Vouchers};
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::merge::{Cells, KeyCells, is_destroyed, keep_greater};
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
@@ -119,6 +119,7 @@ pub fn keep_latest<T>(all: &mut Vec<T>, new: T, state: impl Fn(&T) -> &SharedBac
 pub struct FolderMerge {
     cells: Cells,
     sets: ControlState,
+    vouchers: BTreeMap<KeyId, Vouchers>,
 }
 
 /// A full backup with the changes after it, as the store has applied them.
@@ -164,6 +165,13 @@ impl FolderMerge {
         self.cells.merge(cells);
     }
 
+    /// Adds the vouchers of a key.
+    pub fn add_vouchers(&mut self, key_id: KeyId, vouchers: &Vouchers) {
+        if !vouchers.is_empty() {
+            self.vouchers.entry(key_id).or_default().extend(vouchers.clone());
+        }
+    }
+
     /// Adds a state of a key set. An older copy writes sets that lack later versions, so every version stays that was
     /// ever activated, and so does the later rotation schedule.
     pub fn add_key_set(&mut self, set: Arc<KeySet>) {
@@ -192,8 +200,11 @@ impl FolderMerge {
 
     /// Returns the source.
     #[must_use]
-    pub fn finish(self) -> Source {
-        let (keys, removals) = self.cells.into_rows(&self.sets);
+    pub fn finish(mut self) -> Source {
+        let (mut keys, removals) = self.cells.into_rows(&self.sets);
+        for key in &mut keys {
+            key.vouchers = self.vouchers.remove(&key.record.key_id).unwrap_or_default();
+        }
         Source { keys, removals }
     }
 }

@@ -53,7 +53,7 @@ fn stamped_header() -> BackupHeader {
 }
 
 /// Returns the records that only files with stamps have, each with the name of its stored sample.
-fn stamped_items() -> [(&'static str, BackupItem); 3] {
+fn stamped_items() -> [(&'static str, BackupItem); 4] {
     let RegionalChange::PutStamps(_, stamps) = regional("stamps") else { unreachable!("a sample of another kind") };
     let removals = ["tombstones-dropped", "tombstone-of-grant", "tombstone-of-alias", "tombstone-of-key"].map(|name| {
         let RegionalChange::PutRemoval(removal, stamp) = regional(name) else {
@@ -61,9 +61,11 @@ fn stamped_items() -> [(&'static str, BackupItem); 3] {
         };
         (removal, stamp)
     });
+    let vouchers = [(kms_types::KeyMaterialId::from_bytes([7; 32]), vec![9; 64])].into();
     let covered = "prod.us-east-1.0002-0000000000000abc.000014.changes".to_owned();
     [
         ("stamped-key-v1.hex", BackupItem::Key(KeyBackup { stamps: Some(Arc::unwrap_or_clone(stamps)), ..key() })),
+        ("vouched-key-v1.hex", BackupItem::Key(KeyBackup { vouchers, ..key() })),
         ("tombstones-v1.hex", BackupItem::Removals(removals.into())),
         ("coverage-v1.hex", BackupItem::Coverage(vec![(covered, 4_096)])),
     ]
@@ -88,6 +90,7 @@ fn key() -> KeyBackup {
         record,
         stamps: None,
         set: None,
+        vouchers: [].into(),
         aliases,
         last_use: Some((*last_use).clone()),
         grants,
@@ -108,6 +111,7 @@ fn multi_region_key() -> KeyBackup {
         record: Arc::new(record),
         stamps: None,
         set: Some(set),
+        vouchers: [].into(),
         aliases,
         last_use: None,
         grants,

@@ -1,7 +1,7 @@
 //! `Decrypt`.
 
 use super::encrypt::Secret;
-use super::key_use::{asked, check_encryption, check_use};
+use super::key_use::{asked, check_encryption, check_use, with_any_version};
 use crate::authorise::{Access, Resource, UNKNOWN_CIPHERTEXT};
 use crate::resolve::Accept;
 use crate::{Authenticated, ControlLogError, Delivered, KeyEntry, KmsError, Recipient, Service};
@@ -146,8 +146,10 @@ impl Service {
 
     fn open_asymmetric(&self, entry: Arc<KeyEntry>, request: &OpenRequest<'_>) -> Result<Opened, KmsError> {
         let algorithm = check_encryption(&entry, request.operation, request.algorithm, request.context)?;
-        let plaintext = self.key_pair(&entry)?.decrypt(algorithm, request.blob);
-        let plaintext = plaintext.map_err(|_opaque| KmsError::InvalidCiphertext)?;
+        let plaintext = with_any_version(&entry, |key_id, id| {
+            let plaintext = self.keyring().asymmetric(key_id, id)?.decrypt(algorithm, request.blob);
+            plaintext.map_err(|_opaque| KmsError::InvalidCiphertext)
+        })?;
         Ok(Opened { entry, plaintext: Secret(plaintext), algorithm, material_id: None })
     }
 

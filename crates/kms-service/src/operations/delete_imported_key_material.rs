@@ -43,16 +43,22 @@ impl Service {
             .await?;
         check_external(&entry)?;
         entry.check_state(KmsOperation::DeleteImportedKeyMaterial)?;
-        let current = entry.record.current_material().map(|m| m.material_id);
+        // The key set decides what is current: a restore can append an older version to the resource.
+        let current = entry.current().filter(|id| entry.record.material(id).is_some());
+        let current = current.or(entry.record.current_material().map(|m| m.material_id));
+        let symmetric = entry.record.spec == KeySpec::SymmetricDefault;
         if let Some(material_id) = request.key_material_id.or(current) {
             self.delete_material(&caller.details, &entry, material_id).await?;
+            // A restore can give other kinds of key a second version, whose ID their callers never see.
+            for other in entry.record.materials.iter().filter(|it| !symmetric && it.material_id != material_id) {
+                self.delete_material(&caller.details, &entry, other.material_id).await?;
+            }
         } else {
             // The store may lack an import. The request's stamp keeps a restore from returning it.
             let body = RegionalBody::DeleteImportedMaterial { key_id: entry.record.key_id, material_id: None };
             self.submit(body).await?.map_err(|refusal| regional_refused(&entry.arn(), &refusal))?;
         }
         let deleted = request.key_material_id.or(current).and_then(|id| shown_id(&entry, id));
-        let symmetric = entry.record.spec == KeySpec::SymmetricDefault;
         let shown = symmetric.then(|| deleted.map(|id| id.to_string()).unwrap_or_default());
         Ok(DeleteImportedKeyMaterialResponse { key_id: entry.arn_text(), key_material_id: shown })
     }

@@ -70,7 +70,7 @@ impl Service {
             ));
         }
         if entry.set.is_none() && entry.record.material(&material_id).is_none() {
-            // The backup folder may have another import, and a merge cannot keep two first or two pending ones.
+            // The backup folder may have another import, because of which this one would be refused.
             self.published().check_complete()?;
         }
         let import_type = match &entry.set {

@@ -3,7 +3,7 @@
 
 use crate::{KeyEntry, KeyMisuse, KmsError, Service};
 use kms_crypto::{AsymmetricKey, MacKey};
-use kms_types::{EncryptionAlgorithm, EncryptionContext, KeySpec, KeyUsage, KmsOperation};
+use kms_types::{EncryptionAlgorithm, EncryptionContext, KeyId, KeyMaterialId, KeySpec, KeyUsage, KmsOperation};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -63,14 +63,27 @@ pub(crate) fn asked(algorithm: Option<EncryptionAlgorithm>) -> EncryptionAlgorit
     algorithm.unwrap_or(EncryptionAlgorithm::SymmetricDefault)
 }
 
+/// Verifies or decrypts with the current version of an asymmetric or HMAC key, and then with the others. Such a key has
+/// several only if a restore has merged two first imports. Its signatures and ciphertexts do not name their version.
+pub(crate) fn with_any_version<T>(
+    entry: &KeyEntry,
+    attempt: impl Fn(&KeyId, &KeyMaterialId) -> Result<T, KmsError>,
+) -> Result<T, KmsError> {
+    let (key_id, current) = (&entry.record.key_id, entry.current().ok_or(KmsError::KeyUnavailable)?);
+    attempt(key_id, &current).or_else(|error| {
+        let mut others = entry.record.materials.iter().filter(|it| it.is_present() && it.material_id != current);
+        others.find_map(|version| attempt(key_id, &version.material_id).ok()).ok_or(error)
+    })
+}
+
 impl Service {
-    /// Returns the key pair of an asymmetric key, which has only one version.
+    /// Returns the current key pair of an asymmetric key.
     pub(crate) fn key_pair(&self, entry: &KeyEntry) -> Result<Arc<AsymmetricKey>, KmsError> {
         let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
         Ok(self.keyring().asymmetric(&entry.record.key_id, &material_id)?)
     }
 
-    /// Returns the prepared key of an HMAC key, which has only one version.
+    /// Returns the current prepared key of an HMAC key.
     pub(crate) fn mac_key(&self, entry: &KeyEntry) -> Result<Arc<MacKey>, KmsError> {
         let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
         Ok(self.keyring().mac(&entry.record.key_id, &material_id)?)

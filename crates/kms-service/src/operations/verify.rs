@@ -1,7 +1,7 @@
 //! `Verify`. An invalid signature is an error, not a negative response.
 
 use super::encrypt::Secret;
-use super::key_use::{check_algorithm, check_use};
+use super::key_use::{check_algorithm, check_use, with_any_version};
 use super::message::check_message;
 use crate::resolve::Accept;
 use crate::{Authenticated, KmsError, Service};
@@ -48,9 +48,12 @@ impl Service {
         let (spec, algorithm) = (entry.record.spec, request.signing_algorithm);
         check_algorithm(&entry, &algorithm, spec.signing_algorithms())?;
         check_message(spec, algorithm, request.message_type, &request.message.0)?;
-        self.key_pair(&entry)?
-            .verify(algorithm, request.message_type, &request.message.0, &request.signature)
-            .map_err(|_opaque| KmsError::InvalidSignature)?;
+        with_any_version(&entry, |key_id, id| {
+            self.keyring()
+                .asymmetric(key_id, id)?
+                .verify(algorithm, request.message_type, &request.message.0, &request.signature)
+                .map_err(|_opaque| KmsError::InvalidSignature)
+        })?;
         if request.dry_run {
             return Err(KmsError::DryRun);
         }

@@ -1,7 +1,7 @@
 //! `VerifyMac`. An invalid MAC is an error, not a negative response.
 
 use super::encrypt::Secret;
-use super::key_use::{check_algorithm, check_use};
+use super::key_use::{check_algorithm, check_use, with_any_version};
 use crate::error::Validation;
 use crate::resolve::Accept;
 use crate::{Authenticated, KmsError, Service};
@@ -44,8 +44,12 @@ impl Service {
         let entry = self.resolve(&access, &request.key_id, Accept::Alias).await?;
         check_use(&entry, OPERATION, KeyUsage::GenerateVerifyMac)?;
         check_algorithm(&entry, &request.mac_algorithm, entry.record.spec.mac_algorithms())?;
-        let key = self.mac_key(&entry)?;
-        key.verify(&request.message.0, &request.mac).map_err(|_opaque| KmsError::InvalidMac)?;
+        with_any_version(&entry, |key_id, id| {
+            self.keyring()
+                .mac(key_id, id)?
+                .verify(&request.message.0, &request.mac)
+                .map_err(|_opaque| KmsError::InvalidMac)
+        })?;
         if request.dry_run {
             return Err(KmsError::DryRun);
         }

@@ -1,6 +1,7 @@
 //! Backups, and keys that return from them into a Region with an empty store.
 
 mod key_sets;
+mod vouchers;
 
 use super::support::{ACCOUNT, Cluster, admin, region};
 use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};

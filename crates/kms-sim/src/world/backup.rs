@@ -11,6 +11,7 @@ use kms_core::regional::KeyRecord;
 use kms_core::restore::Source;
 use kms_proto::backup_codec::{decode_key, decode_removals, encode_key, encode_removals};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 
 /// A backup file or a folder, as a restore reads it. It has the material of every version that its key resources have.
@@ -41,6 +42,17 @@ pub(super) fn settled(record: &KeyRecord) -> impl Iterator<Item = Version> {
     versions(record).filter(|(_, id)| record.material(id).is_some_and(|it| !it.is_pending()))
 }
 
+/// Returns a signature that only this cluster accepts.
+pub(super) fn signature(cluster: u64, bytes: &[u8]) -> Vec<u8> {
+    [&cluster.to_be_bytes(), bytes].concat()
+}
+
+/// Adds the vouchers of a Region in this cluster.
+pub(super) fn vouched(key: KeyBackup, cluster: u64) -> KeyBackup {
+    let Ok(key) = key.vouched(|bytes| Ok::<_, Infallible>(signature(cluster, bytes)));
+    key
+}
+
 impl Signed {
     /// Returns the versions that a restore must be able to return.
     pub(super) fn versions(&self) -> impl Iterator<Item = Version> {
@@ -66,8 +78,9 @@ impl World {
     /// Returns a Region's keys and tombstones after they have passed the codec of a backup file.
     pub(super) fn full_backup(&mut self, at: usize) -> Source {
         let (regional, control) = (&self.sites[at].disk.regional, &self.sites[at].view.state);
-        let parts =
-            KeyBackup::all(&self.sites[at].region, regional, control).into_iter().flat_map(KeyBackup::into_parts);
+        let parts = KeyBackup::all(&self.sites[at].region, regional, control)
+            .into_iter()
+            .flat_map(|key| vouched(key, self.cluster).into_parts());
         let keys: Result<_, _> = parts.map(|part| decode_key(&encode_key(&part))).collect();
         let removals: Vec<_> = regional.removals().map(|(removal, stamp)| (removal.clone(), stamp)).collect();
         match (keys, decode_removals(&encode_removals(&removals))) {
@@ -79,7 +92,7 @@ impl World {
         }
     }
 
-    /// Returns whether sources have a version, and none of them shares one with the key in the control log.
+    /// Returns whether only sources of a lost cluster have a version, and none shares one with the key in the control log.
     pub(super) fn is_unproven(&self, version: Version) -> bool {
         let Some(set) = self.latest.state.key_set(&version.0).filter(|set| !set.materials.is_empty()) else {
             return false;
@@ -88,7 +101,8 @@ impl World {
         let sources = self.backups.iter().chain(&folders).flat_map(|backup| &backup.parts);
         let having: Vec<&Signed> = sources.filter(|signed| signed.versions().any(|it| it == version)).collect();
         let is_shared = |(key_id, id): Version| key_id == set.key_id && set.material(&id).is_some();
-        !having.is_empty() && having.iter().all(|signed| !signed.versions().any(is_shared))
+        !having.is_empty()
+            && having.iter().all(|signed| signed.cluster != self.cluster && !signed.versions().any(is_shared))
     }
 
     /// Returns the versions that a site's backups must be able to return: those whose deletion no client has requested

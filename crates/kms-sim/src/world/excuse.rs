@@ -40,7 +40,7 @@ excuses! {
     UnusedMaterial,
     /// Nothing shows that the store is an older image, so it carries out a date that only the lost disk has lifted.
     ImageNotNoticed,
-    /// A source shares no material with the key that the control log has, so it could be made up.
+    /// A source of a lost cluster shares no material with the key in the new one, so it could be made up.
     NoSharedVersion,
     /// A key that has lost a version cannot become ready in every Region that holds it.
     KeyNotWhole,

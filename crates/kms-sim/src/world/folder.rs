@@ -1,12 +1,12 @@
 //! The backup folder of a Region, which no fault destroys. The records are those of
 //! `kms-node/src/node/backups/backup_folder/recorder.rs`, and `inspector.rs` beside it has the order of a survey.
 
-use super::backup::{Backup, Signed, settled};
+use super::backup::{Backup, Signed, settled, vouched};
 use super::directory::Saved;
 use super::ledger::Version;
 use super::told::Told;
 use super::{Disk, Restoring, SealingKey, World};
-use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::backup::{BackupOrigin, KeyBackup, Vouchers};
 use kms_core::behind;
 use kms_core::control::KeySet;
 use kms_core::regional::RegionalChange;
@@ -57,6 +57,7 @@ struct File {
     sets: Vec<Arc<KeySet>>,
     /// The last of them as the control state has it.
     last_sets: BTreeMap<KeyId, Arc<KeySet>>,
+    vouchers: BTreeMap<KeyId, Vouchers>,
     directory: Saved,
     told: Told,
 }
@@ -78,6 +79,7 @@ impl File {
 
     fn add_key(&mut self, key: &KeyBackup) {
         self.sets.extend(key.set.clone());
+        self.vouchers.entry(key.record.key_id).or_default().extend(key.vouchers.clone());
         key.rows().for_each(|row| self.replay.absorb(&row));
     }
 }
@@ -113,6 +115,7 @@ impl Folder {
             let (mut merge, mut told, last) = (FolderMerge::default(), Told::new(), files[files.len() - 1]);
             for file in files {
                 file.sets.iter().for_each(|set| merge.add_key_set(Arc::clone(set)));
+                file.vouchers.iter().for_each(|(key_id, vouchers)| merge.add_vouchers(*key_id, vouchers));
                 merge.add(file.replay.cells(true));
                 told.extend(&file.told);
             }
@@ -158,9 +161,10 @@ impl World {
         self.survey_folder(at);
         let (id, cluster, origin, source) = (self.draw(), self.cluster, self.origin(at), self.full_backup(at));
         let told = self.sites[at].disk.told.clone();
-        let (site, (replay, sets, last_sets)) = (&mut self.sites[at], Default::default());
+        let (site, (replay, sets, last_sets, vouchers)) = (&mut self.sites[at], Default::default());
         let (signer, directory) = (site.disk.sealing, Saved::of(&site.view));
-        let mut file = File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, directory, told };
+        let mut file =
+            File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, vouchers, directory, told };
         source.keys.iter().for_each(|key| file.add_key(key));
         source.removals.into_iter().for_each(|(it, stamp)| file.replay.absorb(&RegionalChange::PutRemoval(it, stamp)));
         let (folder, disk) = (site.folder.as_mut().unwrap(), &mut site.disk);
@@ -213,7 +217,8 @@ impl World {
         }
         records.extend(touched.iter().filter_map(|key_id| store.key(key_id)).map(|record| {
             let set = site.view.state.key_set(&record.key_id).map(AsRef::as_ref);
-            FolderChange::Key(KeyBackup::of_resource(record, Some(store.stamps(record).into_owned()), set))
+            let key = KeyBackup::of_resource(record, Some(store.stamps(record).into_owned()), set);
+            FolderChange::Key(vouched(key, file.cluster))
         }));
         (file.origin, file.length) = (origin, file.length + usize::from(!records.is_empty()));
         site.disk.files.entry(file.id).or_default().length = file.length;

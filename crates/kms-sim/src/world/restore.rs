@@ -1,7 +1,7 @@
 //! A restore by an operator or by the Region itself, step by step. Its order and its decisions are those of
 //! `kms_core::restore`.
 
-use super::backup::{Backup, Signed};
+use super::backup::{Backup, Signed, signature};
 use super::client::wrapped;
 use super::{Keyring, Request, World};
 use crate::steps::Boxes as _;
@@ -173,8 +173,9 @@ impl World {
     ) -> bool {
         let (at, site) = (command.backup.at, &self.sites[command.backup.at]);
         let (regional, control) = (&*site.disk.regional, &*site.view.state);
-        let present =
-            Present { regional, control, now: self.stamp_time(at, self.wall(at)), in_principals_file: &|_| false };
+        let has_signed = &|bytes: &[u8], given: &[u8]| given == signature(self.cluster, bytes);
+        let now = self.stamp_time(at, self.wall(at));
+        let present = Present { regional, control, now, in_principals_file: &|_| false, has_signed };
         let KeyPlan { report, step } = restorer.plan(offer, &present);
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, signed.origin.taken_at));
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {

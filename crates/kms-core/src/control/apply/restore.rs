@@ -81,7 +81,7 @@ impl ControlState {
             set.on_demand_rotations = set.on_demand_rotations.max(body.on_demand_rotations);
         }
         ask_for_missing_boxes(&mut set, region);
-        if !set.has_room_for(set.materials.len()) {
+        if !set.has_room_for(set.materials.len(), self.format_level) {
             return Err(Refusal::Malformed);
         }
         put(set)

@@ -162,7 +162,13 @@ impl Site {
         let terms = Terms::new(BackupOrigin { taken_at: key.record.created_at, store_since: at(0) }, stamping);
         let (regional, control) = (&self.state, &self.log.state);
         let restorer = Restorer::new(&a(), Terms { brought_back: [single()].into(), ..terms }, control);
-        let present = Present { regional, control, now: at(self.log.now), in_principals_file: &|_| false };
+        let present = Present {
+            regional,
+            control,
+            now: at(self.log.now),
+            in_principals_file: &|_| false,
+            has_signed: &|_, _| false,
+        };
         let plan = restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
         let Ok(Action::Submit(body)) = plan.step.unwrap().action(|_, _| Err(()), |_| Ok(wrapped())) else {
             unreachable!("a single-Region key")

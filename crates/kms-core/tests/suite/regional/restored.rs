@@ -93,7 +93,13 @@ pub(super) fn restore_with(
             for round in 0.. {
                 assert!(round < 5, "the steps do not end");
                 let (regional, now) = (&region.state, at(region.now));
-                let present = Present { regional, control: &control, now, in_principals_file: &|_| false };
+                let present = Present {
+                    regional,
+                    control: &control,
+                    now,
+                    in_principals_file: &|_| false,
+                    has_signed: &|_, _| false,
+                };
                 let plan = restorer.plan(&Offer { key, grants_after: *grants_after, consent }, &present);
                 reports.extend((round == 0).then_some(plan.report));
                 let Some(step) = plan.step else { break };

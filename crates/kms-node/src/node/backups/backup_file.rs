@@ -108,7 +108,7 @@ impl Snapshot {
             let materials = source.service.material_for_backup(&mut key).await;
             let Some(materials) = materials.map_err(BackupError::from)? else { continue };
             keys = keys.saturating_add(1);
-            for part in key.into_parts() {
+            for part in source.registration.signer.vouch(key).map_err(BackupError::from)?.into_parts() {
                 let materials: &[KeyMaterial] = if part.part == 0 { &materials } else { &[] };
                 sink(&sealer.seal(&encode_key(&part), materials, entropy).map_err(BackupError::from)?, keys).await?;
             }

@@ -2293,6 +2293,20 @@ pub struct BackupKey {
     /// The row of the key set, with empty boxes. Absent for a single-Region key.
     #[prost(bytes = "vec", optional, tag = "5")]
     pub key_set: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+    /// Ordered by material ID. From format level 8 on.
+    #[prost(message, repeated, tag = "6")]
+    pub vouchers: ::prost::alloc::vec::Vec<backup_key::Voucher>,
+}
+/// Nested message and enum types in `BackupKey`.
+pub mod backup_key {
+    /// The Region's signature of "meridian/v1/voucher", the material ID and the text of the key ID.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Voucher {
+        #[prost(bytes = "vec", tag = "1")]
+        pub material_id: ::prost::alloc::vec::Vec<u8>,
+        #[prost(bytes = "vec", tag = "2")]
+        pub signature: ::prost::alloc::vec::Vec<u8>,
+    }
 }
 /// Rows of the control state: users, roles, access keys, deleted principals and residency rules. Such records come
 /// before the keys, from format level 7 on. The only box of an access key is sealed to the recipient.

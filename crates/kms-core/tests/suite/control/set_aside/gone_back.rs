@@ -58,7 +58,8 @@ impl Site {
         let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
         for _ in 0..20 {
             let (regional, control) = (&self.state, &self.log.state);
-            let present = Present { regional, control, now: at(0), in_principals_file: &|_| false };
+            let present =
+                Present { regional, control, now: at(0), in_principals_file: &|_| false, has_signed: &|_, _| false };
             let KeyPlan { report, step } =
                 restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
             assert_eq!(report.obstacle, None);

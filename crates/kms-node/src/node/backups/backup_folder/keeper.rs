@@ -231,9 +231,19 @@ impl Keeper {
         ledger.set_batches(generation, batches)?;
         appender.stored(batches);
         let (service, keyring) = (Arc::clone(&source.service), Arc::clone(&source.registration.keyring));
-        let last_append = Instant::now();
-        *recorder =
-            Some(Recorder { service, keyring, file, is_stamped, batches, sealer, appender, bytes: 0, last_append });
+        let (signer, last_append) = (Arc::clone(&source.registration.signer), Instant::now());
+        *recorder = Some(Recorder {
+            service,
+            keyring,
+            signer,
+            file,
+            is_stamped,
+            batches,
+            sealer,
+            appender,
+            bytes: 0,
+            last_append,
+        });
         folder.update(|health| {
             match health.phase {
                 Phase::Current if health.generation == Some(generation) => {}

@@ -4,6 +4,7 @@ use super::BackupFolder;
 use super::changes_file::Appender;
 use super::ledger::batches_key;
 use crate::node::process::system::SystemEntropy;
+use crate::signatures::RegionSigner;
 use kms_backup::FolderFile;
 use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::control::ControlChange;
@@ -27,6 +28,7 @@ const CHECK_AFTER: Duration = Duration::from_millis(400);
 pub(super) struct Recorder {
     pub(super) service: Arc<Service>,
     pub(super) keyring: Arc<Keyring>,
+    pub(super) signer: Arc<RegionSigner>,
     pub(super) file: FolderFile,
     /// Whether the file has stamps and tombstones, which earlier versions cannot read.
     pub(super) is_stamped: bool,
@@ -153,7 +155,8 @@ impl Records<'_> {
         }
         // One record has a key and its stamps, so that a torn write cannot separate them.
         for record in touched.iter().filter_map(|key_id| state.key(key_id)) {
-            self.add(&FolderChange::Key(self.resource(record, state)), &self.materials(record, &new)?)?;
+            let key = self.recorder.signer.vouch(self.resource(record, state))?;
+            self.add(&FolderChange::Key(key), &self.materials(record, &new)?)?;
         }
         Ok(())
     }
