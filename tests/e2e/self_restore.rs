@@ -2,6 +2,8 @@
 //! lacks changes.
 
 use crate::backup_folder::{folder_becomes, grant, grants, start, status};
+use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
+use aws_sdk_kms::primitives::Blob;
 use aws_sdk_kms::types::KeyState;
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
@@ -184,6 +186,52 @@ async fn only_an_operator_ends_the_wait_for_a_folder_that_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_waits_for_files_that_only_the_offline_key_opens() {
+    let folder = BackupFolder::create();
+    let mut cluster = start(&REGIONS, &folder, "").await;
+    let us = cluster.kms(US);
+    let lost = keys::create(&us).await;
+    cluster.until_keys_are_kept(US).await;
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    folder_becomes(&cluster, "current").await;
+    assert_eq!(error_for(&us, &lost).await, "NotFoundException");
+
+    cluster.set(US, "backup", "self_restore = true");
+    for (error, waits) in [("DependencyTimeoutException", true), ("NotFoundException", false)] {
+        cluster.kill(US);
+        cluster.start_again(US).await;
+        assert_eq!(error_for(&us, &lost).await, error);
+        folder_becomes(&cluster, "current").await;
+        let shown = cluster.cli(&["status"]).await;
+        assert_eq!(shown.stdout.contains("stop-waiting"), waits, "{shown:?}");
+        let stopped = cluster.cli(&["region", "stop-waiting", US, "--yes", "--output", "json"]).await.done().json();
+        assert_eq!(stopped["waited"], waits);
+    }
+    assert_eq!(folder.restore(&cluster, &["--to", US, "--yes"]).await.code, 0);
+    assert_eq!(keys::state(&us, &lost).await, Some(KeyState::Enabled));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_region_waits_for_a_generation_that_it_cannot_read() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    let known = keys::create(&us).await;
+    let own = folder.files("backup").into_iter().map(|file| file.file_name().unwrap().to_str().unwrap().to_owned());
+    let cluster_id = own.last().unwrap().split('.').next().unwrap().to_owned();
+    cluster.kill(US);
+    std::fs::write(folder.path.join(format!("{cluster_id}.{US}.0009-0000000000000abc.000001.backup")), "damaged")
+        .unwrap();
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, UNKNOWN).await, "DependencyTimeoutException");
+    assert_eq!(keys::state(&us, &known).await, Some(KeyState::Enabled));
+    assert_eq!(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.code, 0);
+    folder_becomes(&cluster, "current").await;
+    assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_beside_an_empty_mount_point_holds_the_dates() {
     let folder = BackupFolder::create();
     let mut cluster = started(&folder).await;
@@ -219,4 +267,49 @@ async fn the_files_of_another_cluster_are_named_and_left_alone() {
     let shown = cluster.cli(&["status"]).await.stdout;
     assert!(shown.contains("has files of another cluster") && !shown.contains("from an earlier store"), "{shown}");
     assert!(files.iter().all(|file| file.exists()));
+}
+
+/// Imports material into an HMAC key, and returns a MAC under it.
+async fn import_mac_key(kms: &Kms, key_id: &str, material: [u8; 32]) -> Blob {
+    let asked = kms.get_parameters_for_import().key_id(key_id).wrapping_key_spec("RSA_2048".into());
+    let asked = asked.wrapping_algorithm("RSAES_OAEP_SHA_256".into()).send().await.unwrap();
+    let (public, mut wrapped) = (PublicEncryptingKey::from_der(asked.public_key.unwrap().as_ref()).unwrap(), [0; 256]);
+    OaepPublicEncryptingKey::new(public)
+        .unwrap()
+        .encrypt(&OAEP_SHA256_MGF1SHA256, &material, &mut wrapped, None)
+        .unwrap();
+    let import = kms.import_key_material().key_id(key_id).set_import_token(asked.import_token);
+    let import = import.encrypted_key_material(Blob::new(wrapped));
+    import.expiration_model("KEY_MATERIAL_DOES_NOT_EXPIRE".into()).send().await.unwrap();
+    let generate = kms.generate_mac().key_id(key_id).message(Blob::new("text"));
+    generate.mac_algorithm("HMAC_SHA_256".into()).send().await.unwrap().mac.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_folder_returns_an_import_although_the_key_has_another_one() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let (us, [nightly, real]) = (cluster.kms(US), ["nightly", "real"].map(|name| folder.path.with_file_name(name)));
+    let create = us.create_key().origin("EXTERNAL".into()).key_spec("HMAC_256".into());
+    let key_id = create.key_usage("GENERATE_VERIFY_MAC".into()).send().await.unwrap().key_metadata.unwrap().key_id;
+    copy(&folder.path, &nightly);
+    let first = import_mac_key(&us, &key_id, [1; 32]).await;
+    us.update_key_description().key_id(&key_id).description("late").send().await.unwrap();
+    lose_disk(&mut cluster);
+    std::fs::rename(&folder.path, &real).unwrap();
+    std::fs::rename(&nightly, &folder.path).unwrap();
+    cluster.start_again(US).await;
+    folder_becomes(&cluster, "current").await;
+    let second = import_mac_key(&us, &key_id, [2; 32]).await;
+
+    cluster.kill(US);
+    std::fs::rename(&folder.path, &nightly).unwrap();
+    std::fs::rename(&real, &folder.path).unwrap();
+    cluster.start_again(US).await;
+    let described = us.describe_key().key_id(&key_id).send().await.unwrap().key_metadata.unwrap();
+    assert_eq!(described.description(), Some("late"));
+    for mac in [first, second] {
+        let verify = us.verify_mac().key_id(&key_id).message(Blob::new("text")).mac(mac);
+        assert!(verify.mac_algorithm("HMAC_SHA_256".into()).send().await.unwrap().mac_valid);
+    }
 }

@@ -1,5 +1,6 @@
 //! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
 
+use super::ledger::Reaction;
 use super::self_restore::{self, Pass};
 use super::survey::Survey;
 use super::{BackupFolder, Phase};
@@ -91,11 +92,12 @@ impl Inspector {
                 continue;
             }
             let is_mergeable = folder.config.self_restore && header.is_some_and(|it| self_restore::is_own(&source, it));
-            folder.ledger.notice(generation, bytes, || {
+            // A generation without a readable header may be this Region's.
+            if is_mergeable || folder.config.self_restore && header.is_none_or(|it| is_of_this_member(&source, it)) {
+                folder.ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.note_lack()?))?;
+            }
+            folder.ledger.react_once(Reaction::HoldDates, generation, bytes, || {
                 tracing::warn!(%generation, is_mergeable, "the backup folder has changes that this store lacks");
-                if is_mergeable {
-                    folder.note_lack()?;
-                }
                 self.hold_dates()
             })?;
             mergeable.extend(is_mergeable.then_some((generation, bytes)));
@@ -205,4 +207,14 @@ impl Inspector {
             tracing::warn!(%error, "the merge of the backup folder could not be recorded");
         }
     }
+}
+
+/// Returns whether the Region may have written a file since it joined this cluster. An earlier file has keys that an operator
+/// has given up, or is another cluster's and too old to name its signer.
+fn is_of_this_member(source: &BackupSource, header: &BackupHeader) -> bool {
+    source.control.state().region(&header.region).is_some_and(|entry| {
+        // The loss of a root key renews the registration.
+        let has_new_keys = !entry.recovery.former_wrapped_keys.is_empty();
+        header.origin.taken_at >= entry.registered_at || has_new_keys && header.signing_key_id.is_some()
+    })
 }

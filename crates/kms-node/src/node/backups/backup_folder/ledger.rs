@@ -4,6 +4,7 @@
 //! regional  0x0b GENERATION-ID      batches of a generation that this store has written
 //! node      backup/merged/FILE      bytes of a file that it has merged, and when
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
+//!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
 //!           backup/lacks            since when it knows that it lacks changes
 //!           backup/last-merge       meridian.cluster.v1.FolderMerge
 //!           backup/last-written     ID of the last generation that it has begun
@@ -25,6 +26,14 @@ const LAST_WRITTEN: &[u8] = b"backup/last-written";
 
 #[derive(Debug)]
 pub(super) struct Ledger(pub(super) Arc<dyn Store>);
+
+/// What a Region does about changes that it lacks.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Reaction {
+    HoldDates,
+    /// Only with `backup.self_restore`, which may be set later.
+    Wait,
+}
 
 /// Returns the key of the row that counts the batches in a generation.
 pub(super) fn batches_key(generation: Generation) -> Vec<u8> {
@@ -70,14 +79,19 @@ impl Ledger {
         self.0.write_durably(Keyspace::Node, batch)
     }
 
-    /// Records that a generation has bytes which this store lacks. Calls `first` before, unless that is on record.
-    pub(super) fn notice(
+    /// Records a reaction to the bytes of a generation that this store lacks. Calls `first` before, unless that is on
+    /// record: an operator may have undone the reaction since.
+    pub(super) fn react_once(
         &self,
+        reaction: Reaction,
         generation: Generation,
         bytes: u64,
         first: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
-        let key = format!("backup/noticed/{generation}").into_bytes();
+        let key = match reaction {
+            Reaction::HoldDates => format!("backup/noticed/{generation}").into_bytes(),
+            Reaction::Wait => format!("backup/awaited/{generation}").into_bytes(),
+        };
         if self.numbers(Keyspace::Node, &key)?.is_none_or(|[noticed]| noticed < bytes) {
             first()?;
             self.0.put_durably(Keyspace::Node, &key, &bytes.to_be_bytes())?;
