@@ -71,6 +71,8 @@ async fn data_backup_and_drill_report_of_format_level_6_stay_usable() {
                 assert_eq!(plaintext, ciphertext["plaintext"].as_str().unwrap().as_bytes(), "{region}");
             }
         }
+        // A Region that waits for its backup folder refuses this, and the released cluster had no folder.
+        cluster.direct(US).list_aliases().send().await.unwrap();
     };
     all_decrypt().await;
     drop(cluster.cli_async(&["drill", "verify", &kept("drill")]).await.done());

@@ -196,9 +196,19 @@ impl BackupFolder {
         self.config.self_restore && (lacks || health.phase == Phase::Registering)
     }
 
+    /// Returns whether `backup.self_restore` is in force. Until an upgrade is finished, the Region writes no file that it
+    /// could merge, so it answers as the earlier version did.
+    fn restores_itself(&self) -> bool {
+        self.config.self_restore && self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS)
+    }
+
     /// Records evidence that the store lacks changes; durable afterwards.
     pub(crate) fn note_lack(&self) -> Result<(), StoreError> {
-        if self.config.self_restore && self.health.borrow().lacks_since.is_none() {
+        if self.restores_itself() { self.begin_wait() } else { Ok(()) }
+    }
+
+    fn begin_wait(&self) -> Result<(), StoreError> {
+        if self.health.borrow().lacks_since.is_none() {
             self.ledger.set_lacks_since(Some(self.started))?;
             self.update(|health| health.lacks_since = Some(self.started));
         }

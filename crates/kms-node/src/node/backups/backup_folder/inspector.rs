@@ -93,8 +93,8 @@ impl Inspector {
             }
             let is_mergeable = folder.config.self_restore && header.is_some_and(|it| self_restore::is_own(&source, it));
             // A generation without a readable header may be this Region's.
-            if is_mergeable || folder.config.self_restore && header.is_none_or(|it| is_of_this_member(&source, it)) {
-                folder.ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.note_lack()?))?;
+            if is_mergeable || folder.restores_itself() && header.is_none_or(|it| is_of_this_member(&source, it)) {
+                folder.ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.begin_wait()?))?;
             }
             folder.ledger.react_once(Reaction::HoldDates, generation, bytes, || {
                 tracing::warn!(%generation, is_mergeable, "the backup folder has changes that this store lacks");
