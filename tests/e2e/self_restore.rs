@@ -218,11 +218,9 @@ async fn a_region_waits_for_a_generation_that_it_cannot_read() {
     let mut cluster = started(&folder).await;
     let us = cluster.kms(US);
     let known = keys::create(&us).await;
-    let own = folder.files("backup").into_iter().map(|file| file.file_name().unwrap().to_str().unwrap().to_owned());
-    let cluster_id = own.last().unwrap().split('.').next().unwrap().to_owned();
     cluster.kill(US);
-    std::fs::write(folder.path.join(format!("{cluster_id}.{US}.0009-0000000000000abc.000001.backup")), "damaged")
-        .unwrap();
+    let damaged = format!("installed.{US}.0009-0000000000000abc.000001.backup");
+    std::fs::write(folder.path.join(damaged), "damaged").unwrap();
     cluster.start_again(US).await;
     assert_eq!(error_for(&us, UNKNOWN).await, "DependencyTimeoutException");
     assert_eq!(keys::state(&us, &known).await, Some(KeyState::Enabled));

@@ -140,6 +140,8 @@ def a_region_restores_itself_after_its_disk_is_destroyed() -> None:
     equal(it.kms[US].decrypt(CiphertextBlob=it.secret)["Plaintext"], b"only here")
     equal(keys(), it.keys)
     serves(US, US, "Sign")
+    browser.open(f"{it.console.base}region?name={US}")
+    browser.shows("body", "keys returned: ")
     equal(browser.log(), [], "the browser's log")
     equal(it.cluster.run("chaos", "destroy-disk", AP, "--yes"), f"Region {AP} has lost its disk and restored itself.\n")
     equal(keys(), it.keys)
