@@ -64,7 +64,7 @@ impl Inner {
     /// lack entries that it has acknowledged.
     async fn position_of(&self, node_id: u64, deadline: Duration) -> Option<Position> {
         if node_id == self.config.node_id {
-            return self.durable_position().ok()?;
+            return self.durable_position().await.ok()?;
         }
         let link = self.links.get(node_id)?;
         // The link may be relayed, so this probe must not count as a sign of a direct one.

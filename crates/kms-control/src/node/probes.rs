@@ -302,7 +302,7 @@ impl Inner {
             connected: self.connected(),
             wall_clock_ms: self.ports.clock.now().millis(),
             steady_clock_ms: self.ports.clock.steady().millis(),
-            position: self.durable_position()?.map(Position::to_pb),
+            position: self.durable_position().await?.map(Position::to_pb),
             seen: self.furthest_seen(node_id).map(Position::to_pb),
             digest: digest.map(|digest| digest.to_vec().into()),
             former: false,

@@ -55,14 +55,23 @@ impl Sightings {
 }
 
 impl Inner {
-    /// Returns the position of this node's log on stable storage: at its start, or after the latest sync.
-    pub(super) fn durable_position(&self) -> Result<Option<Position>, ControlError> {
+    /// Returns a position of this node's log that is on stable storage, and includes every entry that it has acknowledged.
+    pub(super) async fn durable_position(&self) -> Result<Option<Position>, ControlError> {
         // openraft counts a vote of term 0 as synced, although it never stores one. A founder has such a vote from its
         // first entry until its first election, and its store would seem to be behind what it has reported.
         let synced = self.raft.watch_log_progress().get().filter(|synced| synced.vote.leader_id.term > 0);
         let incarnation = self.log.incarnation()?;
         let synced = synced.map(|synced| Position { incarnation, vote: synced.vote, last: synced.last_log_id });
-        Ok(further(self.position_at_start, synced))
+        let known = further(self.position_at_start, synced);
+        if synced.is_none_or(|synced| synced.proven().vote.committed) {
+            return Ok(known);
+        }
+        // After a vote, openraft reports no entry or only those that the new leader has compared. The log may have more.
+        let stored = self.log.position()?;
+        if stored > known {
+            self.log.barrier().await?;
+        }
+        Ok(further(known, stored))
     }
 
     /// Records the position that a member reports, and stores it when that is due.

@@ -305,6 +305,30 @@ async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store()
     assert_eq!((cluster.node(1).doubt(), cluster.node(1).is_copy().unwrap()), (Some(Doubt::OlderStore), true));
 }
 
+/// A node with a new disk, the lease and a recovery all judge by this position what the cluster may have committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_reports_its_last_entry_after_it_has_voted() {
+    let mut cluster = Cluster::start().await;
+    cluster.register(1, 7).await;
+    let applied = cluster.node(1).applied_index();
+    for index in 0..3 {
+        cluster.kill(index).await;
+    }
+    cluster.start_node(1).await;
+    cluster.node(1).asked().await;
+    let mut candidate = cluster.client_as(0, 1);
+    let node_id = cluster.member(0).node_id;
+    let ballot = pb::VoteRequest {
+        vote: Some(pb::Vote { term: 1_000, node_id, committed: false }),
+        last_log_id: Some(pb::LogId { term: 999, node_id, index: 1_000 }),
+        ..pb::VoteRequest::default()
+    };
+    assert!(candidate.vote(ballot).await.unwrap().into_inner().granted);
+    let position = candidate.probe(pb::ProbeRequest::default()).await.unwrap().into_inner().position.unwrap();
+    assert_eq!(position.vote.unwrap().term, 1_000);
+    assert!(position.last.is_some_and(|last| last.index >= applied), "{position:?} lacks the entry {applied}");
+}
+
 /// Changes a row of the state in the store, as a fault of disk or memory would.
 fn damage(store: &MemoryStore) {
     let key = [&[0x10][..], region(0).as_str().as_bytes()].concat();
