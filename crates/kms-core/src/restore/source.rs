@@ -126,20 +126,31 @@ pub struct FolderMerge {
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
     rows: RegionalState,
-    /// The keys as they were at their deletion. A restore may return one with older properties afterwards.
+    /// The keys, aliases and grants as they were at their deletion. A restore may return a key with older properties
+    /// afterwards.
     deleted: Cells,
 }
 
 impl Replay {
-    /// Applies a row. A deleted key stays: its tombstone says whether it may return.
+    /// Applies a row. Whatever it deletes stays a cell, because only tombstones say what may return. A key whose
+    /// destruction becomes void needs the aliases and grants that were deleted with it.
     pub fn absorb(&mut self, change: &RegionalChange) {
+        let Self { rows, deleted } = self;
+        let listed = |key_id: &KeyId| rows.key(key_id).map_or(Stamp::UNKNOWN, |record| rows.stamps(record).listed);
         match change {
             RegionalChange::DeleteKey(key_id) => {
-                let cells = self.rows.key(key_id).map(|record| KeyCells::of(record, &self.rows.stamps(record)));
-                cells.into_iter().for_each(|cells| self.deleted.merge_key(cells));
+                rows.key(key_id).into_iter().for_each(|it| deleted.merge_key(KeyCells::of(it, &rows.stamps(it))));
             }
-            RegionalChange::DeleteStamps(_) => {}
-            other => self.rows.absorb(other),
+            RegionalChange::DeleteAlias(account, name) => {
+                rows.alias(account, name).into_iter().for_each(|it| deleted.add_alias(it, listed(&it.target)));
+            }
+            RegionalChange::DeleteGrant(key_id, grant_id) => {
+                rows.grant(key_id, grant_id).into_iter().for_each(|it| deleted.add_grant(it, listed(key_id)));
+            }
+            _ => {}
+        }
+        if !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteStamps(_)) {
+            rows.absorb(change);
         }
     }
 
@@ -152,8 +163,11 @@ impl Replay {
     /// Returns the cells. Without the full backup, the changes list only some aliases and grants of each key.
     #[must_use]
     pub fn cells(&self, has_full: bool) -> Cells {
-        let mut cells = Cells::of_state(&self.rows);
-        cells.merge(self.deleted.clone());
+        let (mut cells, mut deleted) = (Cells::of_state(&self.rows), self.deleted.clone());
+        // Only `listed` keeps the aliases and grants of a former replica from a new one, and it may be reset below.
+        deleted.aliases.retain(|_, alias| alias.value.seen >= cells.listed(&alias.value.row.target));
+        deleted.grants.retain(|(key_id, _), grant| grant.seen >= cells.listed(key_id));
+        cells.merge(deleted);
         cells.keys.values_mut().filter(|_| !has_full).for_each(|key| key.listed = Stamp::UNKNOWN);
         cells
     }

@@ -116,6 +116,26 @@ pub fn revoked_grant_of_a_key_that_an_older_copy_keeps() -> Result<(), String> {
     world.converge()
 }
 
+/// A replica with a grant is destroyed. The only Regions that know of that are lost, so the replica returns.
+pub fn grant_of_a_destroyed_replica_that_returns() -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.configure_folders(true);
+    world.ask(0, Request::Replicate(1), 0);
+    world.ask(1, Request::ChangeGrant, 0);
+    world.sites[2].is_dead = true;
+    world.ask(1, Request::Delete, 0);
+    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
+    assert!(world.do_due(1, None));
+    world.settle()?;
+    assert!(world.sites[1].disk.regional.key(&key_id).is_none());
+    (0..2).for_each(|at| world.lose_disk(at, Damage::Machine));
+    world.sites[2].is_dead = false;
+    assert!(world.recover()?.is_some());
+    (0..2).try_for_each(|at| world.depart(at, Departure::Disk))?;
+    world.converge()
+}
+
 impl World {
     fn with_key(kind: Kind) -> Self {
         let mut world = Self::found(3, 3, false);

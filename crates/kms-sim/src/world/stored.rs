@@ -39,9 +39,15 @@ impl World {
         self.tell(at, key_id, &[number]);
     }
 
-    /// Ends the additions to a key resource that is gone.
+    /// Releases a store from the additions to a key resource that it has destroyed. If the key returns, a source that has
+    /// its aliases and grants binds the store again.
     pub(super) fn forget_additions(&mut self, at: usize, key_id: KeyId) {
-        self.ledger().additions.retain(|(site, _), (key, _)| (*site, *key) != (at, key_id));
+        let all = self.ledger.additions.iter().filter(|((site, _), (key, _))| (*site, *key) == (at, key_id));
+        for (_, (_, number)) in all {
+            self.sites[at].disk.told.remove(number);
+        }
+        let is_import = |addition: &Addition| matches!(addition, Addition::Import(_));
+        self.ledger().additions.retain(|(site, it), (key, _)| (*site, *key) != (at, key_id) || !is_import(it));
     }
 
     /// Checks that a key has every addition that binds its store, and none that no client has made in this Region.

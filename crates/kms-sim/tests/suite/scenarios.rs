@@ -29,6 +29,11 @@ fn a_grant_stays_revoked_when_a_destruction_becomes_void() -> Result<(), String>
 }
 
 #[test]
+fn a_destroyed_replica_returns_with_its_grant() -> Result<(), String> {
+    scenarios::grant_of_a_destroyed_replica_that_returns()
+}
+
+#[test]
 fn an_import_returns_although_the_control_log_has_lost_it() -> Result<(), String> {
     scenarios::import_that_the_survivor_never_saw()
 }

@@ -10,11 +10,12 @@ use kms_core::backup_folder::keys_without_backup;
 use kms_core::control::{ControlState, FormatLevel, KeptProperties};
 use kms_core::merge::Cells;
 use kms_core::regional::{
-    CreateReplica, ExpectMaterial, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState,
+    CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, NewGrant, RegionalBody, RegionalChange,
+    RegionalState, Stamp,
 };
 use kms_core::restore::{Consent, FolderMerge, KeyReport, Replay, Stamping, Terms};
 use kms_core::unstamped::Generation;
-use kms_types::{ImportType, KeyState, Origin, RotationType};
+use kms_types::{ImportType, KeyId, KeyState, Origin, RotationType};
 
 /// A Region whose changes go into a folder.
 struct Recorded {
@@ -43,7 +44,16 @@ impl Folder {
             )
         };
         match &mut self.open {
-            Open::Stamped(replay) => changes.iter().for_each(|row| replay.absorb(row)),
+            Open::Stamped(replay) => {
+                for row in changes {
+                    replay.absorb(row);
+                    // A file has every key with its stamps, also those for which the store needs no row.
+                    if let RegionalChange::PutKey(record) = row {
+                        let stamps = region.state.stamps(record).into_owned();
+                        replay.absorb(&RegionalChange::PutStamps(record.key_id, stamps.into()));
+                    }
+                }
+            }
             Open::Unstamped(generation) => {
                 changes
                     .iter()
@@ -134,6 +144,30 @@ impl Recorded {
     fn recover_replica(&mut self) {
         self.does(create_replica(multi()));
         self.does(install());
+    }
+
+    /// Gives a key an alias and a grant that stay, and one of each that a caller removes.
+    fn add_and_remove(&mut self, key_id: KeyId) {
+        for (n, name) in [(1, "kept"), (2, "deleted")] {
+            self.does(create_alias(alias(name), key_id));
+            self.does(super::grants::grant(NewGrant { key_id, ..super::grants::new_grant(n) }));
+        }
+        self.does(RegionalBody::DeleteAlias(account(), alias("deleted")));
+        self.does(RegionalBody::DeleteGrant { key_id, grant_id: super::grants::new_grant(2).grant_id });
+    }
+
+    #[track_caller]
+    fn assert_has_what_stayed(&self, key_id: KeyId) {
+        let state = &self.region.state;
+        assert_eq!(state.aliases_of(&key_id).collect::<Vec<_>>(), [&alias("kept")]);
+        let grants: Vec<_> = state.grants_of(&key_id, None).map(|it| it.grant_id).collect();
+        assert_eq!(grants, [super::grants::new_grant(1).grant_id]);
+    }
+
+    fn destroy_replica(&mut self) {
+        self.does(delete_at(multi(), Some(1)));
+        self.does(RegionalBody::BeginDeletion(multi()));
+        self.does(RegionalBody::DestroyReplica { key_id: multi(), created_at: self.replica().created_at });
     }
 
     fn replica(&self) -> &KeyRecord {
@@ -345,14 +379,76 @@ fn a_cancellation_outweighs_the_destruction_by_an_older_copy_that_has_missed_it(
 fn a_destroyed_replica_that_the_control_log_creates_again_is_unusable() {
     for mut site in Recorded::in_both_formats(&Region::with_keys(0)) {
         site.recover_replica();
-        site.does(delete_at(multi(), Some(1)));
-        site.does(RegionalBody::BeginDeletion(multi()));
-        site.does(RegionalBody::DestroyReplica { key_id: multi(), created_at: site.replica().created_at });
+        site.destroy_replica();
         site.continue_on(RegionalState::default());
         site.recover_replica();
         site.restore();
         assert_eq!(site.replica().state(), KeyState::PendingDeletion);
         assert!(site.is_held(site.replica()));
+    }
+}
+
+#[test]
+fn a_destroyed_replica_that_the_control_log_creates_again_has_its_aliases_and_grants() {
+    let mut site = Recorded::new(Region::with_keys(0), FormatLevel::STAMPS);
+    site.recover_replica();
+    site.add_and_remove(multi());
+    site.destroy_replica();
+    site.continue_on(RegionalState::default());
+    site.recover_replica();
+    site.restore();
+    site.assert_has_what_stayed(multi());
+    site.assert_restore_changes_nothing();
+}
+
+#[test]
+fn a_destroyed_key_has_its_aliases_and_grants_when_an_operator_or_an_older_copy_keeps_it() {
+    for is_named in [true, false] {
+        let mut site = Recorded::new(Region::with_keys(1), FormatLevel::STAMPS);
+        let copy = site.region.state.clone();
+        site.add_and_remove(key(1));
+        site.does(delete_at(key(1), Some(1)));
+        site.does(RegionalBody::DestroyKey(key(1)));
+        site.assert_restore_changes_nothing();
+        if !is_named {
+            site.continue_on(copy);
+            site.does(RegionalBody::EnableKey(key(1)));
+        }
+        let mut read = site.read();
+        read.terms.brought_back.extend(is_named.then_some(key(1)));
+        site.restore_from(&read);
+        site.assert_has_what_stayed(key(1));
+    }
+}
+
+#[test]
+fn a_destroyed_key_that_returns_takes_no_alias_from_a_later_key() {
+    let mut site = Recorded::new(Region::with_keys(2), FormatLevel::STAMPS);
+    site.add_and_remove(key(1));
+    site.does(delete_at(key(1), Some(1)));
+    site.does(RegionalBody::DestroyKey(key(1)));
+    site.does(create_alias(alias("kept"), key(2)));
+    site.continue_on(RegionalState::default());
+    let mut named = site.read();
+    named.terms.brought_back.insert(key(1));
+    site.restore_from(&named);
+    assert_eq!(site.region.state.aliases().map(|it| it.target).collect::<Vec<_>>(), [key(2)]);
+}
+
+#[test]
+fn a_new_replica_gets_no_alias_or_grant_of_the_destroyed_one() {
+    let mut site = Recorded::new(Region::with_keys(0), FormatLevel::STAMPS);
+    site.recover_replica();
+    site.add_and_remove(multi());
+    site.destroy_replica();
+    let RegionalBody::CreateReplica(body) = create_replica(multi()) else { unreachable!() };
+    let created_at = at(site.region.now + 1);
+    let stamps = KeyStamps::since(Stamp::at(created_at));
+    site.does(RegionalBody::CreateReplica(Box::new(CreateReplica { created_at, stamps, ..*body })));
+    let Open::Stamped(replay) = &site.folder.open else { unreachable!() };
+    for has_full in [true, false] {
+        let (keys, _) = replay.cells(has_full).into_rows(&ControlState::default());
+        assert_eq!((keys[0].record.created_at, keys[0].aliases.len(), keys[0].grants.len()), (created_at, 0, 0));
     }
 }
 
@@ -425,7 +521,7 @@ fn changes_without_their_full_backup_remove_no_alias_that_they_do_not_list() {
     let mut region = Region::with_keys(1);
     region.does(create_alias(alias("kept"), key(1)));
     let (mut copy, mut replay) = (region.clone(), Replay::default());
-    region.state.absorb(&RegionalChange::PutUnstampedUntil(kms_core::regional::Stamp::at(at(5))));
+    region.state.absorb(&RegionalChange::PutUnstampedUntil(Stamp::at(at(5))));
     region.apply(policy(key(1), "strict")).1.iter().for_each(|row| replay.absorb(row));
     copy.does(replay.cells(false).into());
     assert_eq!((&*copy.key(1).policy, copy.state.aliases().count()), ("strict", 1));
