@@ -15,6 +15,31 @@ const HANGING_LOOKUP: &str = r#"
 int getaddrinfo(void) { if (write(2, "the lookup hangs\n", 17)) for (;;) pause(); return -1; }
 "#;
 
+/// Runs at the exit, and says when the process has no other thread. `/proc/self/task` has one link for each thread, and two more.
+const AWAITED_THREADS: &str = r#"
+#include <sys/stat.h>
+#include <unistd.h>
+__attribute__((destructor)) static int await_threads(void) {
+    struct stat tasks;
+    for (int round = 0; round < 1000; round++, usleep(10000))
+        if (stat("/proc/self/task", &tasks) == 0 && tasks.st_nlink == 3) return write(2, "one thread is left\n", 19);
+    return 0;
+}
+"#;
+
+/// Compiles a library, and returns a function that runs a command with it.
+fn preloading(cluster: &Installed, text: &str) -> impl Fn(&str) -> Answer {
+    let directory = cluster.directory();
+    let (source, library) = (directory.join("preloaded.c"), directory.join("preloaded.so"));
+    std::fs::write(&source, text).unwrap();
+    assert!(Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success());
+    move |line| {
+        let environment =
+            [("LD_PRELOAD", library.to_str().unwrap()), ("MERIDIAN_CLUSTER", directory.to_str().unwrap())];
+        cli::run_in(&environment, &line.split(' ').collect::<Vec<_>>())
+    }
+}
+
 /// Runs a command with `MERIDIAN_CLUSTER`.
 fn run(cluster: &Path, line: &str) -> Answer {
     cli::run_in(&[("MERIDIAN_CLUSTER", cluster.to_str().unwrap())], &line.split(' ').collect::<Vec<_>>())
@@ -103,16 +128,12 @@ async fn an_outdated_cluster_file_reaches_the_present_members() {
 }
 
 #[tokio::test]
-async fn a_name_lookup_that_hangs_delays_neither_the_answer_nor_the_exit() {
+async fn a_command_answers_and_ends_although_a_name_lookup_hangs() {
     let cluster = Installed::start(&[US], &[]).await;
-    let (source, library) = (cluster.directory().join("lookup.c"), cluster.directory().join("lookup.so"));
-    std::fs::write(&source, HANGING_LOOKUP).unwrap();
-    assert!(Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success());
-    let file = cluster.directory().join("cluster.toml");
+    let (run, file) = (preloading(&cluster, HANGING_LOOKUP), cluster.directory().join("cluster.toml"));
     let text = std::fs::read_to_string(&file).unwrap();
     let hanging = |line: &str| {
-        let environment = [("LD_PRELOAD", library.to_str().unwrap()), ("MERIDIAN_CLUSTER", file.to_str().unwrap())];
-        let answer = cli::run_in(&environment, &line.split(' ').collect::<Vec<_>>());
+        let answer = run(line);
         assert!(answer.stderr.contains("the lookup hangs"), "{answer:?}");
         answer.code
     };
@@ -121,4 +142,15 @@ async fn a_name_lookup_that_hangs_delays_neither_the_answer_nor_the_exit() {
     assert_eq!(hanging("keys list --region us-east-1 --timeout 10m"), 0);
     std::fs::write(&file, text.replace("127.0.0.2", "localhost")).unwrap();
     assert_eq!(hanging("status --timeout 2s"), 69);
+}
+
+/// A thread that begins a TLS handshake during the exit makes AWS-LC abort the process.
+#[tokio::test]
+async fn a_command_ends_its_threads_before_it_exits() {
+    let cluster = Installed::start(&[US], &[]).await;
+    let run = preloading(&cluster, AWAITED_THREADS);
+    for (line, succeeds) in [("region list", true), ("keys describe alias/unknown", false)] {
+        let answer = run(line);
+        assert!((answer.code == 0) == succeeds && answer.stderr.ends_with("one thread is left\n"), "{answer:?}");
+    }
 }

@@ -29,6 +29,7 @@ mod region;
 mod residency;
 mod restore;
 mod rotation;
+mod runtime;
 mod signals;
 mod signed;
 mod status;
@@ -40,10 +41,9 @@ mod tests;
 use crate::exit::{Exit, Reported, exit_of};
 use crate::output;
 use clap::{Parser, Subcommand};
-use futures::FutureExt as _;
 use kms_types::with_causes;
+use runtime::{Runtime, runtime, server_runtime};
 use std::process::ExitCode;
-use std::sync::{Arc, OnceLock};
 
 /// Key management service with the AWS KMS API, for keys in several Regions.
 #[derive(Debug, Parser)]
@@ -106,16 +106,18 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     output::set_wide(arguments.wide);
-    match run(arguments.command, started) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            if let Some(Reported(exit)) = error.downcast_ref() {
-                return (*exit).into();
-            }
-            output::note(format_args!("meridian: {}", with_causes(error.as_ref())));
-            exit_of(&error).into()
-        }
+    let code = run(arguments.command, started).map_or_else(|error| report(&error).into(), |()| ExitCode::SUCCESS);
+    runtime::shut_down();
+    code
+}
+
+/// Prints an error unless the command has done so, and returns its exit code.
+fn report(error: &anyhow::Error) -> Exit {
+    if let Some(Reported(exit)) = error.downcast_ref() {
+        return *exit;
     }
+    output::note(format_args!("meridian: {}", with_causes(error.as_ref())));
+    exit_of(error)
 }
 
 fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
@@ -145,32 +147,5 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Node(args) => node::run(args),
         Command::Health(args) => health::run(&args),
         Command::KubernetesPlugin(args) => kubernetes_plugin::run(args),
-    }
-}
-
-/// Returns the runtime of commands that wait for the network. There is one, because a connection belongs to the runtime
-/// that has made it. It is never shut down, because that would wait for name lookups that hang.
-fn runtime() -> anyhow::Result<Runtime> {
-    static SHARED: OnceLock<Runtime> = OnceLock::new();
-    if let Some(shared) = SHARED.get() {
-        return Ok(shared.clone());
-    }
-    let created = server_runtime()?;
-    Ok(SHARED.get_or_init(|| created).clone())
-}
-
-/// Creates a runtime for a server, whose tasks must be dropped before the process ends.
-fn server_runtime() -> anyhow::Result<Runtime> {
-    Ok(Runtime(Arc::new(tokio::runtime::Builder::new_multi_thread().enable_all().build()?)))
-}
-
-/// Passes futures to tokio as trait objects. Otherwise its schedulers are compiled again for each command.
-#[derive(Clone, Debug)]
-struct Runtime(Arc<tokio::runtime::Runtime>);
-
-impl Runtime {
-    /// Runs a future to its end. The future may call this function again.
-    fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
-        tokio::task::block_in_place(|| self.0.block_on(future.boxed_local()))
     }
 }
