@@ -17,7 +17,7 @@ from harness.checks import Difference
 from harness.cluster import output_of
 
 from .run import Run
-from .site import REGIONS, Site
+from .site import Site
 from .steps import DISASTERS, delete_disks, draw_disasters, restart_all
 
 LOG_LINES = 8
@@ -47,13 +47,12 @@ def seeds(given: argparse.Namespace) -> Iterator[int]:
 
 
 def passes(given: argparse.Namespace, keys: Path, seed: int) -> bool:
-    with Site(given.binary, keys, self_restore=given.rounds is not None or seed % 2 == 1) as site:
+    self_restore, is_grown = given.rounds is not None or seed % 2 == 1, seed % 4 >= 2
+    with Site(given.binary, keys, self_restore, is_grown) as site:
         run = Run(site, seed, given.verbose)
-        title = f"seed {seed}, self_restore {'on' if site.self_restore else 'off'}"
+        title = f"seed {seed}, self_restore {'on' if self_restore else 'off'}{', grown' if is_grown else ''}"
         try:
-            site.launch(*REGIONS)
-            site.await_health()
-            site.await_kept_keys()
+            site.found()
             with run.traffic.running():
                 run.traffic.await_changes(run.traffic.directory, 1)
                 if given.rounds is None:
@@ -74,9 +73,9 @@ def passes(given: argparse.Namespace, keys: Path, seed: int) -> bool:
 
 def explain(given: argparse.Namespace, site: Site, seed: int) -> None:
     """Prints the last warnings of the nodes and how to repeat the run, and keeps its files."""
-    for region in REGIONS:
-        lines = (site.directory / region / "node.log").read_text(errors="replace").splitlines()
-        print(f"-- {region}", *[line[:300] for line in lines if '"INFO"' not in line][-LOG_LINES:], sep="\n")
+    for log in sorted(site.directory.glob("*/node.log")):
+        lines = log.read_text(errors="replace").splitlines()
+        print(f"-- {log.parent.name}", *[line[:300] for line in lines if '"INFO"' not in line][-LOG_LINES:], sep="\n")
     options = f"--rounds {given.rounds}" if given.rounds else f"--disasters {given.disasters}"
     options += "".join(f" --only {name}" for name in given.only)
     print(f"repeat with MERIDIAN_DISASTERS='--seeds {seed} {options}' .ci/run disasters", flush=True)

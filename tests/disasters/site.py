@@ -41,8 +41,9 @@ class Result(NamedTuple):
 class Site(Installed):
     """A cluster whose backup folders are outside the directories of its nodes, as on other volumes."""
 
-    def __init__(self, binary: str, keys: Path, self_restore: bool) -> None:
-        super().__init__(binary, HOSTS, "disasters", "--backup-recipient", str(keys / "recipient.pub"))
+    def __init__(self, binary: str, keys: Path, self_restore: bool, is_grown: bool) -> None:
+        founders = {region: HOSTS[region] for region in (REGIONS[:1] if is_grown else REGIONS)}
+        super().__init__(binary, founders, "disasters", "--backup-recipient", str(keys / "recipient.pub"))
         self.keys, self.self_restore = keys, self_restore
         self.began = time.monotonic()
         self.tls = ssl.create_default_context(cafile=self.authority)
@@ -51,6 +52,7 @@ class Site(Installed):
         self.places = 0
         for region in REGIONS:
             self.folder(region).mkdir(parents=True)
+        for region in founders:
             self._install(region)
             file = self.directory / region / "node.toml"
             text = file.read_text()
@@ -59,6 +61,20 @@ class Site(Installed):
             elif "self_restore = true" not in text:
                 fail("`meridian init` has not switched backup.self_restore on")
             file.write_text(f'day_length = "{DAY_SECONDS}s"\n{text}')
+
+    def found(self) -> None:
+        """Starts the Regions of `meridian init`, and adds the others, which inherit their settings."""
+        self.launch(*self.hosts)
+        self.await_health()
+        for region in REGIONS[len(self.hosts) :]:
+            self.hosts[region] = HOSTS[region]
+            arguments = ("region", "add", f"{region}={HOSTS[region]}")
+            self.insist(*arguments, "--no-wait")
+            self._bind_to_its_address(region)
+            self._install(region)
+            self.launch(region)
+            self.insist(*arguments)
+        self.await_kept_keys()
 
     def _install(self, region: str) -> None:
         file = self.directory / region / "node.toml"
@@ -187,7 +203,7 @@ class Site(Installed):
 
     @contextmanager
     def frozen(self, region: str) -> Iterator[None]:
-        """Stops a node's process, so that a copy of its files has the state of one moment."""
+        """Stops a node's process. It then answers nothing, and a copy of its files has the state of one moment."""
         node = self.nodes[region]
         node.send_signal(signal.SIGSTOP)
         os.waitid(os.P_PID, node.pid, os.WSTOPPED)

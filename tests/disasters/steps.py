@@ -14,6 +14,8 @@ from .site import REGIONS, copy
 
 # How long the operator waits for a leader before following the runbook for a lost majority.
 ELECTION_SECONDS = 8
+# Below the clients' timeout. A request that a client has given up could otherwise take effect after its next one.
+FROZEN_SECONDS = 8
 
 
 def others(region: str) -> list[str]:
@@ -31,6 +33,12 @@ def start_and_restore(run: Run, region: str, away: Path | None = None) -> None:
         site.kill(region)
     run.say(f"{region}: start")
     site.launch(region)
+    await_restore(run, region, away)
+
+
+def await_restore(run: Run, region: str, away: Path | None = None) -> None:
+    """Waits until a node that has started has restored itself, or restores it."""
+    site = run.site
     if away:
         site.until(f"{region} answers", lambda: site.status()[region].get("applied_index"))
         run.try_work(region)
@@ -119,6 +127,23 @@ def lost_disk_and_late_folder(run: Run, region: str) -> None:
     run.say(f"{region}: kill")
     site.kill(region)
     start_and_restore(run, region, away)
+
+
+def loss_beside_frozen_region(run: Run, region: str) -> None:
+    """A node starts with an empty disk or an older copy while another one does not answer, so no leader can fill it."""
+    site, frozen, seconds = run.site, run.random.choice(others(region)), run.random.uniform(1, FROZEN_SECONDS)
+    run.say(f"{frozen}: freeze; {region}: kill")
+    with site.frozen(frozen):
+        site.kill(region)
+        if run.chance(0.5):
+            delete_disk(run, region)
+        else:
+            put_back(run, region, run.random.choice(run.snapshots[region]))
+        run.say(f"{region}: start")
+        site.launch(region)
+        time.sleep(seconds)
+    run.say(f"{frozen}: continue")
+    await_restore(run, region)
 
 
 def older_copy(run: Run, region: str) -> None:
@@ -255,6 +280,7 @@ DISASTERS: dict[Callable[[Run, str], None], int] = {
     lost_disk: 3,
     lost_disk_twice: 2,
     lost_disk_and_late_folder: 1,
+    loss_beside_frozen_region: 2,
     older_copy: 4,
     older_folder: 1,
     older_machine: 2,
