@@ -71,14 +71,5 @@ pub(crate) fn return_command(
     let empty = |holder: &RegionName| (holder.clone(), SealedBox { source: region.clone(), bytes: Vec::new() });
     let boxes: BTreeMap<_, _> = receivers.map(empty).collect();
     versions.iter_mut().for_each(|version| version.boxes.clone_from(&boxes));
-    let key_id = set.key_id;
-    Some(RestoreMaterial {
-        key_id,
-        versions,
-        on_demand_rotations: 0,
-        joins: None,
-        primary_epoch: None,
-        rotation: None,
-        on_behalf_of: None,
-    })
+    Some(RestoreMaterial { versions, ..RestoreMaterial::to(set.key_id) })
 }

@@ -9,7 +9,7 @@ mod key;
 pub(crate) use key::{Cell, KeyCells};
 
 use crate::backup::KeyBackup;
-use crate::control::{ControlState, KeptProperties};
+use crate::control::{ControlState, KeptProperties, KeySet};
 use crate::regional::{
     AliasRecord, GrantRecord, KeyRecord, KeyStamps, LastUse, Property, RegionalState, Removal, Stamp,
 };
@@ -79,6 +79,14 @@ impl Cells {
         let mut cells = Self::default();
         cells
             .merge_key(KeyCells::of(&kept.applied_to(record), &KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() }));
+        cells
+    }
+
+    /// Returns the cells of a key resource with the rotation schedule of its key set.
+    pub(crate) fn of_schedule(record: &KeyRecord, stamps: &KeyStamps, set: &KeySet) -> Self {
+        let (mut cells, mut stamps) = (Self::default(), stamps.clone());
+        stamps.own.insert(Property::Rotation, Stamp::at(set.rotation_set_at));
+        cells.merge_key(KeyCells::of(&KeyRecord { rotation: set.rotation, ..record.clone() }, &stamps));
         cells
     }
 

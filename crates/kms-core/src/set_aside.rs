@@ -143,22 +143,14 @@ pub fn return_command(
         // Another Region has returned the key before.
         Some(_) if control.may_join(&key_id, region) => {
             let (versions, joins) = (set.materials, Some(properties(record)));
-            let body = RestoreMaterial {
-                key_id,
-                versions,
-                on_demand_rotations: 0,
-                joins,
-                primary_epoch: None,
-                rotation: None,
-                on_behalf_of: None,
-            };
+            let body = RestoreMaterial { versions, joins, ..RestoreMaterial::to(key_id) };
             Ok(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))))
         }
         Some(_) => Err(Obstacle::NotHeld),
     }
 }
 
-/// Returns the key set that a key resource implies, with the Region as its only holder. It has no rotation schedule.
+/// Returns the key set that a key resource implies, with the Region as its only holder. Reconciliation adds its schedule.
 /// Versions without an entry in `boxes` get an empty box, as in a backup.
 #[must_use]
 pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes) -> KeySet {

@@ -70,7 +70,7 @@ fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
         (Property::State, old.lifecycle != new.lifecycle),
         (Property::Policy, (&old.policy, old.policy_names) != (&new.policy, new.policy_names)),
         (Property::Description, old.description != new.description),
-        (Property::Rotation, old.rotation != new.rotation),
+        (Property::Rotation, old.rotation != new.rotation && !new.is_multi_region()),
     ];
     let names: BTreeSet<&String> = old.tags.keys().chain(new.tags.keys()).collect();
     let tags = names.into_iter().map(|name| (Property::Tag(name.clone()), old.tags.get(name) != new.tags.get(name)));

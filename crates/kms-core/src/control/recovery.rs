@@ -150,6 +150,8 @@ fn awaits_deletion(record: &KeyRecord, level: FormatLevel) -> bool {
 fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<KeyStamps> {
     let mut kept = KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() };
     kept.own.retain(|property, _| !matches!(property, Property::Import(id) if record.has_material(id)));
+    // The key set has the schedule with its own time.
+    kept.own.remove(&Property::Rotation);
     let deleted = record.materials.iter().filter(|it| !it.is_present() && stamps.listed > Stamp::at(record.created_at));
     for version in deleted {
         kept.own.entry(Property::Import(version.material_id)).or_insert(stamps.listed);

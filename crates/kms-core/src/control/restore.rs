@@ -34,6 +34,19 @@ pub struct RestoreMaterial {
 }
 
 impl RestoreMaterial {
+    /// Returns a command that adds nothing to a key.
+    pub(crate) const fn to(key_id: KeyId) -> Self {
+        Self {
+            key_id,
+            versions: Vec::new(),
+            on_demand_rotations: 0,
+            joins: None,
+            primary_epoch: None,
+            rotation: None,
+            on_behalf_of: None,
+        }
+    }
+
     /// Returns whether the command adds a holder or a version, and does not only supply boxes.
     #[must_use]
     pub fn extends(&self, set: &KeySet) -> bool {

@@ -70,6 +70,7 @@ impl KeyCells {
             Lifecycle::Enabled if stamps.waits_disabled => cell(stamps.of(&Property::State), Lifecycle::Disabled),
             other => cell(stamps.of(&Property::State), other),
         };
+        let scheduled = stamps.own.get(&Property::Rotation).copied().unwrap_or(stamps.of_no_schedule(&key_id));
         let mut cells = Self {
             resource: Resource { created_at, key_id, account, kind: (spec, usage, origin) },
             base: stamps.base,
@@ -77,7 +78,7 @@ impl KeyCells {
             state,
             policy: cell(stamps.of(&Property::Policy), (Arc::clone(&record.policy), record.policy_names)),
             description: cell(stamps.of(&Property::Description), record.description.clone()),
-            rotation: cell(stamps.of(&Property::Rotation), record.rotation),
+            rotation: cell(scheduled, record.rotation),
             tags: BTreeMap::new(),
             versions: BTreeMap::new(),
             imports: BTreeMap::new(),
@@ -187,10 +188,12 @@ impl KeyCells {
             (Property::State, self.state.stamp),
             (Property::Policy, self.policy.stamp),
             (Property::Description, self.description.stamp),
-            (Property::Rotation, self.rotation.stamp),
         ];
         let tags = tags.map(|(name, cell)| (Property::Tag(name.clone()), cell.stamp));
         stamps.own.extend(single.into_iter().chain(tags).filter(|(_, stamp)| *stamp != self.base));
+        if self.rotation.stamp != stamps.of_no_schedule(&key_id) {
+            stamps.own.insert(Property::Rotation, self.rotation.stamp);
+        }
         for (id, cell) in &self.imports {
             // An import without a version in the resource was not taken over, so its stamp would be a false tombstone.
             let is_taken = record.has_material(id) == cell.value.is_present;

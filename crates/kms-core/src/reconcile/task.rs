@@ -124,7 +124,7 @@ impl Place<'_> {
             // The removal of a tag that forbids the step must reach the control log.
             && (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))
             && let (Some(set), Some(record)) = (set, record)
-            && let Some(task) = self.exchange_properties(set, record)
+            && let Some(task) = self.exchange_properties(set, record).or_else(|| self.exchange_schedule(set, record))
         {
             return Some(task);
         }
@@ -168,6 +168,20 @@ impl Place<'_> {
         let kept = KeptProperties::of(record, &stamps, level)?;
         let body = RecoveryBody::KeepProperties { key_id: set.key_id, added_at: record.created_at, kept };
         Some(Task::Propose(ControlBody::Recovery(body)))
+    }
+
+    /// Returns the task that gives the later rotation schedule to the key set or to the key resource. The resource keeps a
+    /// copy for a control log that goes back.
+    fn exchange_schedule(&self, set: &KeySet, record: &KeyRecord) -> Option<Task> {
+        let stamps = self.regional.stamps(record);
+        let own = stamps.own.get(&Property::Rotation).copied().unwrap_or_default().time();
+        if own < set.rotation_set_at {
+            return change(self.regional, Cells::of_schedule(record, &stamps, set)).map(Task::Submit);
+        }
+        let may_propose = self.control.format_level() >= FormatLevel::STAMPS && self.control.takes_keys(self.region);
+        let body = RestoreMaterial { rotation: Some((record.rotation, own)), ..RestoreMaterial::to(set.key_id) };
+        (own > set.rotation_set_at && may_propose)
+            .then(|| Task::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))))
     }
 
     fn creation(&self, set: &KeySet, holder: &Holder, mut kept: KeptProperties) -> Task {

@@ -30,6 +30,8 @@ impl Deadlines {
             Lifecycle::Deleting { .. } => {
                 self.set_deletions.insert((BEGUN, key_id));
             }
+            // The key set decides when a multi-Region key rotates.
+            Lifecycle::Enabled if record.is_multi_region() => {}
             Lifecycle::Enabled => self.rotations.extend(record.rotation.map(|r| (r.next_at, key_id))),
             Lifecycle::Creating | Lifecycle::Disabled | Lifecycle::PendingReplicaDeletion { .. } => {}
         }

@@ -35,7 +35,8 @@ pub struct KeyRecord {
     /// Material versions, oldest first. For an EXTERNAL key also those whose material is not imported here. For a
     /// multi-Region key, the key set determines the order and the current version.
     pub materials: Vec<LocalMaterial>,
-    /// Automatic rotation of a single-Region key. `None` for a multi-Region key, whose schedule is in the key set.
+    /// Automatic rotation. For a multi-Region key the key set's schedule is in force, and this is a copy of the one that a
+    /// caller has last set.
     pub rotation: Option<RotationSchedule>,
     /// On-demand rotations of a single-Region key so far.
     pub on_demand_rotations: u32,
@@ -107,9 +108,6 @@ impl KeyRecord {
         if !imported && !self.is_multi_region() && self.materials.is_empty() {
             return Err("a single-Region key has no material");
         }
-        if self.is_multi_region() && self.rotation.is_some() {
-            return Err("a multi-Region key has a rotation schedule of its own");
-        }
         if imported && self.lifecycle == Lifecycle::Creating {
             return Err("a key that needs no material from other Regions is being created");
         }
@@ -158,6 +156,13 @@ pub enum Lifecycle {
         /// The requested waiting period in days.
         window_days: u32,
     },
+}
+
+impl Lifecycle {
+    /// Returns whether a deletion is scheduled or has begun.
+    pub(crate) const fn is_deletion(self) -> bool {
+        !matches!(self, Self::Creating | Self::Enabled | Self::Disabled)
+    }
 }
 
 /// A material version of a key resource.

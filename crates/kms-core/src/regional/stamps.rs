@@ -105,6 +105,12 @@ impl KeyStamps {
         self.own.get(property).copied().unwrap_or(self.base)
     }
 
+    /// Returns the stamp of a rotation schedule that has none of its own. The creation of a replica sets no schedule: the
+    /// key has one for all Regions, which may be older.
+    pub(crate) fn of_no_schedule(&self, key_id: &KeyId) -> Stamp {
+        if key_id.is_multi_region() { Stamp::UNKNOWN } else { self.base }
+    }
+
     /// Returns the stamp of an import that has none of its own. Material that a lost disk took along has no stamp, so it
     /// is no tombstone. Nor is the creation of a replica: a restore decides about the imports of an earlier one.
     pub(crate) fn of_import(&self, key_id: &kms_types::KeyId, is_present: bool) -> Stamp {

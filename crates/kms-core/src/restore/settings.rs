@@ -32,15 +32,8 @@ impl Restorer {
         let period = |set: &KeySet| set.rotation.map(|schedule| schedule.period_days);
         let replaces = moves || rotation.is_some() && period(saved) != period(set);
         report.replaces |= replaces;
-        let body = RestoreMaterial {
-            key_id: set.key_id,
-            versions: Vec::new(),
-            on_demand_rotations: saved.on_demand_rotations,
-            joins: None,
-            primary_epoch,
-            rotation,
-            on_behalf_of: None,
-        };
+        let on_demand_rotations = saved.on_demand_rotations;
+        let body = RestoreMaterial { on_demand_rotations, primary_epoch, rotation, ..RestoreMaterial::to(set.key_id) };
         let is_due = if replaces { consent == Consent::Given } else { rotation.is_some() || primary_epoch.is_some() };
         is_due.then(|| Step(Draft::Material(Box::new(body))))
     }

@@ -2,7 +2,7 @@
 
 use super::{Excuse, World};
 use kms_core::control::{ControlOutcome, FormatLevel, HolderStatus, KeySet, MaterialVersion};
-use kms_core::regional::{KeyRecord, Lifecycle};
+use kms_core::regional::{KeyRecord, Lifecycle, Property};
 use kms_types::{KeyId, RegionName};
 
 /// Most rounds until nothing is left to do. In each round every node does one task for every key.
@@ -156,6 +156,11 @@ impl World {
         let stamps = self.sites[self.site(region).unwrap()].disk.regional.stamps(record);
         if !holder.kept.as_ref().is_some_and(|kept| kept.match_record(record, &stamps, FormatLevel::LATEST)) {
             return Err("the control log has other properties");
+        }
+        // No client switches rotation off.
+        let was_scheduled = set.rotation_set_at.millis() > 0 || stamps.own.contains_key(&Property::Rotation);
+        if was_scheduled && set.rotation.is_none() {
+            return Err("its rotation schedule is lost");
         }
         match record.lifecycle {
             Lifecycle::Creating => Err("still being created"),

@@ -27,7 +27,7 @@ impl RegionalState {
     }
 
     /// A replica that returns keeps everything, and so does a resource that has merged the cells of its successor. Any other
-    /// one passes on only its material; with very many grants, the command deletes only some of them.
+    /// one passes on only its material and the key's rotation schedule; with very many grants, the command deletes only some of them.
     pub(super) fn renew_replica(&self, created_at: Timestamp, new: &CreateReplica) -> Step {
         let former = self.record(&new.key_id)?;
         let mut changes = self.destroy_replica(&new.key_id, created_at)?;
@@ -42,7 +42,8 @@ impl RegionalState {
                 .retain(|change| !matches!(change, RegionalChange::DeleteKey(_) | RegionalChange::DeleteMaterial(..)));
             changes.extend(Self::default().create_replica(new)?.into_iter().filter_map(|change| match change {
                 RegionalChange::PutKey(record) => {
-                    Some(put(KeyRecord { materials: former.materials.clone(), ..KeyRecord::clone(&record) }))
+                    let (materials, rotation) = (former.materials.clone(), former.rotation);
+                    Some(put(KeyRecord { materials, rotation, ..KeyRecord::clone(&record) }))
                 }
                 _ => None,
             }));

@@ -1,9 +1,10 @@
 //! What a store gives back to a control log that has gone back, and what it takes from the log after a lost disk.
 
 use super::*;
+use kms_core::RotationSchedule;
 use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::behind::Baseline;
-use kms_core::control::RegionEntry;
+use kms_core::control::{RegionEntry, SetRotation};
 use kms_core::reconcile::outdated_boxes;
 use kms_core::regional::{Removal, ScheduleDeletion, Stamp};
 use kms_core::restore::{Action, Batch, Consent, Fate, KeyPlan, Offer, Present, Restorer, Source, Stamping, Terms};
@@ -29,6 +30,15 @@ impl Site {
         self.log.does(&a(), stage);
         self.log.does(&a(), activate(n, 1));
         self.settle();
+    }
+
+    fn set_schedule(&mut self, period_days: Option<u32>) {
+        let schedule = period_days.map(|period_days| RotationSchedule { period_days, next_at: at(1_000) });
+        self.log.does(&a(), ControlBody::SetRotation(SetRotation { key_id: key(), expected_epoch: 1, schedule }));
+    }
+
+    fn period(&self) -> Option<u32> {
+        self.log.state.key_set(&key()).unwrap().rotation.map(|schedule| schedule.period_days)
     }
 
     /// Returns the versions of the key set, and whether each is activated.
@@ -85,6 +95,46 @@ impl Site {
         edit(&mut self.state, RegionalBody::BeginDeletion(key_id));
         self.log.does(&b(), ControlBody::RemoveReplica { key_id, added_at: self.log.added_at(&b()) });
         self.settle();
+    }
+}
+
+#[test]
+fn a_holder_returns_the_last_rotation_schedule() {
+    for (region, first, last) in [(a(), None, Some(100)), (b(), Some(90), Some(100)), (b(), Some(90), None)] {
+        let mut site = Site::holding(region, Origin::AwsKms);
+        site.set_schedule(first);
+        site.settle();
+        let before = site.log.state.clone();
+        site.set_schedule(last);
+        site.settle();
+        assert_eq!(site.state.rotations_due(at(2_000)).count(), 0, "the key set decides when the key rotates");
+        site.log.state = before.clone();
+        site.settle();
+        assert_eq!(site.period(), last);
+
+        // A request after the loss is later still, and a new disk has no schedule to return.
+        site.log.state = before;
+        site.set_schedule(Some(200));
+        site.settle();
+        site.lose_disk();
+        assert_eq!(site.period(), Some(200));
+    }
+}
+
+#[test]
+fn a_lost_key_returns_with_its_rotation_schedule() {
+    for region in [a(), b()] {
+        let mut site = Site::new(region.clone());
+        let before = site.log.state.clone();
+        site.create(Origin::AwsKms);
+        site.set_schedule(Some(100));
+        site.log.replicate();
+        site.settle();
+        site.log.state = before;
+        assert!(site.settle());
+        site.log.does(&region, site.return_command().unwrap());
+        site.settle();
+        assert_eq!(site.period(), Some(100), "{region}");
     }
 }
 
