@@ -73,7 +73,9 @@ impl Restorer {
         report.materials = wanted.len();
         report.lacks_material = set.materials.iter().any(|version| {
             let id = &version.material_id;
-            version.activation.is_some() && !record.has_material(id) && lacks(id) && self.no_other_has(set, id, control)
+            let is_deleted = rows.1.own.contains_key(&Property::Import(*id));
+            let is_missing = version.activation.is_some() && !record.has_material(id) && lacks(id) && !is_deleted;
+            is_missing && self.no_other_has(set, id, control)
         });
         let is_holder = holder.is_some() || joins;
         let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));

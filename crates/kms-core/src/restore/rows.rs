@@ -112,8 +112,8 @@ impl Restorer {
             }
             self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
             let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
-            // A resource gets a key state only after its material. The other cells do not wait for that.
-            state_waits = existing.lifecycle == Lifecycle::Creating && is_later;
+            // A resource becomes usable only after its material. The other cells do not wait for that.
+            state_waits = existing.lifecycle == Lifecycle::Creating && is_later && !cell.state.value.is_deletion();
             if state_waits {
                 cell.state = own.state;
             }

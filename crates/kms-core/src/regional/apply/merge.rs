@@ -154,8 +154,14 @@ impl RegionalState {
 /// which is then held.
 fn merged_state(merged: Cell<Lifecycle>, stored: Option<Cell<Lifecycle>>, destroyed: Option<Stamp>) -> Cell<Lifecycle> {
     let value = match (stored, merged.value) {
-        // The control log may have a proposal to remove the replica, or the replica has yet to get its material.
-        (Some(fixed @ Cell { value: Lifecycle::Deleting { .. } | Lifecycle::Creating, .. }), _) => return fixed,
+        // The control log may have a proposal to remove the replica.
+        (Some(fixed @ Cell { value: Lifecycle::Deleting { .. }, .. }), _) => return fixed,
+        // Until a replica has its material, only its deletion can be scheduled.
+        (Some(fixed @ Cell { value: Lifecycle::Creating, .. }), state)
+            if !state.is_deletion() || merged.stamp < fixed.stamp =>
+        {
+            return fixed;
+        }
         (_, Lifecycle::Deleting { deletion_date, window_days }) => {
             Lifecycle::PendingDeletion { deletion_date, window_days }
         }

@@ -465,6 +465,27 @@ fn a_replica_that_waits_for_its_material_gets_its_last_policy() {
 }
 
 #[test]
+fn a_replica_that_waits_for_its_material_gets_its_deletion_unless_that_was_cancelled() {
+    for is_cancelled in [false, true] {
+        let mut site = Recorded::new(Region::with_keys(0), FormatLevel::STAMPS);
+        site.does(create_replica(multi()));
+        site.does(delete_at(multi(), Some(5_000)));
+        let read = site.read();
+        if is_cancelled {
+            site.does(RegionalBody::CancelDeletion(multi()));
+        }
+        // The control log has the stamp of the key state, and not its date.
+        let stamps = site.region.state.stamps(site.replica()).into_owned();
+        let RegionalBody::CreateReplica(body) = create_replica(multi()) else { unreachable!() };
+        site.continue_on(RegionalState::default());
+        site.does(RegionalBody::CreateReplica(Box::new(CreateReplica { stamps, ..*body })));
+        site.restore_from(&read);
+        let state = if is_cancelled { KeyState::Creating } else { KeyState::PendingDeletion };
+        assert_eq!((site.replica().state(), site.is_held(site.replica())), (state, !is_cancelled));
+    }
+}
+
+#[test]
 fn a_rotation_in_an_older_copy_does_not_delete_material_that_was_imported_since() {
     let RegionalBody::CreateReplica(body) = create_replica(multi()) else { unreachable!() };
     let id = |n| material(n).material_id;
