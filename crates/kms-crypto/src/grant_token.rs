@@ -1,8 +1,7 @@
 //! Grant tokens, which identify a grant and can only be issued by its Region.
 //!
-//! Tokens are not stored. A token contains the key ID and the grant ID, sealed with a key that is derived from the
-//! Region KEK (`OVERVIEW.md`, "Tokens"), and becomes invalid when that epoch of the KEK is destroyed. Every token of a
-//! grant is different but has the same effect. grant differ and mean the same.
+//! Tokens are not stored. A token contains the key ID and the grant ID, sealed with a key that is derived from a
+//! KEK (`OVERVIEW.md`, "Tokens"). Every token of a grant is different but has the same effect.
 
 use crate::row::{Header, Kind};
 use crate::{CryptoError, Entropy, KekEpoch, RegionKek};

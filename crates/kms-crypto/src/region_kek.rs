@@ -4,17 +4,23 @@ use crate::aead::Cipher;
 use crate::kdf::derive;
 use crate::row::{Header, Kind};
 use crate::secret::Secret;
-use crate::{CryptoError, Entropy, RootKey};
+use crate::{CryptoError, Entropy, RootKey, SealingKey};
 use kms_types::RegionName;
 use std::fmt;
 use zeroize::Zeroizing;
 
 const IMPORT_TOKEN_LABEL: &str = "meridian/v1/region-kek/import-token";
 const GRANT_TOKEN_LABEL: &str = "meridian/v1/region-kek/grant-token";
+const LASTING_LABEL: &str = "meridian/v1/sealing-key/lasting-kek";
 
 /// The number of a Region KEK. Each rotation increments it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KekEpoch(pub u32);
+
+impl KekEpoch {
+    /// The epoch of [`RegionKek::lasting`]. No rotation reaches it.
+    pub const LASTING: Self = Self(u32::MAX);
+}
 
 impl fmt::Display for KekEpoch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -38,6 +44,12 @@ impl RegionKek {
     /// [`CryptoError::Entropy`] when the random source fails.
     pub fn generate(epoch: KekEpoch, entropy: &dyn Entropy) -> Result<Self, CryptoError> {
         Ok(Self::new(epoch, Secret::draw(entropy)?))
+    }
+
+    /// Derives the KEK for grant tokens. Like their grants, they must outlast the Region's disk and every rotation.
+    #[must_use]
+    pub fn lasting(sealing: &SealingKey) -> Self {
+        Self::new(KekEpoch::LASTING, derive(LASTING_LABEL, sealing.seed().expose(), &[]))
     }
 
     /// Returns the epoch of this KEK.

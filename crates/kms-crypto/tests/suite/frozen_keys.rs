@@ -135,6 +135,19 @@ fn grant_token_is_reproduced_and_opens() {
 }
 
 #[test]
+fn lasting_grant_token_is_reproduced_from_the_sealing_key() {
+    let (v, boxes) = (Vectors::read(TOKENS), Vectors::read(SEALED_BOXES));
+    let (store, grant_id) = (Store::of(&boxes), GrantId::parse(v.text("grant_id")).unwrap());
+    let sealing = SealingKey::unwrap(&boxes.hex("wrapped_sealing_key"), &store.kek, &store.region).unwrap();
+    let (kek, nonces) = (RegionKek::lasting(&sealing), Stream::new("frozen grant token"));
+    let token = new_grant_token(&kek, &store.region, &store.key_id, &grant_id, &nonces).unwrap();
+    assert_eq!(token, v.text("lasting_grant_token"));
+    assert_eq!(grant_token_epoch(&token), Ok(KekEpoch::LASTING));
+    let other = RegionKek::lasting(&SealingKey::generate(&Stream::new("another Region")).unwrap());
+    assert!(open_grant_token(&token, &other, &store.region).is_err());
+}
+
+#[test]
 fn stored_signatures_verify() {
     let v = Vectors::read(OPERATIONS);
     let mut verified = 0;

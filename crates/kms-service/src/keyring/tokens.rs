@@ -1,30 +1,35 @@
-//! Tokens of grants and imports. A token contains all its data, encrypted under the Region KEK, so that nothing is
-//! stored.
+//! Tokens of grants and imports. A token contains all its data, encrypted under a KEK, so that nothing is stored.
 
 use super::{Keyring, KeyringError};
+use kms_core::control::FormatLevel;
 use kms_crypto::{
-    ImportParameters, ImportToken, KekEpoch, OpenedImportToken, grant_token_epoch, import_token_epoch, new_grant_token,
-    new_import_token, open_grant_token,
+    ImportParameters, ImportToken, KekEpoch, OpenedImportToken, RegionKek, grant_token_epoch, import_token_epoch,
+    new_grant_token, new_import_token, open_grant_token,
 };
 use kms_types::{GrantId, KeyId, Timestamp, WrappingKeySpec};
 
 impl Keyring {
-    /// Creates a token for a grant. Each call returns a different one.
+    /// Creates a token for a grant. Each call returns a different one. Below the `level` of stamps, the Region may return
+    /// to a version that opens only tokens under its present KEK.
     ///
     /// # Errors
     /// [`KeyringError::Crypto`] if the random source fails or there is no KEK.
-    pub fn grant_token(&self, key_id: &KeyId, grant_id: &GrantId) -> Result<String, KeyringError> {
-        let keks = self.keks.load();
-        let (_, kek) = keks.last_key_value().ok_or(KeyringError::Crypto)?;
-        Ok(new_grant_token(kek, &self.region, key_id, grant_id, self.entropy.as_ref())?)
+    pub fn grant_token(&self, key_id: &KeyId, grant_id: &GrantId, level: FormatLevel) -> Result<String, KeyringError> {
+        let seal = |kek: &RegionKek| Ok(new_grant_token(kek, &self.region, key_id, grant_id, self.entropy.as_ref())?);
+        if level >= FormatLevel::STAMPS {
+            return seal(&RegionKek::lasting(&self.sealing.load()));
+        }
+        seal(self.keks.load().last_key_value().ok_or(KeyringError::Crypto)?.1)
     }
 
     /// Returns the key and grant of a token; `None` for a text that this Region did not create.
     #[must_use]
     pub fn open_grant_token(&self, token: &str) -> Option<(KeyId, GrantId)> {
-        let epoch = grant_token_epoch(token).ok()?;
-        let keks = self.keks.load();
-        open_grant_token(token, keks.get(&epoch)?, &self.region).ok()
+        let open = |kek: &RegionKek| open_grant_token(token, kek, &self.region).ok();
+        match grant_token_epoch(token).ok()? {
+            KekEpoch::LASTING => open(&RegionKek::lasting(&self.sealing.load())),
+            epoch => open(self.keks.load().get(&epoch)?),
+        }
     }
 
     /// Creates a wrapping key and its token. Generating the RSA key takes up to a second, so call it on a worker

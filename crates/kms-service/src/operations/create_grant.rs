@@ -72,7 +72,9 @@ impl Service {
             RegionalOutcome::GrantExists(grant_id) => grant_id,
             RegionalOutcome::Refused(refusal) => return Err(self.grant_refused(&entry, &refusal)),
         };
-        Ok(CreateGrantResponse { grant_token: self.keyring().grant_token(&entry.record.key_id, &grant_id)?, grant_id })
+        let level = self.published().read(|_, control| control.format_level());
+        let grant_token = self.keyring().grant_token(&entry.record.key_id, &grant_id, level)?;
+        Ok(CreateGrantResponse { grant_token, grant_id })
     }
 
     fn new_grant(&self, caller: &Caller, entry: &KeyEntry, request: CreateGrantRequest) -> Result<NewGrant, KmsError> {

@@ -18,8 +18,10 @@ impl Service {
     /// # Errors
     /// As [`Service::check_grant_tokens`].
     pub(crate) fn grant_of_token(&self, token: &str) -> Result<(KeyId, GrantId), KmsError> {
-        let (key_id, grant_id) = self.keyring().open_grant_token(token).ok_or(KmsError::InvalidGrantToken)?;
-        let exists = self.published().key(&key_id).is_some_and(|entry| entry.live.grants.has(&grant_id));
-        if exists { Ok((key_id, grant_id)) } else { Err(self.missing(KmsError::InvalidGrantToken)) }
+        let exists = |(key_id, grant_id): &(KeyId, GrantId)| {
+            self.published().key(key_id).is_some_and(|entry| entry.live.grants.has(grant_id))
+        };
+        // A Region with a new disk may also lack the key that opens the token.
+        self.keyring().open_grant_token(token).filter(exists).ok_or_else(|| self.missing(KmsError::InvalidGrantToken))
     }
 }
