@@ -120,7 +120,7 @@ impl Findings {
             keys.insert(key_id.clone());
         }
         // This source has the versions that a later one lacks.
-        if key.materials > 0 && !key.lacks_material {
+        if (key.materials > 0 || key.imports > 0) && !key.lacks_material {
             self.lacking_material.remove(&key_id);
         }
         // Another part or source of the key has had more effect.
@@ -221,10 +221,12 @@ mod tests {
     #[test]
     fn a_version_is_not_missing_if_another_source_has_it() {
         let (mut findings, key) = (Findings::default(), RestoredKey { key_id: "key".to_owned(), ..Default::default() });
-        findings.add_key(RestoredKey { lacks_material: true, ..key.clone() });
-        assert!(findings.lacking_material.contains("key"));
-        findings.add_key(RestoredKey { materials: 1, ..key });
-        assert!(findings.lacking_material.is_empty());
+        for (materials, imports) in [(1, 0), (0, 1)] {
+            findings.add_key(RestoredKey { lacks_material: true, ..key.clone() });
+            assert!(findings.lacking_material.contains("key"));
+            findings.add_key(RestoredKey { materials, imports, ..key.clone() });
+            assert!(findings.lacking_material.is_empty());
+        }
     }
 
     #[test]

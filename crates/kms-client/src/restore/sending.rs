@@ -51,8 +51,10 @@ impl Sending<'_> {
             let probe = RestoreKeysRequest { landmarks: landmarks(state, []), ..Default::default() };
             shared.push((state, self.ask(probe, false).await?.needs_shared));
         }
-        // In a new cluster, the last directory decides whom the names in keys mean.
-        let directory = shared.first().map(|(state, _)| *state).filter(|_| self.source.is_foreign);
+        // In a new cluster, the last directory decides whom the names in keys mean. An empty one does too, unless the file
+        // is so old that it may only have left its directory out.
+        let empty = backup.shared.last().filter(|_| !keys_only && backup.signed.header.signing_key_id.is_some());
+        let directory = shared.first().map(|(state, _)| *state).or(empty).filter(|_| self.source.is_foreign);
         let batches = backup.source.batches(shared, self.source.is_foreign, &self.options.brought_back);
         let (mut sent, mut shown, mut taken) = (0, Instant::now(), None);
         for batch in batches.collect::<Vec<_>>() {

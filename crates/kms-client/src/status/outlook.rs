@@ -169,7 +169,7 @@ fn store_lost(status: &RegionStatus) -> Option<String> {
     let (region, lost) = (&status.region, time(status.store_lost_at_ms.filter(|_| !is_restored)?));
     Some(format!(
         "{region} came with an empty store ({lost}): its single-Region keys, aliases, grants and imported key material \
-         from before are in backups only."
+         from before are in backups only, unless they were restored from a file."
     ))
 }
 

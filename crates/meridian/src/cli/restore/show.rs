@@ -45,7 +45,7 @@ fn folder_lines(folder: &FolderFacts, written_at: Timestamp) -> Vec<String> {
         folder.damage.iter().chain(&folder.locked).map(|why| format!("{why}. Keys and revocations may be missing"));
     let lists = [
         (&folder.foreign, "generations are of another cluster and are skipped"),
-        (&folder.destroyed, "keys were destroyed and are skipped, unless --destroyed names them"),
+        (&folder.destroyed, "keys were destroyed and are skipped; --destroyed returns a single-Region key"),
     ];
     let lists = lists.into_iter().filter(|(names, _)| !names.is_empty());
     let lists = lists.map(|(names, text)| format!("{} {text}: {}", names.len(), named(names, NAMED_MAX)));
