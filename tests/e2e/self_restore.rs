@@ -4,7 +4,7 @@
 use crate::backup_folder::{folder_becomes, grant, grants, start, status};
 use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncryptingKey};
 use aws_sdk_kms::primitives::Blob;
-use aws_sdk_kms::types::KeyState;
+use aws_sdk_kms::types::{GrantOperation, KeyState};
 use meridian_tests::backup_folder::BackupFolder;
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, Kms, REGIONS, US, eventually, keys, refused};
@@ -13,6 +13,8 @@ use std::path::Path;
 use std::process::Command;
 
 const SELF_RESTORE: &str = "self_restore = true\n";
+/// A principal of no directory.
+const APP: &str = "arn:aws:iam::444455556666:role/app";
 const UNKNOWN: &str = "00000000-0000-4000-8000-000000000000";
 
 fn copy(from: &Path, to: &Path) {
@@ -59,6 +61,8 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
     us.revoke_grant().key_id(&shared).grant_id(revoked).send().await.unwrap();
     us.create_alias().alias_name("alias/own").target_key_id(&own).send().await.unwrap();
     us.schedule_key_deletion().key_id(&doomed).send().await.unwrap();
+    let granted = us.create_grant().key_id(&own).grantee_principal(APP).operations(GrantOperation::Decrypt);
+    let token = granted.send().await.unwrap().grant_token.unwrap();
 
     for _loss in 0..2 {
         lose_disk(&mut cluster);
@@ -67,6 +71,7 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
         assert_eq!(keys::state(&us, "alias/own").await, Some(KeyState::Enabled));
         assert_eq!(keys::state(&us, &doomed).await, Some(KeyState::PendingDeletion));
         assert_eq!(grants(&us, &shared).await, [kept.as_str()]);
+        us.describe_key().key_id(&own).grant_tokens(&token).send().await.unwrap();
         assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
     }
     let shown = cluster.cli(&["status"]).await.stdout;
@@ -227,6 +232,53 @@ async fn a_region_waits_for_a_generation_that_it_cannot_read() {
     assert_eq!(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.code, 0);
     folder_becomes(&cluster, "current").await;
     assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_next_disk_does_not_wait_for_damaged_files_that_an_operator_has_given_up() {
+    let folder = BackupFolder::create();
+    let mut cluster = started(&folder).await;
+    let us = cluster.kms(US);
+    lose_disk(&mut cluster);
+    let files = ["backup", "changes"].into_iter().flat_map(|kind| folder.files(kind));
+    let damaged: Vec<_> = files.filter(|file| file.to_str().unwrap().contains(US)).collect();
+    damaged.iter().for_each(|file| std::fs::write(file, "damaged").unwrap());
+
+    for is_lost_again in [false, true] {
+        if is_lost_again {
+            lose_disk(&mut cluster);
+        }
+        cluster.start_again(US).await;
+        folder_becomes(&cluster, "current").await;
+        assert_eq!(error_for(&us, UNKNOWN).await, "DependencyTimeoutException");
+    }
+    assert_eq!(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.code, 0);
+    cluster.kill(US);
+    cluster.start_again(US).await;
+    folder_becomes(&cluster, "current").await;
+    lose_disk(&mut cluster);
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
+
+    folder_becomes(&cluster, "current").await;
+    lose_disk(&mut cluster);
+    std::fs::write(&damaged[0], "damaged, and longer").unwrap();
+    cluster.start_again(US).await;
+    assert_eq!(error_for(&us, UNKNOWN).await, "DependencyTimeoutException", "nobody has given these bytes up");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_gets_the_grants_of_one_that_had_no_users() {
+    let folder = BackupFolder::create();
+    let lost = started(&folder).await;
+    let key_id = keys::create(&lost.kms(US)).await;
+    let granted = lost.kms(US).create_grant().key_id(&key_id).grantee_principal(APP);
+    let grant_id = granted.operations(GrantOperation::Decrypt).send().await.unwrap().grant_id.unwrap();
+    drop(lost);
+
+    let cluster = started(&folder).await;
+    drop(folder.restore(&cluster, &["--to", US, "--yes", "--new-cluster"]).await.done());
+    assert_eq!(grants(&cluster.kms(US), &key_id).await, [grant_id]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -44,6 +44,9 @@ pub struct BackupHeader {
     pub region_data_key: Vec<u8>,
     /// Whether that Region was waiting for changes that it lacked.
     pub is_partial: bool,
+    /// The generations in its folder that it lacked, each with its ID and the bytes of its files. Unless the Region was
+    /// waiting, an operator had given them up.
+    pub lacking: Vec<(u64, u64)>,
 }
 
 /// A record between the header and the end of a backup file.
@@ -92,6 +95,7 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         signing_key_id: header.signing_key_id.map(Vec::from).unwrap_or_default(),
         region_data_key: header.region_data_key.clone(),
         is_partial: header.is_partial,
+        lacking: header.lacking.iter().map(|&(id, bytes)| pb::LackingGeneration { id, bytes }).collect(),
     }
     .encode_to_vec()
 }
@@ -117,6 +121,7 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         signing_key_id: m.signing_key_id.try_into().ok(),
         region_data_key: m.region_data_key,
         is_partial: m.is_partial,
+        lacking: m.lacking.iter().map(|it| (it.id, it.bytes)).collect(),
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

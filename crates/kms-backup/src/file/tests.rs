@@ -30,6 +30,7 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         signing_key_id: None,
         region_data_key: Vec::new(),
         is_partial: false,
+        lacking: Vec::new(),
     }
 }
 

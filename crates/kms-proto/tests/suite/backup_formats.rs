@@ -45,6 +45,7 @@ fn header() -> BackupHeader {
         signing_key_id: None,
         region_data_key: Vec::new(),
         is_partial: false,
+        lacking: Vec::new(),
     }
 }
 

@@ -55,8 +55,12 @@ pub(crate) struct Snapshot {
     removals: Vec<(Removal, Stamp)>,
     /// The other files of a folder whose contents this state has.
     covered: Vec<(String, u64)>,
-    is_for_region: bool,
+    /// `None` unless this is a file from which the Region restores itself.
+    lacking: Option<Lacking>,
 }
+
+/// See [`BackupHeader::lacking`].
+pub(crate) type Lacking = Vec<(u64, u64)>;
 
 impl Snapshot {
     /// Reads the published state.
@@ -68,14 +72,14 @@ impl Snapshot {
             header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
             let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
             let (shared, keys) = (SharedBackup::of(control), KeyBackup::all(&header.region, regional, control));
-            Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), is_for_region: false }
+            Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), lacking: None }
         })
     }
 
     /// Makes this a full backup in the folder. It covers these files, and the Region can open it if it restores itself.
-    pub(crate) fn in_folder(self, mut covered: Vec<(String, u64)>, self_restore: bool) -> Self {
+    pub(crate) fn in_folder(self, mut covered: Vec<(String, u64)>, lacking: Option<Lacking>) -> Self {
         covered.retain(|_| self.header.signing_key_id.is_some());
-        Self { covered, is_for_region: self_restore, ..self }
+        Self { covered, lacking, ..self }
     }
 
     /// Passes the bytes of the file to `sink` in order, each time with the number of keys so far. Returns the digest
@@ -90,7 +94,7 @@ impl Snapshot {
         mut sink: impl AsyncFnMut(&[u8], u64) -> Result<(), E>,
     ) -> Result<[u8; 32], E> {
         let entropy = &SystemEntropy;
-        let begun = begin(source, self.header.clone(), recipient, self.is_for_region);
+        let begun = begin(source, self.header.clone(), recipient, self.lacking.clone());
         let (mut sealer, start) = begun.map_err(BackupError::from)?;
         let mut keys = 0_u64;
         sink(&start, keys).await?;
@@ -123,18 +127,19 @@ impl Snapshot {
     }
 }
 
-/// Begins a file. With `is_for_region`, the Region's sealing key opens it too, once the format level allows that.
+/// Begins a file. Only a Region that restores itself passes what it is `lacking`. Its sealing key then opens the file too,
+/// once the format level allows that.
 pub(crate) fn begin(
     source: &BackupSource,
     header: BackupHeader,
     recipient: &BackupRecipient,
-    is_for_region: bool,
+    lacking: Option<Lacking>,
 ) -> Result<(BackupSealer, Vec<u8>), CryptoError> {
-    if !is_for_region || header.signing_key_id.is_none() {
+    let Some(lacking) = lacking.filter(|_| header.signing_key_id.is_some()) else {
         return BackupSealer::begin(recipient, &encode_header(&header), &SystemEntropy);
-    }
+    };
     let is_partial = source.service.published().awaits_changes();
-    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, is_partial, ..header });
+    let with_key = |region_data_key| encode_header(&BackupHeader { region_data_key, is_partial, lacking, ..header });
     BackupSealer::begin_for_region(
         recipient,
         &source.registration.keyring.sealing_public_key(),
@@ -158,5 +163,6 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         signing_key_id: (level >= FormatLevel::STAMPS).then(|| source.registration.signer.public().id()),
         region_data_key: Vec::new(),
         is_partial: false,
+        lacking: Vec::new(),
     }
 }

@@ -227,7 +227,7 @@ impl BackupFolder {
     /// Records a merge, and the files whose whole contents the store has since; durable afterwards.
     pub(crate) fn record_merge(&self, files: &[(String, u64)], merge: FolderMerge) -> Result<(), StoreError> {
         let health = self.health.borrow().clone();
-        let is_needless = health.has_all && health.foreign.is_empty();
+        let is_needless = health.has_all && health.unrestored.is_empty() && health.foreign.is_empty();
         if !is_needless {
             self.ledger.set_last_merge(&merge)?;
         }

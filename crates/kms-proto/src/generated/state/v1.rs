@@ -2239,7 +2239,7 @@ impl LifecycleState {
     }
 }
 /// The beginning of a file, in plaintext and authenticated.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupHeader {
     #[prost(uint32, tag = "1")]
     pub format: u32,
@@ -2274,6 +2274,18 @@ pub struct BackupHeader {
     /// In such a folder: the Region was waiting for changes that it lacked.
     #[prost(bool, tag = "42")]
     pub is_partial: bool,
+    /// In such a folder: the generations that the store lacked. Unless it was waiting, an operator had given them up.
+    #[prost(message, repeated, tag = "43")]
+    pub lacking: ::prost::alloc::vec::Vec<LackingGeneration>,
+}
+/// A generation of a backup folder whose contents a store did not have.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LackingGeneration {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// The length of all its files.
+    #[prost(uint64, tag = "2")]
+    pub bytes: u64,
 }
 /// A key, or a part of a key with very many grants. Its material follows in the same record of the file.
 #[derive(Clone, PartialEq, ::prost::Message)]

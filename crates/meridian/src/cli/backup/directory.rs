@@ -83,6 +83,7 @@ mod tests {
             signing_key_id: None,
             region_data_key: Vec::new(),
             is_partial: false,
+            lacking: Vec::new(),
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

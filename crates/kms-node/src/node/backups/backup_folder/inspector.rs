@@ -2,7 +2,7 @@
 
 use super::ledger::Reaction;
 use super::self_restore::{self, Pass};
-use super::survey::Survey;
+use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::BackupSource;
@@ -111,7 +111,7 @@ impl Inspector {
         let mut own = survey.0.iter().map(|it| it.file.generation).filter(|it| !foreign.contains(it));
         let is_evidence = |header: &BackupHeader| !header.is_partial && header.origin.taken_at < since;
         let has_merged = before.last_merge.is_some_and(|it| !it.is_partial && it.at_ms >= since.millis());
-        let has_all = unrestored.is_empty()
+        let has_all = self.are_given_up(files, &survey, &unrestored)
             && (has_merged || own.any(|generation| self.header(files, &survey, generation).is_some_and(is_evidence)));
         if has_all && before.lacks_since.is_some() {
             folder.end_wait()?;
@@ -121,6 +121,21 @@ impl Inspector {
             health.surveys += 1;
         });
         Ok((survey, mergeable))
+    }
+
+    /// Returns whether an earlier store has gone on without these generations, at their present length or a greater one.
+    /// That took an operator's decision, which must not be needed again after each lost disk.
+    fn are_given_up(&mut self, files: &RegionFiles, survey: &Survey, generations: &[Generation]) -> bool {
+        let (source, lacking, mut given_up) = (Arc::clone(&self.source), survey.lacking(), Vec::new());
+        let others = survey.0.iter().filter(|it| matches!(it.standing, Standing::Merged(_)) && !generations.is_empty());
+        for merged in others.map(|it| it.file.generation).filter(|it| !lacking.contains_key(it)) {
+            let header = self.header(files, survey, merged).filter(|it| !it.is_partial);
+            given_up.extend(
+                header.filter(|it| self_restore::is_own(&source, it)).into_iter().flat_map(|it| it.lacking.clone()),
+            );
+        }
+        let mut wanted = lacking.iter().filter(|(generation, _)| generations.contains(generation));
+        wanted.all(|(generation, bytes)| given_up.iter().any(|(id, known)| *id == generation.id && known >= bytes))
     }
 
     /// Holds the dates if this is not the folder that the store wrote last, such as an empty mount point. The store may be a
@@ -178,7 +193,10 @@ impl Inspector {
         let is_partial = outcome.as_ref().map_or(true, |it| it.is_partial);
         // A repeated pass finds nothing of what the one before has merged.
         let earlier = self.last_pass.as_ref().filter(|it| it.input.0 == input.0).and_then(|it| it.summary.clone());
-        let found = outcome.as_ref().ok().and_then(|it| it.summary()).or(earlier);
+        let found = match (earlier, outcome.as_ref().ok().and_then(|it| it.summary())) {
+            (Some(earlier), Some(new)) if is_certain && last.is_none() => Some(format!("{earlier}; then {new}")),
+            (earlier, new) => new.or(earlier),
+        };
         let (summary, problems, merged) = match outcome {
             Ok(outcome) => {
                 (found.as_deref().unwrap_or("nothing was missing").to_owned(), outcome.problems(), outcome.merged)

@@ -10,7 +10,7 @@ use super::recorder::Recorder;
 use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::listen::Stopping;
-use crate::node::backups::backup_file::{self, BackupSource, Snapshot};
+use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
@@ -36,6 +36,8 @@ const SHORT_PAUSE: Duration = Duration::from_millis(20);
 const FOUNDING_WAIT: Duration = Duration::from_secs(5);
 /// A file of changes that is larger than this and than its full backup is followed by a new full backup.
 const CHANGES_BYTES_MIN: u64 = 64 << 20;
+/// Most lacking generations that a header names. The next store waits again for any others.
+const LACKING_MAX: usize = 64;
 /// Bytes of a full backup in one write.
 const WRITE_BYTES: usize = 256 * 1024;
 
@@ -159,7 +161,7 @@ impl Keeper {
         let removable = survey.removable(file, taken_at, is_stamped);
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
         let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).collect();
-        let snapshot = snapshot.in_folder(covered, self.folder.config.self_restore);
+        let snapshot = snapshot.in_folder(covered, self.lacking(&survey));
         let written = self.write_full(file, snapshot).and_then(|bytes| {
             self.source.history.record(taken_at)?;
             Ok(Full { file, bytes, made: Instant::now() })
@@ -220,7 +222,7 @@ impl Keeper {
         if batches.is_none() {
             ledger.set_batches(generation, 0)?;
         }
-        let (sealer, start) = self.signed_start(header)?;
+        let (sealer, start) = self.signed_start(header, before)?;
         let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
         self.next_id = random_id();
         ledger.set_last_written(generation)?;
@@ -264,13 +266,19 @@ impl Keeper {
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.
-    fn signed_start(&self, header: BackupHeader) -> anyhow::Result<(BackupSealer, Vec<u8>)> {
-        let (recipient, self_restore) = (&self.folder.recipient, self.folder.config.self_restore);
-        let (mut sealer, mut start) = backup_file::begin(&self.source, header, recipient, self_restore)?;
+    fn signed_start(&self, header: BackupHeader, survey: &Survey) -> anyhow::Result<(BackupSealer, Vec<u8>)> {
+        let (recipient, lacking) = (&self.folder.recipient, self.lacking(survey));
+        let (mut sealer, mut start) = backup_file::begin(&self.source, header, recipient, lacking)?;
         let signature = self.source.registration.signer.sign(&signed_bytes(&sealer.digest()))?;
         let signed = BackupEnd { keys: 0, signing_key_id: *signature.key.as_bytes(), signature: signature.bytes };
         start.extend(sealer.seal(&encode_end(&signed), [], &SystemEntropy)?);
         Ok((sealer, start))
+    }
+
+    /// Returns the generations that a header names as lacking; `None` unless the Region restores itself.
+    fn lacking(&self, survey: &Survey) -> Option<Lacking> {
+        let newest = survey.lacking().into_iter().rev().take(LACKING_MAX);
+        self.folder.config.self_restore.then(|| newest.map(|(generation, bytes)| (generation.id, bytes)).collect())
     }
 
     /// Returns the length of the file.
