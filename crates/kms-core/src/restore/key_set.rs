@@ -71,12 +71,10 @@ impl Restorer {
             None => addition.iter().flat_map(|body| &body.versions).map(|version| version.material_id).collect(),
         };
         report.materials = wanted.len();
-        report.lacks_material = set.materials.iter().any(|version| {
-            let id = &version.material_id;
-            let is_deleted = rows.1.own.contains_key(&Property::Import(*id));
-            let is_missing = version.activation.is_some() && !record.has_material(id) && lacks(id) && !is_deleted;
-            is_missing && self.no_other_has(set, id, control)
-        });
+        let is_deleted = |id: &KeyMaterialId| rows.1.own.contains_key(&Property::Import(*id));
+        let mut activated = set.materials.iter().filter(|it| it.activation.is_some()).map(|it| &it.material_id);
+        report.lacks_material = activated
+            .any(|id| !record.has_material(id) && lacks(id) && !is_deleted(id) && self.no_other_has(set, id, control));
         let is_holder = holder.is_some() || joins;
         let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));
         let merge = is_holder.then(|| self.plan_rows(offer, rows, existing, present, report));

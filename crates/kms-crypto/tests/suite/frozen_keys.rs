@@ -144,7 +144,7 @@ fn lasting_grant_token_is_reproduced_from_the_sealing_key() {
     assert_eq!(token, v.text("lasting_grant_token"));
     assert_eq!(grant_token_epoch(&token), Ok(KekEpoch::LASTING));
     let other = RegionKek::lasting(&SealingKey::generate(&Stream::new("another Region")).unwrap());
-    assert!(open_grant_token(&token, &other, &store.region).is_err());
+    assert_eq!(open_grant_token(&token, &other, &store.region), Err(kms_crypto::CryptoError::Refused));
 }
 
 #[test]
