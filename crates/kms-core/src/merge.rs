@@ -119,9 +119,10 @@ impl Cells {
     /// keys, which an operator can bring back.
     #[must_use]
     pub fn into_rows(self, sets: &ControlState) -> (Vec<KeyBackup>, BTreeMap<Removal, Stamp>) {
-        let mut keys = BTreeMap::new();
+        let (mut keys, mut removals) = (BTreeMap::new(), self.removals.clone());
         for (key_id, cells) in &self.keys {
-            let (record, stamps) = cells.rows(None);
+            let (record, mut stamps) = cells.with_tombstones(|it| self.removals.get(it).copied()).rows(None);
+            removals.extend(stamps.take_oldest_tombstones(&record));
             let key = KeyBackup {
                 last_use: self.last_uses.get(key_id).map(|(_, used)| used.clone()),
                 set: sets.key_set(key_id).cloned(),
@@ -129,7 +130,6 @@ impl Cells {
             };
             keys.insert(*key_id, key);
         }
-        let mut removals = self.removals.clone();
         for cell in self.aliases.values() {
             let alias = &cell.value.row;
             match keys.get_mut(&alias.target).filter(|_| self.has_alias(cell)) {

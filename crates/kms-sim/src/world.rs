@@ -183,8 +183,6 @@ pub(crate) struct Disk {
     set_aside: BTreeMap<KeyId, Timestamp>,
     /// What the store has of the files in its backup folder.
     files: BTreeMap<u64, Share>,
-    /// The versions that the store has had beyond their wait for a rotation.
-    settled: BTreeSet<ledger::Version>,
     /// The changes that bind the store.
     told: told::Told,
 }

@@ -2,7 +2,7 @@
 
 use super::keep_greater;
 use crate::RotationSchedule;
-use crate::regional::{ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, Stamp};
+use crate::regional::{ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, Removal, Stamp};
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin, RotationType, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -97,11 +97,10 @@ impl KeyCells {
         let mut order = Stamp::UNKNOWN;
         for version in &record.materials {
             let LocalMaterial { material_id, created_at, rotation, .. } = *version;
+            let (is_settled, at) = (!version.is_pending(), Stamp::at(rotation.map_or(created_at, |(_, at)| at)));
             // The list decides, also if the clock has gone back between two rotations.
-            order = Stamp::at(rotation.map_or(created_at, |(_, at)| at)).max(order.next_step());
-            cells
-                .versions
-                .insert(material_id, Version { is_settled: !version.is_pending(), order, created_at, rotation });
+            order = if is_settled { at.max(order.next_step()) } else { at };
+            cells.versions.insert(material_id, Version { is_settled, order, created_at, rotation });
             if let Some(ImportedMaterial { present, expires_at, description, .. }) = version.import.as_deref() {
                 let known = cells
                     .imports
@@ -135,6 +134,41 @@ impl KeyCells {
         other.tags.into_iter().for_each(|(name, cell)| keep_greater(&mut self.tags, name, cell));
         other.versions.into_iter().for_each(|(id, version)| keep_greater(&mut self.versions, id, version));
         other.imports.into_iter().for_each(|(id, cell)| keep_greater(&mut self.imports, id, cell));
+    }
+
+    /// Returns the names of the tombstones that may cover a tag or an import of these cells.
+    pub(crate) fn removals(&self) -> impl Iterator<Item = Removal> {
+        let tags = self.tags.keys().map(|name| Removal::Tag(self.key_id(), name.clone()));
+        tags.chain(self.imports.keys().map(|id| Removal::Import(self.key_id(), *id)))
+    }
+
+    /// Returns these cells merged with the tombstones of their tags and imports.
+    pub(crate) fn with_tombstones(&self, tombstone: impl Fn(&Removal) -> Option<Stamp>) -> Self {
+        let mut cells = self.clone();
+        for (stamp, removal) in self.removals().filter_map(|removal| Some((tombstone(&removal)?, removal))) {
+            match removal {
+                Removal::Tag(_, name) => keep_greater(&mut cells.tags, name, Cell { stamp, value: None }),
+                Removal::Import(_, id) => {
+                    keep_greater(&mut cells.imports, id, Cell { stamp, value: Import::default() })
+                }
+                Removal::Tombstones | Removal::Grant(..) | Removal::Alias(..) | Removal::Key(_) => {}
+            }
+        }
+        cells
+    }
+
+    /// Drops the tags and pending versions of which other cells know nothing, because those may have lost the tombstones.
+    pub(crate) fn keep_removable_of(&mut self, other: &Self) {
+        self.tags.retain(|name, _| other.tags.contains_key(name));
+        self.versions.retain(|id, version| version.is_settled || other.versions.contains_key(id));
+    }
+
+    /// Drops pending versions, so that a merge with the `stored` resource has at most one.
+    pub(crate) fn keep_one_pending(&mut self, stored: Option<&KeyRecord>) {
+        let is_new = |it: &LocalMaterial| stored.is_none_or(|stored| stored.material(&it.material_id).is_none());
+        let offered = self.materials().into_iter().rfind(|it| it.is_pending() && is_new(it));
+        let one = stored.and_then(KeyRecord::pending_material).or(offered.as_ref()).map(|it| it.material_id);
+        self.versions.retain(|id, version| version.is_settled || Some(*id) == one);
     }
 
     /// Takes the key state, policy, description, schedule and tags of other cells, so that a merge with those keeps them.
@@ -201,7 +235,6 @@ impl KeyCells {
                 stamps.own.insert(Property::Import(*id), cell.stamp);
             }
         }
-        stamps.drop_oldest_tombstones(&record);
         (record, stamps)
     }
 
@@ -216,9 +249,8 @@ impl KeyCells {
         };
         let mut materials: Vec<_> = versions.into_iter().map(one).collect();
         if !self.key_id().is_multi_region() {
-            // Only one version can wait for its rotation. The others have encrypted nothing.
-            let waiting = materials.iter().rfind(|it| it.is_pending() && it.is_present()).map(|it| it.material_id);
-            materials.retain(|version| !version.is_pending() || Some(version.material_id) == waiting);
+            // The withdrawal of a pending import removes its version.
+            materials.retain(|version| !version.is_pending() || version.is_present());
         }
         materials
     }

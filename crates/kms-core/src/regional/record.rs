@@ -69,10 +69,10 @@ impl KeyRecord {
         self.materials.iter().rev().find(|m| !m.is_pending())
     }
 
-    /// Returns the imported material that waits for its rotation.
+    /// Returns the imported material that the next rotation makes current. More than one version waits only after a merge.
     #[must_use]
     pub fn pending_material(&self) -> Option<&LocalMaterial> {
-        self.materials.iter().find(|m| m.is_pending())
+        self.materials.iter().rfind(|m| m.is_pending())
     }
 
     /// Returns whether imported material is missing that the key needs. All material that is permanently associated
@@ -118,10 +118,10 @@ impl KeyRecord {
             return Err("absent material has an expiry");
         }
         // For a multi-Region key, the key set determines what is pending.
-        let waiting = self.materials.iter().filter(|m| m.is_pending()).count();
-        let last_waits = self.materials.last().is_some_and(|m| m.is_pending() && m.is_present());
-        if !self.is_multi_region() && waiting > 0 && !(waiting == 1 && last_waits && self.materials.len() > 1) {
-            return Err("material other than the last is pending");
+        let mut waiting = self.materials.iter().skip_while(|m| !m.is_pending());
+        let begins_settled = self.materials.first().is_none_or(|m| !m.is_pending());
+        if !(self.is_multi_region() || begins_settled && waiting.all(|m| m.is_pending() && m.is_present())) {
+            return Err("pending material is absent, or does not follow the other versions");
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// How long a Region keeps a tombstone.
 pub const TOMBSTONES_KEPT_FOR: Duration = Duration::from_secs(400 * 24 * 3_600);
 
-/// Most tombstones of tags and of pending imports that a key keeps. The oldest are dropped first.
+/// Most tombstones of tags and of pending imports in the stamps of a key. Older ones become a [`Removal`].
 const TOMBSTONES_PER_KEY: usize = 200;
 
 /// A hybrid logical clock: the millisecond of a request, then 16 bits that count the steps which follow from it.
@@ -121,18 +121,19 @@ impl KeyStamps {
         }
     }
 
-    /// Bounds the row of a key whose callers keep inventing names of tags.
-    pub(crate) fn drop_oldest_tombstones(&mut self, record: &KeyRecord) {
+    /// Removes and returns the tombstones that need rows of their own. Each request writes a key's stamps whole, and the
+    /// control log copies them, so they must not grow with the names that callers invent.
+    pub(crate) fn take_oldest_tombstones(&mut self, record: &KeyRecord) -> Vec<(Removal, Stamp)> {
         let is_tombstone = |property: &Property| match property {
             Property::Tag(name) => !record.tags.contains_key(name),
-            Property::Import(id) => record.material(id).is_none(),
+            Property::Import(id) => *id != ANY_VERSION && record.material(id).is_none(),
             Property::State | Property::Policy | Property::Description | Property::Rotation => false,
         };
         let mut all: Vec<_> = self.own.iter().filter(|(it, _)| is_tombstone(it)).map(|(it, at)| (*at, it)).collect();
         all.sort();
         all.truncate(all.len().saturating_sub(TOMBSTONES_PER_KEY));
-        let dropped: Vec<Property> = all.into_iter().map(|(_, property)| property.clone()).collect();
-        self.own.retain(|property, _| !dropped.contains(property));
+        let oldest: Vec<Property> = all.into_iter().map(|(_, property)| property.clone()).collect();
+        oldest.iter().filter_map(|it| Removal::of(record.key_id, it).zip(self.own.remove(it))).collect()
     }
 }
 
@@ -147,4 +148,19 @@ pub enum Removal {
     Alias(AccountId, AliasName),
     /// A key resource. The stamp follows that of the `ScheduleKeyDeletion`, so a later key state makes it void.
     Key(KeyId),
+    /// A tag whose tombstone has left the [`KeyStamps`]. It counts as it did there.
+    Tag(KeyId, String),
+    /// A withdrawn import whose tombstone has left the [`KeyStamps`]. It counts as it did there.
+    Import(KeyId, KeyMaterialId),
+}
+
+impl Removal {
+    /// Returns the removal of a property, unless every key resource has that property.
+    pub(crate) fn of(key_id: KeyId, property: &Property) -> Option<Self> {
+        match property {
+            Property::Tag(name) => Some(Self::Tag(key_id, name.clone())),
+            Property::Import(id) => Some(Self::Import(key_id, *id)),
+            Property::State | Property::Policy | Property::Description | Property::Rotation => None,
+        }
+    }
 }

@@ -7,7 +7,8 @@ pub use loader::RegionalLoader;
 use super::deadlines::Deadlines;
 use super::grants::Grants;
 use super::{
-    AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, RegionalChange, Removal, Stamp,
+    AliasRecord, GrantPrincipal, GrantRecord, KeyDate, KeyRecord, KeyStamps, LastUse, Property, RegionalChange,
+    Removal, Stamp,
 };
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use std::borrow::Cow;
@@ -201,6 +202,11 @@ impl RegionalState {
         self.removals.get(removal).copied()
     }
 
+    /// Returns the stamp of a property's tombstone that has left the stamps of its key.
+    pub(crate) fn tombstone_of(&self, key_id: KeyId, property: &Property) -> Option<Stamp> {
+        self.removal(&Removal::of(key_id, property)?)
+    }
+
     /// Returns all tombstones.
     pub fn removals(&self) -> impl Iterator<Item = (&Removal, Stamp)> {
         self.removals.iter().map(|(removal, stamp)| (removal, *stamp))
@@ -211,7 +217,7 @@ impl RegionalState {
         self.removals().filter(move |(removal, stamp)| match removal {
             Removal::Tombstones => false,
             Removal::Key(key_id) if self.is_unreported(key_id) => false,
-            Removal::Key(_) | Removal::Alias(..) | Removal::Grant(..) => stamp.time() < time,
+            _ => stamp.time() < time,
         })
     }
 

@@ -243,7 +243,8 @@ impl Restorer {
         let joining = || joins.then_some(&self.region);
         let is_allowed = |region: &&RegionName| forbidding(control, saved, record, region).is_none();
         let own = regional.key(&set.key_id).map(|existing| regional.stamps(existing));
-        let is_deleted = |import: &_| own.as_ref().and_then(|own| own.own.get(import)) > Some(&stamps.of(import));
+        let stamp = |import: &_| own.as_ref().and_then(|own| own.own.get(import).copied());
+        let is_deleted = |it: &_| stamp(it).max(regional.tombstone_of(set.key_id, it)) > Some(stamps.of(it));
         let mut versions = Vec::new();
         for version in offered(saved, record) {
             let id = &version.material_id;

@@ -85,7 +85,8 @@ pub struct KeyReport {
     pub grants_revoked: usize,
     /// Whether the key gets a deletion date, which is held.
     pub was_pending_deletion: bool,
-    /// Whether the source is older than the Region's tombstones, so that its aliases and grants are skipped.
+    /// Whether the source is older than the Region's tombstones, so that its aliases and grants are skipped. So are
+    /// the tags and pending imports of which an existing key knows nothing.
     pub is_outdated: bool,
 }
 

@@ -3,8 +3,8 @@
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
 use crate::backup::KeyBackup;
-use crate::control::ControlState;
 use crate::control::identity::{IdentityState, Meant};
+use crate::control::{ControlState, FormatLevel};
 use crate::merge::{Cell, Cells, KeyCells, is_destroyed};
 use crate::regional::{
     ANY_VERSION, AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
@@ -105,6 +105,9 @@ impl Restorer {
             if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
                 cell.take_properties(&own);
             }
+            if report.is_outdated {
+                cell.keep_removable_of(&own);
+            }
             if !record.is_multi_region() && !may_add_versions(key, existing, present) {
                 // A refused version keeps no revocation from the key.
                 report.obstacle = Some(Obstacle::OtherKey);
@@ -117,6 +120,10 @@ impl Restorer {
             if state_waits {
                 cell.state = own.state;
             }
+        }
+        if present.control.format_level() < FormatLevel::STAMPS {
+            // Earlier versions refuse a store in which two imports of a key wait.
+            cell.keep_one_pending(existing.map(AsRef::as_ref));
         }
         let until = key.grants.last().map(|grant| grant.grant_id).filter(|_| key.more);
         let grants = GrantRange { after: offer.grants_after, until };
@@ -212,7 +219,9 @@ impl Restorer {
         for (id, cell) in
             offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
         {
-            let absent = own.imports.get(id).map_or(Stamp::UNKNOWN, |absent| absent.stamp);
+            let withdrawn = present.regional.removal(&Removal::Import(key_id, *id));
+            let absent = own.imports.get(id).map(|absent| absent.stamp).max(withdrawn).unwrap_or_default();
+            let has_own_stamp = withdrawn.is_some() || stamps.own.contains_key(&Property::Import(*id));
             let is_earlier = saved.is_multi_region() && cell.stamp < began;
             // Either the earlier replica had the last copy, or the control log has lost it, so no caller has deleted it.
             let is_inherited = || {
@@ -225,7 +234,7 @@ impl Restorer {
                 cell.stamp = absent.max(any).max(began).replaced_at(present.now);
             } else if any > cell.stamp {
                 *cell = Cell { stamp: any, value: Default::default() };
-            } else if is_earlier && !stamps.own.contains_key(&Property::Import(*id)) && is_inherited() {
+            } else if is_earlier && !has_own_stamp && is_inherited() {
                 cell.stamp = absent.max(began);
             } else if is_earlier {
                 *cell = Cell { stamp: Stamp::UNKNOWN, value: Default::default() };

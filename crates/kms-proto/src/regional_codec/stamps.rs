@@ -61,6 +61,8 @@ pub(super) fn removal_key(removal: &Removal) -> Vec<u8> {
         Removal::Grant(key_id, grant_id) => (1, key_id.as_bytes(), grant_id.as_bytes()),
         Removal::Alias(account, name) => (2, account.as_str().as_bytes(), name.as_str().as_bytes()),
         Removal::Key(key_id) => (3, key_id.as_bytes(), &[]),
+        Removal::Tag(key_id, name) => (4, key_id.as_bytes(), name.as_bytes()),
+        Removal::Import(key_id, material_id) => (5, key_id.as_bytes(), material_id.as_bytes()),
     };
     [&[REMOVAL_PREFIX, kind], owner, name].concat()
 }
@@ -74,20 +76,23 @@ pub(super) fn parse_removal(key: &[u8]) -> Result<Removal, FormatError> {
 /// Parses the name of a grant, an alias or a key, as the keys of their own rows have it too.
 pub(crate) fn parse_name(kind: u8, name: &[u8]) -> Result<Removal, FormatError> {
     let text = |bytes| ROW.required(str::from_utf8(bytes).ok(), "name");
+    let of_key = || -> Result<_, FormatError> {
+        let (key_id, rest) = ROW.required(name.split_at_checked(KEY_ID_BYTES), "key ID")?;
+        Ok((parse_key_id(key_id)?, rest))
+    };
     Ok(match kind {
         0 => Removal::Tombstones,
         1 => {
-            let (key_id, grant_id) = ROW.required(name.split_at_checked(KEY_ID_BYTES), "key of a grant")?;
-            Removal::Grant(
-                parse_key_id(key_id)?,
-                GrantId::from_bytes(ROW.required(grant_id.try_into().ok(), "grant ID")?),
-            )
+            let (key_id, grant_id) = of_key()?;
+            Removal::Grant(key_id, GrantId::from_bytes(ROW.required(grant_id.try_into().ok(), "grant ID")?))
         }
         2 => {
             let (account, name) = ROW.required(name.split_at_checked(ACCOUNT_BYTES), "key of an alias")?;
             Removal::Alias(ROW.account(text(account)?)?, ROW.alias(text(name)?)?)
         }
         3 => Removal::Key(parse_key_id(name)?),
+        4 => of_key().and_then(|(key_id, name)| Ok(Removal::Tag(key_id, text(name)?.to_owned())))?,
+        5 => of_key().and_then(|(key_id, id)| Ok(Removal::Import(key_id, ROW.material_id(id)?)))?,
         _ => return Err(ROW.error("kind of tombstone")),
     })
 }

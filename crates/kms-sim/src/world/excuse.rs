@@ -56,7 +56,7 @@ excuses! {
     FormerReplica,
     /// A client has enabled the key after the deletion that a store carries out, so a later source may return it.
     EnabledSinceDeletion,
-    /// Two stores have each imported a version that waits for its rotation, and the merge keeps the later one.
+    /// The control log has lost an import that waited for its rotation, and the key set has got another version since.
     SecondPendingImport,
 }
 

@@ -1,6 +1,5 @@
 //! The two logs. Every command passes the real codecs on its way, and the ledger checks its effect.
 
-use super::backup::settled;
 use super::losses::is_restore;
 use super::{Sent, World};
 use crate::rows;
@@ -78,10 +77,7 @@ impl World {
         }
         for change in &applied.changes {
             match change {
-                RegionalChange::PutKey(record) => {
-                    self.touched.insert(record.key_id);
-                    self.sites[at].disk.settled.extend(settled(record));
-                }
+                RegionalChange::PutKey(record) => self.touched.extend([record.key_id]),
                 RegionalChange::PutGrant(grant) => self.touched.extend([grant.key_id]),
                 RegionalChange::DeleteGrant(key_id, _) => self.touched.extend([*key_id]),
                 // The alias may have left any key.

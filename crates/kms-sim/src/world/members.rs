@@ -88,7 +88,6 @@ impl World {
             since: self.now,
             set_aside: BTreeMap::new(),
             files: BTreeMap::new(),
-            settled: BTreeSet::new(),
             told: BTreeSet::new(),
         }
     }

@@ -67,26 +67,10 @@ impl World {
         let binds = |key: &KeyId, number| *key == key_id && self.sites[at].disk.told.contains(number);
         let binding =
             self.ledger.additions.iter().filter(|((site, _), (key, number))| *site == at && binds(key, number));
-        match binding
-            .map(|((_, addition), _)| addition)
-            .filter(is_needed)
-            .find(|it| !found.contains(it) && !self.is_displaced(at, key_id, it))
-        {
+        match binding.map(|((_, addition), _)| addition).filter(is_needed).find(|it| !found.contains(it)) {
             Some(lost) => Err(format!("store: {lost:?} is gone, and no client has removed it")),
             None => Ok(()),
         }
-    }
-
-    /// Returns whether an import waits for its rotation in every source, and a store has accepted a later one. As in AWS, only
-    /// one version of a key can wait.
-    fn is_displaced(&self, at: usize, key_id: KeyId, addition: &Addition) -> bool {
-        let Addition::Import(id) = addition else { return false };
-        let is_later =
-            |(site, key, other): &(usize, KeyId, Addition)| (*site, *key) == (at, key_id) && other > addition;
-        let version = (key_id, *id);
-        let is_settled = self.sites[at].disk.settled.contains(&version) || self.backed_up(at).any(|it| it == version);
-        let waits = !key_id.is_multi_region() && !is_settled;
-        self.excuse(Excuse::SecondPendingImport, waits && self.ledger.added.iter().any(is_later))
     }
 
     /// Returns whether the control log has this version of a multi-Region key. It may have been withdrawn, or lost

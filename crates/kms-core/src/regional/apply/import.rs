@@ -41,7 +41,7 @@ impl RegionalState {
             return Err(RegionalRefusal::WrongKind);
         }
         let limit_reached = record.on_demand_rotations >= on_demand_limit;
-        let waiting = record.materials.iter_mut().find(|m| m.is_pending());
+        let waiting = record.materials.iter_mut().rfind(|m| m.is_pending());
         let version = waiting.ok_or(RegionalRefusal::NothingPending)?;
         if limit_reached {
             return Err(RegionalRefusal::RotationLimit);
@@ -50,6 +50,7 @@ impl RegionalState {
         if let Some(import) = &mut version.import {
             import.pending = false;
         }
+        record.materials.sort_by_key(LocalMaterial::is_pending);
         record.on_demand_rotations = record.on_demand_rotations.saturating_add(1);
         Ok(vec![put(record)])
     }

@@ -8,7 +8,7 @@ use crate::regional::{
     RegionalState, Removal, Stamp,
 };
 use kms_types::{KeyId, limits};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Most grants deleted by one command, whose rows the store writes as one batch.
@@ -43,14 +43,13 @@ impl RegionalState {
         if changes.len() > GRANTS_PER_COMMAND {
             return Ok(changes);
         }
-        let mut created = BTreeSet::new();
+        let (mut created, mut removals) = (BTreeSet::new(), merged.removals.clone());
         for key in merged.keys.values() {
-            let rows = self.key_rows(key.clone(), merged.removals.get(&Removal::Key(key.key_id())).copied(), range)?;
+            let rows = self.key_rows(key, &mut removals, range)?;
             created.extend(Some(key.key_id()).filter(|_| !rows.is_empty()));
             changes.extend(rows);
         }
         let exists = |key_id: &KeyId| self.key(key_id).is_some() || created.contains(key_id);
-        let mut removals = merged.removals.clone();
         for ((account, name), cell) in &merged.aliases {
             let (alias, stored) = (&cell.value.row, self.alias(account, name));
             if merged.has_alias(cell) && exists(&alias.target) {
@@ -70,7 +69,7 @@ impl RegionalState {
                 changes.push(RegionalChange::PutLastUse(*key_id, Arc::new(used.clone())));
             }
         }
-        let later = removals.into_iter().filter(|(removal, stamp)| self.removal(removal) != Some(*stamp));
+        let later = removals.into_iter().filter(|(removal, stamp)| self.removal(removal) < Some(*stamp));
         changes.extend(later.map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp)));
         Ok(changes)
     }
@@ -79,13 +78,14 @@ impl RegionalState {
     fn cells_beside(&self, offer: &Cells, range: GrantRange) -> Result<Cells, RegionalRefusal> {
         let mut own = Cells::default();
         let listed = |key_id: &KeyId| self.key(key_id).map_or(Stamp::UNKNOWN, |record| self.stamps(record).listed);
-        let named = offer.keys.keys().map(|key_id| Removal::Key(*key_id));
+        let named = offer.keys.values().flat_map(|key| key.removals().chain([Removal::Key(key.key_id())]));
         let named = named.chain(offer.aliases.keys().map(|(account, name)| Removal::Alias(*account, name.clone())));
         let named = named.chain(offer.grants.keys().map(|(key_id, grant_id)| Removal::Grant(*key_id, *grant_id)));
         for item in named.chain(offer.removals.keys().cloned()) {
             match &item {
-                Removal::Key(key_id) => {
-                    self.key(key_id).into_iter().for_each(|it| own.merge_key(KeyCells::of(it, &self.stamps(it))));
+                Removal::Key(key_id) | Removal::Tag(key_id, _) | Removal::Import(key_id, _) => {
+                    let stored = self.key(key_id).filter(|_| !own.keys.contains_key(key_id));
+                    stored.into_iter().for_each(|it| own.merge_key(KeyCells::of(it, &self.stamps(it))));
                 }
                 Removal::Alias(account, name) => {
                     self.alias(account, name).into_iter().for_each(|it| own.add_alias(it, listed(&it.target)));
@@ -113,11 +113,12 @@ impl RegionalState {
         Ok(own)
     }
 
-    /// Returns the rows that bring a key resource to its merged cells.
-    fn key_rows(&self, mut key: KeyCells, destroyed: Option<Stamp>, range: GrantRange) -> Step {
-        let key_id = key.key_id();
+    /// Returns the rows that bring a key resource to its merged cells. Adds the tombstones that leave its stamps to `removals`.
+    fn key_rows(&self, key: &KeyCells, removals: &mut BTreeMap<Removal, Stamp>, range: GrantRange) -> Step {
+        let (key_id, mut key) = (key.key_id(), key.with_tombstones(|it| removals.get(it).copied()));
         let stored = self.key(&key_id).map(AsRef::as_ref);
-        let destroyed = destroyed.filter(|_| is_destroyed(key.state.stamp, destroyed));
+        let destroyed =
+            removals.get(&Removal::Key(key_id)).copied().filter(|it| is_destroyed(key.state.stamp, Some(*it)));
         if stored.is_none() && destroyed.is_some() {
             return Ok(Vec::new());
         }
@@ -127,7 +128,8 @@ impl RegionalState {
             // Grants beyond the range are not compared yet.
             key.listed = stored.map_or(key.listed, |stored| self.stamps(stored).listed);
         }
-        let (mut record, stamps) = key.rows(stored);
+        let (mut record, mut stamps) = key.rows(stored);
+        removals.extend(stamps.take_oldest_tombstones(&record));
         record.check_invariants().map_err(|_broken| RegionalRefusal::WrongKind)?;
         record.policy = self.shared_policy(&record.policy);
         let present = |record: &KeyRecord| -> BTreeSet<_> {

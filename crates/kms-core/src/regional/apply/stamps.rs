@@ -58,7 +58,12 @@ impl RegionalState {
         }
         for (key_id, (new, set)) in keys {
             let Some(old) = self.key(&key_id) else { continue };
-            rows.extend(self.put_stamps(old, self.stamps_after(body, (old, new.unwrap_or(old)), set, now)));
+            let new = new.unwrap_or(old);
+            let mut stamps = self.stamps_after(body, (old, new), set, now);
+            let oldest = stamps.take_oldest_tombstones(new).into_iter();
+            let later = oldest.filter(|(removal, stamp)| self.removal(removal) < Some(*stamp));
+            rows.extend(later.map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp)));
+            rows.extend(self.put_stamps(old, stamps));
         }
         rows
     }
@@ -135,7 +140,8 @@ impl RegionalState {
         }
         for (property, cause) in set {
             let any = stamps.own.get(&Property::ANY_IMPORT).filter(|_| matches!(property, Property::Import(_)));
-            let last = stamps.of(&property).max(any.copied().unwrap_or_default());
+            let removed = self.tombstone_of(old.key_id, &property);
+            let last = stamps.of(&property).max(any.copied().max(removed).unwrap_or_default());
             stamps.own.insert(property, if cause == Cause::Request { last.replaced_at(now) } else { last.next_step() });
         }
         if let RegionalBody::ForgetMaterial { material_id, is_withdrawn: false, .. } = body
@@ -144,7 +150,6 @@ impl RegionalState {
             // The stamp of the import would become a tombstone.
             stamps.own.remove(&Property::Import(*material_id));
         }
-        stamps.drop_oldest_tombstones(new);
         stamps
     }
 

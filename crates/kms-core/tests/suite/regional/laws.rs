@@ -42,6 +42,8 @@ enum Request {
     Rotate,
     Tag,
     Untag,
+    /// Removes as many tags as the stamps of a key have room for.
+    UntagMany,
     SetAlias,
     DeleteAlias,
     Grant,
@@ -56,7 +58,7 @@ enum Request {
 fn events(destroys: bool) -> impl Strategy<Value = Vec<Event>> {
     use Request::*;
     let mut all = vec![Enable, Disable, Schedule, Cancel, Policy, Describe, SetRotation, Rotate, Tag, Untag, SetAlias];
-    all.extend([DeleteAlias, Grant, Revoke, Import, Import, DeleteImport, Expire, Release]);
+    all.extend([DeleteAlias, Grant, Revoke, Import, Import, DeleteImport, Expire, Release, UntagMany]);
     all.extend([Destroy, Destroy].into_iter().filter(|_| destroys));
     let event = prop_oneof![
         20 => (select(all), 0..keys().len(), 0_u8..3).prop_map(|(request, key, n)| Event::Request(request, key, n)),
@@ -153,6 +155,7 @@ fn commands(request: Request, key_id: KeyId, n: u8, region: &Region) -> Vec<Regi
         Request::Rotate => rotate(key_id, unique, RotationType::OnDemand, None),
         Request::Tag => tag(key_id, &text),
         Request::Untag => Body::Untag(key_id, BTreeSet::from([text])),
+        Request::UntagMany => Body::Untag(key_id, (0..200).map(|other| format!("{n} {other}")).collect()),
         Request::SetAlias => return vec![update_alias(alias(&text), key_id), create_alias(alias(&text), key_id)],
         Request::DeleteAlias => Body::DeleteAlias(account(), alias(&text)),
         Request::Grant => grant(NewGrant { key_id, ..new_grant(unique.into()) }),

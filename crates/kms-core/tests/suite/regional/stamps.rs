@@ -3,7 +3,6 @@
 use super::restored::{back_up, grant, restore};
 use super::*;
 use kms_core::control::FormatLevel;
-use kms_core::regional::Property;
 use kms_core::unstamped::stamp_store;
 use kms_types::ImportType;
 
@@ -135,14 +134,115 @@ fn the_tombstone_of_a_key_stays_until_the_control_log_has_its_destruction() {
     assert_eq!(region.state.removal(&Removal::Key(key(1))), None);
 }
 
-#[test]
-fn a_key_keeps_only_the_latest_tombstones_of_tags() {
-    let mut region = Region::with_keys(1);
-    region.does(tag(key(1), "kept"));
+/// Removes more tags than the stamps of a key have room for.
+fn untag_many(region: &mut Region) {
     (0..210).for_each(|n| region.does(RegionalBody::Untag(key(1), BTreeSet::from([n.to_string()]))));
-    let own = region.stamps(key(1)).own;
-    let has = |name: &str| own.contains_key(&Property::Tag(name.to_owned()));
-    assert_eq!((own.len(), has("kept"), has("9"), has("10")), (201, true, false, true));
+}
+
+/// Returns a Region with a tag and a pending import, and the same Region after it has removed them and many more tags.
+fn before_and_after_many_removals() -> (Region, Region) {
+    let mut region = imports::symmetric();
+    [1, 2].into_iter().for_each(|n| region.does(imports::import(n, ImportType::NewKeyMaterial)));
+    ["kept", "removed"].into_iter().for_each(|name| region.does(tag(key(1), name)));
+    let before = region.clone();
+    region.does(RegionalBody::Untag(key(1), BTreeSet::from(["removed".to_owned()])));
+    region.does(imports::delete(Some(2)));
+    untag_many(&mut region);
+    assert_eq!((region.key(1).tags.len(), region.key(1).materials.len()), (1, 1));
+    (before, region)
+}
+
+#[test]
+fn the_stamps_of_a_key_do_not_grow_with_its_removals() {
+    let (_, region) = before_and_after_many_removals();
+    assert_eq!(region.stamps(key(1)).own.len(), 202, "the first import, one tag and the latest tombstones");
+    assert_eq!(region.state.removals().count(), 12);
+}
+
+#[test]
+fn a_removed_tag_or_import_stays_removed_however_many_removals_follow() {
+    let (before, after) = before_and_after_many_removals();
+    for (mut store, sources) in [
+        (after.clone(), vec![&before]),
+        (after.on_copy(&before), vec![&after]),
+        (Region::with_keys(0), vec![&before, &after]),
+        (Region::with_keys(0), vec![&after, &before]),
+    ] {
+        sources.into_iter().for_each(|source| store.merge(source));
+        assert_eq!(store.key(1), after.key(1));
+    }
+}
+
+#[test]
+fn a_tag_that_a_copy_has_missed_returns_however_many_others_the_copy_has_removed() {
+    let mut lost = Region::with_keys(1);
+    let copy = lost.clone();
+    lost.does(tag(key(1), "missed"));
+    let mut region = lost.on_copy(&copy);
+    untag_many(&mut region);
+    region.merge(&lost);
+    assert_eq!(region.key(1), lost.key(1));
+}
+
+#[test]
+fn a_tag_that_is_set_again_outlasts_its_tombstone_also_if_the_clock_has_gone_back() {
+    let (before, mut region) = before_and_after_many_removals();
+    let removed = region.clone();
+    region.now = 0;
+    region.does(tag(key(1), "removed"));
+    region.merge(&removed);
+    assert_eq!(region.key(1).tags, before.key(1).tags);
+}
+
+#[test]
+fn a_source_that_is_older_than_the_dropped_tombstones_adds_no_tag_and_no_pending_import() {
+    let (before, mut region) = before_and_after_many_removals();
+    region.does(RegionalBody::DropTombstones(at(region.now)));
+    let expected = region.clone();
+    assert!(restore(&mut region, &back_up(&before, FormatLevel::STAMPS)).is_outdated);
+    assert_eq!(region.key(1), expected.key(1));
+}
+
+/// Returns two stores that have each accepted another import for the next rotation, the earlier one first.
+fn two_pending_imports() -> [Region; 2] {
+    let mut copy = imports::symmetric();
+    copy.does(imports::import(1, ImportType::NewKeyMaterial));
+    [2, 3].map(|n| {
+        let mut region = Region { now: 10 * u64::from(n), ..copy.clone() };
+        region.does(imports::import(n, ImportType::NewKeyMaterial));
+        region
+    })
+}
+
+/// Returns the number of each version, and whether it is pending.
+fn versions(region: &Region) -> Vec<(u8, bool)> {
+    region.key(1).materials.iter().map(|it| (it.material_id.as_bytes()[0], it.is_pending())).collect()
+}
+
+#[test]
+fn two_pending_imports_both_stay_and_the_later_one_is_rotated_first() {
+    let [earlier, later] = two_pending_imports();
+    let rotation = || RegionalBody::RotateToImported { key_id: key(1), on_demand_limit: 25 };
+    for (mut store, source) in [(earlier.clone(), &later), (later.clone(), &earlier)] {
+        store.merge(source);
+        assert_eq!(versions(&store), [(1, false), (2, true), (3, true)]);
+        store.does(rotation());
+        assert_eq!(versions(&store), [(1, false), (3, false), (2, true)]);
+        store.does(rotation());
+        store.merge(source);
+        assert_eq!(versions(&store), [(1, false), (3, false), (2, false)]);
+    }
+}
+
+#[test]
+fn only_one_import_waits_while_an_earlier_version_may_open_the_store() {
+    let [earlier, later] = two_pending_imports();
+    let mut both = earlier.clone();
+    both.merge(&later);
+    for (mut store, waiting) in [(earlier, 2), (later, 3), (Region::with_keys(0), 3)] {
+        restore(&mut store, &back_up(&both, FormatLevel::COPIES));
+        assert_eq!(versions(&store), [(1, false), (waiting, true)]);
+    }
 }
 
 #[test]

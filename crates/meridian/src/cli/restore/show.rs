@@ -102,7 +102,7 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
     add(
         &found.outdated,
         CHECKED_MAX,
-        "keys get no aliases and grants, because the Region no longer knows what was revoked that long ago",
+        "keys get no aliases, grants or further tags, because the Region no longer knows what was removed that long ago",
     );
     add(&found.aliases_left_out, CHECKED_MAX, "aliases name another key now and are skipped");
     add(

@@ -152,7 +152,7 @@ impl Outcome {
         let notes = [
             (report.lacks_material, "has a version whose material no Region has"),
             (report.fate == Fate::Left, "is skipped, because the control log has no replica of it in this Region"),
-            (report.is_outdated, "has returned without aliases and grants, because its files are too old"),
+            (report.is_outdated, "gets no aliases, grants or further tags, because its files are too old"),
         ];
         let notes = notes.into_iter().filter(|(applies, _)| *applies);
         self.problems.extend(notes.map(|(_, text)| format!("the key {} {text}", report.key_id)));
