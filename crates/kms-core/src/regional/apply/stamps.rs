@@ -7,8 +7,8 @@ use kms_types::{KeyId, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Most tombstones that one command drops, because the store writes its rows as one batch.
-const DROPPED_PER_COMMAND: usize = 1_000;
+/// Most tombstones that one command drops, or leaves for tags that the key lacks. The store writes its rows as one batch.
+const TOMBSTONES_PER_COMMAND: usize = 1_000;
 
 /// Why a property is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl RegionalState {
 
     /// Drops tombstones from before a time, and records the latest of their stamps.
     pub(super) fn drop_tombstones(&self, before: Timestamp) -> Vec<RegionalChange> {
-        let dropped: Vec<_> = self.tombstones_before(before).take(DROPPED_PER_COMMAND).collect();
+        let dropped: Vec<_> = self.tombstones_before(before).take(TOMBSTONES_PER_COMMAND).collect();
         let latest = dropped.iter().map(|(_, stamp)| *stamp).chain(self.removal(&Removal::Tombstones)).max();
         let mark = latest.filter(|_| !dropped.is_empty()).map(|it| RegionalChange::PutRemoval(Removal::Tombstones, it));
         dropped.into_iter().map(|(removal, _)| RegionalChange::DeleteRemoval(removal.clone())).chain(mark).collect()
@@ -108,7 +108,11 @@ impl RegionalState {
                 (key_id, material_id.or_else(current).map_or(Property::ANY_IMPORT, Property::Import), Request)
             }
             Body::Tag(key_id, tags) => return tags.keys().map(|name| tag(key_id, name)).collect(),
-            Body::Untag(key_id, names) => return names.iter().map(|name| tag(key_id, name)).collect(),
+            Body::Untag(key_id, names) => {
+                let has = |name: &&String| self.key(key_id).is_some_and(|record| record.tags.contains_key(*name));
+                let others = names.iter().filter(|name| !has(name)).take(TOMBSTONES_PER_COMMAND);
+                return names.iter().filter(has).chain(others).map(|name| tag(key_id, name)).collect();
+            }
             Body::ResolveDates(dates, Resolution::Discard) => {
                 let held = dates.iter().filter(|date| self.is_held(date) && self.has_date(date));
                 let property = |id: Option<_>| id.map_or(Property::State, Property::Import);

@@ -160,6 +160,17 @@ fn the_stamps_of_a_key_do_not_grow_with_its_removals() {
 }
 
 #[test]
+fn a_request_with_very_many_names_writes_a_bounded_batch_and_records_every_tag_that_it_removes() {
+    let mut region = Region::with_keys(1);
+    region.does(tag(key(1), "9999"));
+    let before = region.clone();
+    let (outcome, rows) = region.apply(RegionalBody::Untag(key(1), (0..10_000).map(|n| n.to_string()).collect()));
+    assert_eq!((outcome, rows.len()), (Ok(()), 803));
+    region.merge(&before);
+    assert_eq!(region.key(1).tags.len(), 0);
+}
+
+#[test]
 fn a_removed_tag_or_import_stays_removed_however_many_removals_follow() {
     let (before, after) = before_and_after_many_removals();
     for (mut store, sources) in [
