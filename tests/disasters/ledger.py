@@ -16,7 +16,7 @@ ENABLED, DISABLED, PENDING_DELETION = "Enabled", "Disabled", "PendingDeletion"
 SHARED = "shared"
 # Properties whose subject is not a key.
 ALIAS, ACCESS_KEY = "alias", "access key"
-STATE, MATERIAL = "state", "imported material"
+STATE, MATERIAL, SCHEDULE = "state", "imported material", "rotation schedule"
 
 
 class Cell(NamedTuple):
@@ -130,6 +130,9 @@ class Ledger:
             if cell.region not in (reading.region, SHARED) or cell.subject not in reading.subjects - gone:
                 continue
             state = reading.value(cell._replace(name=STATE))
+            if cell.name == SCHEDULE and state == PENDING_DELETION:
+                # The API reports no schedule for such a key.
+                continue
             if cell.name == STATE and state == "PendingImport":
                 # The API hides whether such a key is disabled.
                 if cell._replace(name=MATERIAL) not in self.writes:

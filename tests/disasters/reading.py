@@ -14,6 +14,7 @@ from .ledger import (
     MATERIAL,
     PENDING_DELETION,
     PRESENT,
+    SCHEDULE,
     SHARED,
     STATE,
     Cell,
@@ -71,6 +72,9 @@ def read_key(connection: Connection, ledger: Ledger, reading: Reading, key: str)
     values = {STATE: state, "description": described["Description"]}
     if described["Origin"] == "EXTERNAL" and state != "PendingImport":
         values[MATERIAL] = PRESENT
+    if Cell(reading.region, key, SCHEDULE) in ledger.writes:
+        days = ask(connection, "GetKeyRotationStatus", named).json.get("RotationPeriodInDays")
+        values |= {SCHEDULE: str(days)} if days else {}
     values["policy"] = json.loads(ask(connection, "GetKeyPolicy", named).json["Policy"]).get("Id", "the default")
     values |= {f"tag {it['TagKey']}": it["TagValue"] for it in listed(connection, "ListResourceTags", named, "Tags")}
     values |= {f"grant {it['Name']}": PRESENT for it in listed(connection, "ListGrants", named, "Grants")}

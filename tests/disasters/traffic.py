@@ -25,6 +25,7 @@ from .ledger import (
     MATERIAL,
     PENDING_DELETION,
     PRESENT,
+    SCHEDULE,
     SHARED,
     STATE,
     Cell,
@@ -41,6 +42,8 @@ WRAPPING = "RSAES_OAEP_SHA_256"
 KEY_SECONDS, DIRECTORY_SECONDS = 0.08, 0.8
 # Two clocks of a node count as equal up to this difference.
 CLOCK_SECONDS = 2
+# So many removals move a tag's tombstone to a row of its own.
+FURTHER_REMOVED_TAGS = 200
 
 
 @dataclass
@@ -127,7 +130,7 @@ class KeyClient(Client):
         key = self.random.choice(self.keys if self.random.random() < 0.5 else self.keys[-4:])
         changes = [self.change_state, self.change_alias, self.change_grant] * 2
         changes += [self.change_policy, self.change_tag, self.change_description, self.replicate, self.encrypt]
-        changes += [self.change_import if key.material else self.rotate] * 2
+        changes += [self.change_import] * 2 if key.material else [self.rotate, self.rotate, self.change_schedule]
         return self.random.choice(changes)(key)
 
     def create(self) -> None:
@@ -143,11 +146,13 @@ class KeyClient(Client):
             self.change_import(key)
         self.encrypt(key)
 
+    def has_created(self, key: Key) -> bool:
+        """Only a key's creator changes what its Regions share, so that no two clients write the same cells."""
+        return self.ledger.writes[self.cell(key, "policy")][0].value.startswith(self.region)
+
     def replicate(self, key: Key) -> None:
         free = [region for region in REGIONS if Cell(region, key.id, STATE) not in self.ledger.writes]
-        # Only the Region that created a key replicates it, so that no two clients write the same cells.
-        is_own = self.ledger.writes[self.cell(key, "policy")][0].value.startswith(self.region)
-        if not (key.id.startswith("mrk-") and is_own and free):
+        if not (key.id.startswith("mrk-") and self.has_created(key) and free):
             return
         region, name = self.random.choice(free), self.unique()
         body = {"KeyId": key.id, "ReplicaRegion": region, "Policy": policy(name), "Description": name}
@@ -176,6 +181,18 @@ class KeyClient(Client):
     def rotate(self, key: Key) -> None:
         self.send("RotateKeyOnDemand", {"KeyId": key.id})
         self.encrypt(key)
+
+    def change_schedule(self, key: Key) -> None:
+        if not self.has_created(key):
+            return
+        cell, shared = self.cell(key, SCHEDULE), key.id.startswith("mrk-")
+        if self.ledger.last(cell) != ABSENT and self.random.random() < 0.5:
+            self.send("DisableKeyRotation", {"KeyId": key.id}, {cell: ABSENT}, shared=shared)
+        else:
+            # No such period ends during a run.
+            days = self.random.randrange(2000, 2560)
+            body = {"KeyId": key.id, "RotationPeriodInDays": days}
+            self.send("EnableKeyRotation", body, {cell: str(days)}, shared=shared)
 
     def set_state(self, key: Key, operation: str) -> None:
         state = {"EnableKey": ENABLED, "ScheduleKeyDeletion": PENDING_DELETION}.get(operation, DISABLED)
@@ -224,6 +241,9 @@ class KeyClient(Client):
         cell = self.cell(key, f"tag {name}")
         if self.ledger.last(cell) != ABSENT and self.random.random() < 0.6:
             self.send("UntagResource", {"KeyId": key.id, "TagKeys": [name]}, {cell: ABSENT})
+            if self.random.random() < 0.5:
+                others = [f"{value} {number}" for number in range(FURTHER_REMOVED_TAGS)]
+                self.send("UntagResource", {"KeyId": key.id, "TagKeys": others})
         else:
             self.send("TagResource", {"KeyId": key.id, "Tags": [{"TagKey": name, "TagValue": value}]}, {cell: value})
 
