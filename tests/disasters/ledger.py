@@ -167,7 +167,7 @@ class Ledger:
         writes = self._candidates(cell)
         allowed = {write.value if write and write.value not in gone else ABSENT for write in writes}
         # Of a deletion whose date only the lost disk had, the control log knows that the key is not enabled.
-        lost = (write for write in writes if write and write.acknowledged and not self._is_firm(cell, write))
+        lost = (write for write in writes if write and self._is_in_gap(cell, write))
         is_kept = cell.subject.startswith("mrk-") and any(write.value == PENDING_DELETION for write in lost)
         return allowed | {DISABLED} if is_kept else allowed
 
@@ -181,13 +181,15 @@ class Ledger:
         return [*found, None]
 
     def _is_firm(self, cell: Cell, write: Write) -> bool:
+        return (write.acknowledged or write.seen > -math.inf) and not self._is_in_gap(cell, write)
+
+    def _is_in_gap(self, cell: Cell, write: Write) -> bool:
         place = SHARED if write.shared else cell.region
         concerns = write.shared or cell.region != SHARED
-        is_in_gap = concerns and any(
+        return concerns and any(
             gap.region == place and gap.since <= write.answered and max(write.sent, write.seen) <= gap.until
             for gap in self.gaps
         )
-        return (write.acknowledged or write.seen > -math.inf) and not is_in_gap
 
     def _describe(self, cell: Cell, write: Write) -> str:
         doubt = "" if self._is_firm(cell, write) else " on a lost disk" if write.acknowledged else " without an answer"

@@ -103,6 +103,15 @@ class Judge(unittest.TestCase):
         (difference,) = self.ledger.differences(reading)
         self.assertIn("of key is Disabled", difference)
 
+    def test_a_deletion_without_an_answer_may_leave_a_key_disabled_only_if_its_disk_was_lost(self):
+        shared = Cell("eu", "mrk-1", STATE)
+        self.write(shared, ENABLED, 2)
+        self.write(shared, PENDING_DELETION, 11, acknowledged=False, due=500)
+        reading = Reading("eu", 100, {"mrk-1"}, {shared: DISABLED}, {})
+        self.assertEqual(len(self.ledger.differences(reading)), 1)
+        self.ledger.gaps.append(Gap("eu", 10, 20))
+        self.assertEqual(self.ledger.differences(reading), [])
+
     def test_a_lost_majority_may_lose_an_access_key_but_not_its_revocation(self):
         self.write(USER, PRESENT, 11, shared=True)
         self.reports("is absent", {})
