@@ -129,11 +129,11 @@ pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = KeyDate>) 
 
 /// Returns the merge of the properties that the control log keeps of a key resource, if any of them is later.
 pub(crate) fn later_in_log(regional: &RegionalState, record: &KeyRecord, holder: &Holder) -> Option<RegionalBody> {
-    let kept = holder
-        .kept
-        .as_ref()
-        .filter(|kept| !kept.match_record(record, &regional.stamps(record), FormatLevel::STAMPS))?;
-    change(regional, Cells::of_kept(record, kept, kept.stamps.as_ref()?))
+    let own = regional.stamps(record);
+    let kept = holder.kept.as_ref().filter(|kept| !kept.match_record(record, &own, FormatLevel::STAMPS))?;
+    let (in_log, mut stamps) = (kept.stamps.as_ref()?, kept.stamps.clone()?);
+    stamps.own.extend(own.missed_tombstones(record, (&kept.properties.tags, in_log)));
+    change(regional, Cells::of_kept(record, kept, &stamps))
 }
 
 /// Returns the command that merges cells, unless it would change nothing.

@@ -73,8 +73,14 @@ impl Sending<'_> {
                 Batch::EndOfShared(state) if self.agreed.is_some() && findings.obstacles.is_empty() => {
                     (request.landmarks, request.ends_shared) = (landmarks(state, []), true);
                 }
-                Batch::Removals(removals) if !keys_only => request.removals = Some(encode_removals(&removals)),
-                Batch::EndOfShared(_) | Batch::Removals(_) => continue,
+                Batch::Removals(mut removals) => {
+                    removals.retain(|(removal, _)| !keys_only || removal.is_part_of_single_region_key());
+                    if removals.is_empty() {
+                        continue;
+                    }
+                    request.removals = Some(encode_removals(&removals));
+                }
+                Batch::EndOfShared(_) => continue,
                 Batch::Keys(keys) => {
                     sent += keys.iter().filter(|(key, _)| key.part == 0).count();
                     let directory = directory.map(|it| (it, &*taken.get_or_insert_with(|| taken_names(it, findings))));

@@ -181,8 +181,10 @@ impl RegionalState {
 
     fn tag(&self, key_id: &KeyId, tags: &BTreeMap<String, String>) -> Step {
         let mut record = self.record_for(key_id, KmsOperation::TagResource)?;
+        // A merge can leave more tags than the limit. Callers must still be able to change their values.
+        let most = record.tags.len().max(limits::TAGS_PER_KEY_MAX);
         record.tags.extend(tags.iter().map(|(k, v)| (k.clone(), v.clone())));
-        if record.tags.len() > limits::TAGS_PER_KEY_MAX {
+        if record.tags.len() > most {
             return Err(RegionalRefusal::TooManyTags);
         }
         Ok(vec![put(record)])

@@ -72,6 +72,8 @@ pub enum Property {
 impl Property {
     /// The deletion of imported material in a store that knew no version of the key. No earlier import returns after it.
     pub(crate) const ANY_IMPORT: Self = Self::Import(ANY_VERSION);
+    /// The latest tombstone of a tag that has left the [`KeyStamps`]. No tag has an empty name.
+    const MOVED_TAGS: Self = Self::Tag(String::new());
 }
 
 /// The ID in [`Property::ANY_IMPORT`]. No material has it, because IDs are hashes.
@@ -125,15 +127,36 @@ impl KeyStamps {
     /// control log copies them, so they must not grow with the names that callers invent.
     pub(crate) fn take_oldest_tombstones(&mut self, record: &KeyRecord) -> Vec<(Removal, Stamp)> {
         let is_tombstone = |property: &Property| match property {
-            Property::Tag(name) => !record.tags.contains_key(name),
+            Property::Tag(name) => !name.is_empty() && !record.tags.contains_key(name),
             Property::Import(id) => *id != ANY_VERSION && record.material(id).is_none(),
             Property::State | Property::Policy | Property::Description | Property::Rotation => false,
         };
         let mut all: Vec<_> = self.own.iter().filter(|(it, _)| is_tombstone(it)).map(|(it, at)| (*at, it)).collect();
         all.sort();
         all.truncate(all.len().saturating_sub(TOMBSTONES_PER_KEY));
+        let latest_tag = all.iter().rfind(|(_, it)| matches!(it, Property::Tag(_))).map(|(stamp, _)| *stamp);
         let oldest: Vec<Property> = all.into_iter().map(|(_, property)| property.clone()).collect();
+        self.own.extend(latest_tag.max(self.moved_tags()).map(|stamp| (Property::MOVED_TAGS, stamp)));
         oldest.iter().filter_map(|it| Removal::of(record.key_id, it).zip(self.own.remove(it))).collect()
+    }
+
+    /// Returns the tombstones that a store has missed, and that have left the control log's copy of its key. That copy lacks
+    /// these tags although it is later than they are. Each gets the step after its own stamp, so any later request wins.
+    pub(crate) fn missed_tombstones<'a>(
+        &'a self,
+        record: &'a KeyRecord,
+        (kept_tags, kept): (&'a BTreeMap<String, String>, &'a Self),
+    ) -> impl Iterator<Item = (Property, Stamp)> {
+        let missed_until = kept.moved_tags().filter(|moved| Some(*moved) > self.moved_tags());
+        let lacking = record.tags.keys().filter(move |name| missed_until.is_some() && !kept_tags.contains_key(*name));
+        lacking.map(|name| Property::Tag(name.clone())).filter_map(move |tag| {
+            let stamp = self.of(&tag);
+            (Some(stamp) < missed_until && !kept.own.contains_key(&tag)).then(|| (tag, stamp.next_step()))
+        })
+    }
+
+    fn moved_tags(&self) -> Option<Stamp> {
+        self.own.get(&Property::MOVED_TAGS).copied()
     }
 }
 
@@ -155,6 +178,12 @@ pub enum Removal {
 }
 
 impl Removal {
+    /// Returns whether a restore of single-Region keys without their aliases and grants needs this tombstone.
+    #[must_use]
+    pub fn is_part_of_single_region_key(&self) -> bool {
+        matches!(self, Self::Tag(key_id, _) | Self::Import(key_id, _) if !key_id.is_multi_region())
+    }
+
     /// Returns the removal of a property, unless every key resource has that property.
     pub(crate) fn of(key_id: KeyId, property: &Property) -> Option<Self> {
         match property {

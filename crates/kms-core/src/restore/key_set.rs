@@ -94,7 +94,8 @@ impl Restorer {
             return None;
         };
         let installation = self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control);
-        installation.or(merge.flatten()).or(settings.flatten())
+        let withdrawal = self.plan_withdrawal((saved, &rows.1), set, offer.consent, present, report);
+        installation.or(merge.flatten()).or(settings.flatten()).or(withdrawal)
     }
 
     /// Plans what a holder must do before its key resource has the `wanted` versions, and knows all others.
@@ -250,7 +251,8 @@ impl Restorer {
             let id = &version.material_id;
             let Some(known) = set.material(id) else {
                 // A new cluster knows of a withdrawal only from the tombstone in a later backup.
-                let is_withdrawn = version.activation.is_none() && is_deleted(&Property::Import(*id));
+                let is_withdrawn = version.activation.is_none()
+                    && (is_deleted(&Property::Import(*id)) || self.has_primary_withdrawn(set, version));
                 if !set.is_external() || (is_held || joins) && control.may_return(set, version) && !is_withdrawn {
                     versions.push(self.addressed(version, set, set.holders.keys().filter(is_allowed).chain(joining())));
                 }

@@ -139,10 +139,13 @@ impl KeyReport {
         let has_other_expiry = old.materials.iter().filter(|version| version.is_present()).any(|version| {
             new.material(&version.material_id).is_some_and(|later| later.expires_at() != version.expires_at())
         });
+        let mut pending = old.materials.iter().filter(|version| version.is_pending());
+        let rotates = pending.any(|version| new.material(&version.material_id).is_some_and(|it| !it.is_pending()));
         self.has_other_policy = (&old.policy, old.policy_names) != (&new.policy, new.policy_names);
         self.enables = new.state() == KeyState::Enabled && old.lifecycle != new.lifecycle;
         self.replaces |= self.has_other_policy
             || has_other_expiry
+            || rotates
             || (old.lifecycle, &old.description, &old.tags, old.rotation)
                 != (new.lifecycle, &new.description, &new.tags, new.rotation);
     }

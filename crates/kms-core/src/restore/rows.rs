@@ -30,7 +30,7 @@ impl Restorer {
             let key_id = match row {
                 RegionalChange::PutKey(record) => Some(record.key_id),
                 RegionalChange::PutHeldDate(date) => Some(date.key_id),
-                RegionalChange::DeleteGrant(key_id, _) => Some(*key_id),
+                RegionalChange::DeleteGrant(key_id, _) | RegionalChange::DeleteMaterial(key_id, _) => Some(*key_id),
                 RegionalChange::DeleteAlias(account, name) => regional.alias(account, name).map(|alias| alias.target),
                 _ => None,
             };
@@ -97,30 +97,7 @@ impl Restorer {
         if !lists || offer.consent == Consent::NotAsked {
             cell.listed = Stamp::UNKNOWN;
         }
-        let mut state_waits = false;
-        if let Some(existing) = existing {
-            let own = KeyCells::of(existing, &regional.stamps(existing));
-            // Without stamps, the control log has later properties of a multi-Region key than any file of its cluster.
-            let is_kept = is_same && record.is_multi_region() && self.terms.stamping == Stamping::Missed;
-            if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
-                cell.take_properties(&own);
-            }
-            if report.is_outdated {
-                cell.keep_removable_of(&own);
-            }
-            if !record.is_multi_region() && !may_add_versions(key, existing, present) {
-                // A refused version keeps no revocation from the key.
-                report.obstacle = Some(Obstacle::OtherKey);
-                cell.keep_versions_of(&own);
-            }
-            self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
-            let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
-            // A resource becomes usable only after its material. The other cells do not wait for that.
-            state_waits = existing.lifecycle == Lifecycle::Creating && is_later && !cell.state.value.is_deletion();
-            if state_waits {
-                cell.state = own.state;
-            }
-        }
+        let state_waits = existing.is_some_and(|it| self.settle(cell, (offer, record, stamps), it, present, report));
         if present.control.format_level() < FormatLevel::STAMPS {
             // Earlier versions refuse a store in which two imports of a key wait.
             cell.keep_one_pending(existing.map(AsRef::as_ref));
@@ -185,6 +162,42 @@ impl Restorer {
         }
         rows.iter().for_each(|row| report.add(row, present.regional));
         Some(Step(Draft::Rows(Box::new(Merge { cells, ..Merge::default() }), Vec::new())))
+    }
+
+    /// Adapts the cells of a source to a key resource that exists. Returns whether its key state must wait for the material.
+    fn settle(
+        &self,
+        cell: &mut KeyCells,
+        (offer, record, stamps): (&Offer<'_>, &KeyRecord, &KeyStamps),
+        existing: &KeyRecord,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> bool {
+        let regional = present.regional;
+        let own = KeyCells::of(existing, &regional.stamps(existing));
+        // Without stamps, the control log has later properties of a multi-Region key than any file of its cluster.
+        let is_kept = existing.created_at == record.created_at
+            && record.is_multi_region()
+            && self.terms.stamping == Stamping::Missed;
+        if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
+            cell.take_properties(&own);
+        }
+        if report.is_outdated {
+            cell.keep_removable_of(&own);
+        }
+        if !record.is_multi_region() && !may_add_versions(offer.key, existing, present) {
+            // A refused version keeps no revocation from the key.
+            report.obstacle = Some(Obstacle::OtherKey);
+            cell.keep_versions_of(&own);
+        }
+        self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
+        let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
+        // A resource becomes usable only after its material. The other cells do not wait for that.
+        let state_waits = existing.lifecycle == Lifecycle::Creating && is_later && !cell.state.value.is_deletion();
+        if state_waits {
+            cell.state = own.state;
+        }
+        state_waits
     }
 
     /// Adapts the imports of a source where their stamps alone do not decide.

@@ -11,7 +11,7 @@ use crate::resolve::Accept;
 use crate::unresolved::{Asked, Attempt};
 use crate::{AuditDetails, Authenticated, Caller, KeyEntry, KmsError, Service};
 use kms_core::control::{ActivateMaterial, ControlBody, KeySet, Refusal, StageMaterial};
-use kms_core::regional::{RegionalBody, RegionalRefusal, RotateMaterial};
+use kms_core::regional::{LocalMaterial, RegionalBody, RegionalRefusal, RotateMaterial};
 use kms_policy::Action;
 use kms_types::{KeySpec, KeyState, KmsOperation, Origin, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +71,10 @@ impl Service {
     async fn rotate_to_imported(&self, caller: &Caller, asked: Asked, entry: &KeyEntry) -> Result<(), KmsError> {
         let on_demand_limit = self.config().quotas.on_demand_rotations_per_key;
         let key_id = entry.record.key_id;
+        // Material whose date is held outlasts its expiry. As the current version it would make the key unusable.
+        if entry.record.pending_material().and_then(LocalMaterial::expires_at).is_some_and(|at| at <= self.now()) {
+            return Err(nothing_pending(entry));
+        }
         let Some(set) = &entry.set else {
             let body = RegionalBody::RotateToImported { key_id, on_demand_limit };
             return match self.submit(body).await? {

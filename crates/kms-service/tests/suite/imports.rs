@@ -286,6 +286,25 @@ async fn expiration_model_and_date_go_together() {
 }
 
 #[tokio::test]
+async fn no_key_is_rotated_to_material_that_has_outlasted_its_expiry() {
+    let cluster = Cluster::new(&[HERE]);
+    let single = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;
+    for key_id in [single, cluster.external_key_set(HERE, KeySpec::SymmetricDefault).await] {
+        cluster.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+        let (door, valid_to) = (cluster.door(HERE, &key_id).await, Some(cluster.now().plus(DAY / 2)));
+        let import_type = Some(kms_types::ImportType::NewKeyMaterial);
+        let request =
+            ImportKeyMaterialRequest { expiration_model: None, valid_to, import_type, ..door.request(&[2; 32]) };
+        door.send(request).await.unwrap();
+        cluster.settle().await;
+        // No background task runs afterwards, so the material stays as it does under a held date.
+        cluster.advance_days(1);
+        let refused = cluster.rotate(HERE, &key_id).await.unwrap_err().to_string();
+        assert!(refused.contains("No available key material pending rotation"), "{refused}");
+    }
+}
+
+#[tokio::test]
 async fn expired_material_is_destroyed_in_time_and_comes_back_with_the_same_bytes() {
     let cluster = Cluster::new(&[HERE]);
     let key_id = cluster.external_key(HERE, KeySpec::SymmetricDefault).await;

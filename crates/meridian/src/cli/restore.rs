@@ -51,8 +51,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long)]
     keys_only: bool,
     /// Bring back a single-Region key although it was destroyed after the backup, or a multi-Region key that an earlier
-    /// version recorded as deleted when its Region was removed. Also brings back imported material of a multi-Region
-    /// key that the plan skips as deleted. May be repeated.
+    /// version recorded as deleted when its Region was removed. Also brings back imported material that the plan
+    /// skips as deleted. May be repeated.
     #[arg(long, value_name = "KEY-ID", value_parser = key_id)]
     destroyed: Vec<KeyId>,
     /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and

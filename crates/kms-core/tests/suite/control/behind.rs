@@ -347,6 +347,19 @@ fn a_key_has_its_last_policy_and_state_after_any_number_of_lost_disks() {
 }
 
 #[test]
+fn a_copy_loses_a_tag_whose_tombstone_has_left_the_control_log() {
+    let tag = |name: &str| RegionalBody::Tag(key(), BTreeMap::from([(name.to_owned(), String::new())]));
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::STAMPS);
+    ["kept", "removed", "set again"].into_iter().for_each(|name| site.does(tag(name)));
+    let copy = site.copy();
+    site.does(RegionalBody::Untag(key(), ["removed".to_owned(), "set again".to_owned()].into()));
+    site.does(RegionalBody::Untag(key(), (0..200).map(|n| n.to_string()).collect()));
+    site.does(tag("0"));
+    site.start(&copy, true, vec![tag("set again")]);
+    assert_eq!(site.record(key()).tags.keys().collect::<Vec<_>>(), ["0", "kept", "set again"]);
+}
+
+#[test]
 fn a_lost_disk_does_not_count_as_a_deletion_of_imported_material() {
     let mut site = Site::new(Origin::External, FormatLevel::STAMPS);
     let (copy, import) = (site.copy(), Property::Import(material(1)));

@@ -2,7 +2,8 @@
 
 use super::restored::{back_up, grant, restore};
 use super::*;
-use kms_core::control::FormatLevel;
+use kms_core::control::{ControlState, FormatLevel};
+use kms_core::restore::Restorer;
 use kms_core::unstamped::stamp_store;
 use kms_types::ImportType;
 
@@ -155,7 +156,7 @@ fn before_and_after_many_removals() -> (Region, Region) {
 #[test]
 fn the_stamps_of_a_key_do_not_grow_with_its_removals() {
     let (_, region) = before_and_after_many_removals();
-    assert_eq!(region.stamps(key(1)).own.len(), 202, "the first import, one tag and the latest tombstones");
+    assert_eq!(region.stamps(key(1)).own.len(), 203, "an import, a tag, 200 tombstones and the mark of older ones");
     assert_eq!(region.state.removals().count(), 12);
 }
 
@@ -243,6 +244,33 @@ fn two_pending_imports_both_stay_and_the_later_one_is_rotated_first() {
         store.merge(source);
         assert_eq!(versions(&store), [(1, false), (3, false), (2, false)]);
     }
+}
+
+#[test]
+fn the_plan_shows_the_rotation_to_a_pending_import_and_its_withdrawal() {
+    let (mut store, withdrawn) = before_and_after_many_removals();
+    let source = back_up(&withdrawn, FormatLevel::STAMPS);
+    let is_import = |(removal, _): &(Removal, Stamp)| matches!(removal, Removal::Import(..));
+    let removals: Vec<_> = source.source.removals.into_iter().filter(is_import).collect();
+    let restorer = Restorer::new(&crate::control::a(), source.terms, &ControlState::default());
+    let (reports, _) = restorer.plan_removals(&removals, &store.state);
+    assert_eq!(reports.iter().map(|it| it.replaces).collect::<Vec<_>>(), [true]);
+
+    let mut rotated = store.clone();
+    rotated.does(RegionalBody::RotateToImported { key_id: key(1), on_demand_limit: 25 });
+    assert!(restore(&mut store, &back_up(&rotated, FormatLevel::STAMPS)).replaces);
+}
+
+#[test]
+fn a_key_with_more_tags_than_the_limit_after_a_merge_accepts_new_values_but_no_new_names() {
+    let mut lost = Region::with_keys(1);
+    let copy = lost.clone();
+    lost.does(RegionalBody::Tag(key(1), tags(0..50)));
+    let mut region = lost.on_copy(&copy);
+    region.does(RegionalBody::Tag(key(1), tags(50..100)));
+    region.merge(&lost);
+    region.does(tag(key(1), "k0"));
+    assert_eq!(region.apply(tag(key(1), "new")).0, Err(kms_core::regional::RegionalRefusal::TooManyTags));
 }
 
 #[test]

@@ -123,3 +123,36 @@ async fn an_import_that_the_key_set_lacks_is_reported_as_returning() {
     let report = restore(&after, &in_new_cluster(&before), &imported).await.unwrap();
     assert_eq!((report.fate, report.imports, report.imports_left_out), (Fate::Completes, 1, 0));
 }
+
+#[tokio::test]
+async fn a_withdrawn_import_stays_withdrawn_in_a_new_cluster_in_any_order() {
+    let before = two_regions(0);
+    let key_id = before.external_key_set(HERE, KeySpec::SymmetricDefault).await;
+    before.door(HERE, &key_id).await.import(&[1; 32]).await.unwrap();
+    before.replicate(HERE, &key_id, THERE).await.unwrap();
+    before.settle().await;
+    before.advance_days(1);
+    let door = before.door(HERE, &key_id).await;
+    let pending = door.import_as(kms_types::ImportType::NewKeyMaterial, &[2; 32]).await.unwrap();
+    before.settle().await;
+    for material in [[1; 32], [2; 32]] {
+        before.door(THERE, &key_id).await.import(&material).await.unwrap();
+    }
+    let mut backups = Vec::new();
+    for is_withdrawn in [false, true] {
+        if is_withdrawn {
+            before.delete_import(HERE, &key_id, pending).await.unwrap();
+        }
+        before.settle().await;
+        for at in [HERE, THERE] {
+            backups.push((at, back_up_at(&before, at).await.remove(0)));
+        }
+    }
+    for order in [[0, 1, 2, 3], [3, 2, 1, 0], [1, 3, 0, 2], [2, 1, 3, 0], [1, 2, 0, 3], [3, 0, 1, 2]] {
+        let after = two_regions(2);
+        for (at, key) in order.map(|place| &backups[place]) {
+            merge(&after, at, &in_new_cluster(&before), key).await;
+        }
+        assert_eq!(key_set(&after, &key_id).materials.len(), 1, "{order:?}");
+    }
+}
