@@ -8,7 +8,9 @@ FROM ${RUST_IMAGE} AS build
 ARG MERIDIAN_COMMIT
 WORKDIR /src
 COPY . .
-RUN cargo build --release --locked && mv target/release/meridian /meridian && rm -rf target "${CARGO_HOME:-$HOME/.cargo}/registry"
+RUN cargo build --release --locked && mv target/release/meridian /meridian \
+    && deploy/libraries licenses >/THIRD-PARTY-LICENSES \
+    && rm -rf target "${CARGO_HOME:-$HOME/.cargo}/registry"
 
 # For the setup, the endpoint and the operator's commands of compose.yaml.
 FROM ${DEBIAN_IMAGE} AS tools
@@ -16,13 +18,14 @@ RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates haproxy libcap2-bin \
     && rm -r /var/lib/apt/lists/*
 COPY --from=build /meridian /usr/bin/meridian
+COPY --from=build /THIRD-PARTY-LICENSES /usr/share/doc/meridian/
 
 FROM tools AS files
 WORKDIR /image
 COPY LICENSE usr/share/doc/meridian/
 # The capability is only permitted, so the program also starts in a container without it.
 RUN cp --parents --dereference /usr/bin/meridian $(ldd /usr/bin/meridian | grep -o '/[^ ]*') \
-        /etc/ssl/certs/ca-certificates.crt /etc/os-release \
+        /etc/ssl/certs/ca-certificates.crt /etc/os-release /usr/share/doc/meridian/THIRD-PARTY-LICENSES \
         /usr/share/doc/ca-certificates/copyright /usr/share/doc/libc6/copyright /usr/share/doc/libgcc-s1/copyright . \
     && setcap cap_ipc_lock=p usr/bin/meridian \
     && echo 'meridian:x:65532:65532::/var/lib/meridian:/sbin/nologin' >etc/passwd \

@@ -91,6 +91,32 @@ services:
     depends_on:
       setup: {condition: service_completed_successfully}
 
+  # Creates the mirror's operator at the first start.
+  mirror-setup:
+    <<: *tools
+    user: "0:0"
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    entrypoint: [sh, /mirror-setup]
+    networks: [us-east-1, eu-west-1, ap-southeast-1]
+    volumes:
+      - ./compose/mirror-setup:/mirror-setup:ro,z
+      - cluster:/cluster:ro
+      - mirror-operator:/operator
+      - mirror:/mirror
+    depends_on: [us-east-1, eu-west-1, ap-southeast-1]
+
+  # Keeps a verified copy of every Region's audit log.
+  mirror:
+    <<: *tools
+    restart: unless-stopped
+    entrypoint: [meridian, audit, mirror, --cluster, /operator/present, --to, /mirror]
+    networks: [us-east-1, eu-west-1, ap-southeast-1]
+    volumes:
+      - mirror-operator:/operator:ro
+      - mirror:/mirror
+    depends_on:
+      mirror-setup: {condition: service_completed_successfully}
+
   # Runs one command of `meridian` as the cluster's operator.
   operator: &operator
     <<: *tools
@@ -104,6 +130,7 @@ services:
       - ./compose/operator:/operator:ro,z
       - ./compose/console.cfg:/console.cfg:ro,z
       - cluster:/cluster
+      - mirror:/mirror:ro
       - us-east-1-data:/data/us-east-1:ro
       - eu-west-1-data:/data/eu-west-1:ro
       - ap-southeast-1-data:/data/ap-southeast-1:ro
@@ -166,6 +193,8 @@ networks:
 volumes:
   cluster:
   authority:
+  mirror:
+  mirror-operator:
   us-east-1-config:
   us-east-1-data:
   us-east-1-backups:

@@ -5,13 +5,14 @@
 #![expect(clippy::unwrap_used, reason = "a step that fails is the result of the test")]
 
 mod links;
+mod rows;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Each crate of the workspace with exactly those crates of the workspace that it imports.
-const OURS: [(&str, &[&str]); 25] = [
+const OURS: [(&str, &[&str]); 29] = [
     ("kms-types", &[]),
     ("kms-crypto", &["kms-types"]),
     ("kms-policy", &["kms-types"]),
@@ -57,6 +58,7 @@ const OURS: [(&str, &[&str]); 25] = [
     (
         "meridian",
         &[
+            "kms-agent",
             "kms-audit",
             "kms-aws",
             "kms-backup",
@@ -65,6 +67,8 @@ const OURS: [(&str, &[&str]); 25] = [
             "kms-control",
             "kms-core",
             "kms-crypto",
+            "kms-dev",
+            "kms-drill",
             "kms-files",
             "kms-http",
             "kms-kubernetes",
@@ -77,7 +81,31 @@ const OURS: [(&str, &[&str]); 25] = [
             "kms-types",
         ],
     ),
-    ("kms-kubernetes", &["kms-files", "kms-http", "kms-proto", "kms-tls", "kms-types"]),
+    ("kms-drill", &["kms-audit", "kms-backup", "kms-client", "kms-files", "kms-proto", "kms-types"]),
+    (
+        "kms-dev",
+        &[
+            "kms-aws",
+            "kms-client",
+            "kms-core",
+            "kms-crypto",
+            "kms-drill",
+            "kms-files",
+            "kms-http",
+            "kms-node",
+            "kms-policy",
+            "kms-proto",
+            "kms-service",
+            "kms-tls",
+            "kms-types",
+        ],
+    ),
+    ("kms-failover", &[]),
+    (
+        "kms-agent",
+        &["kms-aws", "kms-crypto", "kms-failover", "kms-files", "kms-http", "kms-service", "kms-tls", "kms-types"],
+    ),
+    ("kms-kubernetes", &["kms-failover", "kms-files", "kms-http", "kms-proto", "kms-tls", "kms-types"]),
     ("kms-sim", &["kms-core", "kms-proto", "kms-types"]),
     ("kms-enclave-sim", &[]),
     (
@@ -100,24 +128,26 @@ const OURS_IN_TESTS: [(&str, &[&str]); 6] = [
 const OWNERS: [(&str, &[&str]); 22] = [
     ("sled", &["kms-store"]),
     ("openraft", &["kms-control"]),
-    ("rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
-    ("tokio-rustls", &["kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("rustls", &["kms-drill", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
+    ("tokio-rustls", &["kms-agent", "kms-drill", "kms-tls", "kms-node", "meridian", "meridian-tests"]),
     ("rcgen", &["kms-enclave-sim", "kms-tls", "meridian"]),
     ("rustls-webpki", &["kms-attestation"]),
     ("jsonwebtoken", &["kms-web-identity"]),
     ("ciborium", &["kms-attestation", "kms-aws", "kms-enclave-sim"]),
-    ("hyper", &["kms-http", "kms-node", "meridian", "meridian-tests"]),
+    ("hyper", &["kms-dev", "kms-drill", "kms-agent", "kms-http", "kms-node", "meridian", "meridian-tests"]),
     ("axum", &["kms-console"]),
-    ("askama", &["kms-console", "meridian"]),
+    ("askama", &["kms-console", "kms-drill"]),
     ("clap", &["meridian"]),
-    ("prometheus", &["kms-kubernetes", "kms-node"]),
+    ("prometheus", &["kms-agent", "kms-kubernetes", "kms-node"]),
     ("opentelemetry", &["kms-node"]),
-    ("toml", &["kms-client", "kms-files", "kms-node", "meridian"]),
+    ("toml", &["kms-client", "kms-dev", "kms-files", "kms-node", "meridian"]),
     (
         "tonic",
         &[
             "kms-client",
             "kms-control",
+            "kms-dev",
+            "kms-drill",
             "kms-kubernetes",
             "kms-proto",
             "kms-tls",
@@ -131,10 +161,13 @@ const OWNERS: [(&str, &[&str]); 22] = [
     (
         "serde_json",
         &[
+            "kms-agent",
             "kms-audit",
             "kms-aws",
             "kms-client",
             "kms-console",
+            "kms-dev",
+            "kms-drill",
             "kms-policy",
             "kms-web-identity",
             "kms-node",
@@ -146,7 +179,7 @@ const OWNERS: [(&str, &[&str]); 22] = [
     ("hpke", &["kms-crypto"]),
     ("argon2", &["kms-crypto"]),
     ("cryptoki", &["kms-node"]),
-    ("anyhow", &["kms-node", "meridian", "meridian-tests"]),
+    ("anyhow", &["kms-dev", "kms-drill", "kms-node", "meridian", "meridian-tests"]),
 ];
 
 /// Libraries that a crate must not import, not even through a feature: those that log, serialise, wait or read a clock.
@@ -267,11 +300,12 @@ fn the_client_needs_nothing_of_a_node_not_even_through_another_crate() {
 }
 
 #[test]
-fn the_client_leaves_the_terminal_and_the_process_to_its_caller() {
+fn the_client_and_the_drills_leave_the_terminal_and_the_process_to_their_caller() {
     // Clippy bans the macros that print, but not these.
     let banned = ["stdin", "stdout", "stderr", "std::process", "std::env"];
-    let source = root().join("crates/kms-client/src");
-    let files: Vec<_> = sources().into_iter().filter(|(path, _)| path.starts_with(&source)).collect();
+    let folders = ["crates/kms-client/src", "crates/kms-drill/src"].map(|folder| root().join(folder));
+    let files: Vec<_> =
+        sources().into_iter().filter(|(path, _)| folders.iter().any(|it| path.starts_with(it))).collect();
     assert!(!files.is_empty(), "the client's files were not found");
     let found = files.into_iter().filter(|(_, text)| banned.iter().any(|word| text.contains(word)));
     assert_eq!(found.map(|(path, _)| path).collect::<Vec<_>>(), Vec::<PathBuf>::new());
@@ -313,4 +347,24 @@ fn no_module_has_a_catch_all_name() {
     let name = |path: &Path| path.file_name().is_some_and(|n| banned.iter().any(|b| n == *b));
     let found: Vec<_> = sources().into_iter().filter(|(path, _)| name(path)).map(|(path, _)| path).collect();
     assert_eq!(found, Vec::<PathBuf>::new());
+}
+
+#[test]
+fn the_build_context_of_the_image_has_every_file_of_deploy_that_the_source_includes() {
+    let ignore = std::fs::read_to_string(root().join(".dockerignore")).unwrap();
+    let kept: Vec<_> = ignore.lines().filter_map(|line| line.strip_prefix("!deploy/")).collect();
+    let matches = |file: &str, pattern: &str| match pattern.strip_prefix('*') {
+        Some(end) => file.ends_with(end) && !file.contains('/'),
+        None => Path::new(file).starts_with(pattern),
+    };
+    let mut checked = 0;
+    for (path, text) in sources() {
+        let shipped = text.split("#[cfg(test)]").next().unwrap();
+        let included = shipped.split("include_str!(").skip(1).filter_map(|rest| rest.split('"').nth(1));
+        for (_, file) in included.filter_map(|name| name.split_once("/deploy/")) {
+            assert!(kept.iter().any(|pattern| matches(file, pattern)), "{file} of {}", path.display());
+            checked += 1;
+        }
+    }
+    assert!(checked > 0, "the search finds no included file");
 }

@@ -19,6 +19,7 @@ tests:
             exp_annotations:
               summary: "us has had a new version for a week, and the upgrade is not finished"
               description: "Format level 5 is in force, so the cluster cannot use what the new version adds. `meridian upgrade status` shows what is missing, and `meridian upgrade finish` switches it on."
+              runbook: "docs/upgrades.md#3-finish"
   - name: an old backup, and a Region without one
     interval: 1h
     input_series:
@@ -38,6 +39,7 @@ tests:
             exp_annotations:
               summary: "the last backup of us is 2d 1h 0m 0s old"
               description: "If the Region loses its disk now, keys that only it has are lost since then. Check the timer meridian-backup@REGION and its log."
+              runbook: "docs/backups.md#back-up-every-day"
       - eval_time: 49h
         alertname: MeridianNoBackup
         exp_alerts:
@@ -45,3 +47,4 @@ tests:
             exp_annotations:
               summary: "2 keys exist in eu only, and in no backup"
               description: "They are lost with the Region's disk. `meridian backup --help` shows how to make a backup."
+              runbook: "docs/backups.md#keep-a-backup-folder"

@@ -38,6 +38,7 @@ tests:
             exp_annotations:
               summary: "us cannot write its backup folder and refuses new key material"
               description: "Its other changes are on one disk only. `meridian status` names the cause. The node catches up automatically."
+              runbook: "docs/health.md#folder-failed"
       - eval_time: 20m
         alertname: MeridianBackupFolderBehind
         exp_alerts:
@@ -45,6 +46,7 @@ tests:
             exp_annotations:
               summary: "us has not completed a full backup in its backup folder"
               description: "The folder may lack changes. `meridian status` names the cause; the volume needs room for three full backups."
+              runbook: "docs/health.md#full-backup-failed"
       - eval_time: 20m
         alertname: MeridianBackupFolderNotRestored
         exp_alerts:
@@ -52,6 +54,7 @@ tests:
             exp_annotations:
               summary: "the backup folder of us has changes that its store lacks"
               description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
+              runbook: "docs/health.md#incomplete"
   - name: a Region whose clock is ahead
     interval: 30s
     input_series:
@@ -66,6 +69,7 @@ tests:
             exp_annotations:
               summary: "the clocks of us and eu-west-1 differ by 90 s"
               description: "Check the time synchronisation of both. If they differ by more than five minutes, one of them refuses correctly signed requests."
+              runbook: "docs/clocks.md#monitoring"
   - name: a dead Region and a cluster without a leader
     interval: 30s
     input_series:
@@ -80,6 +84,7 @@ tests:
             exp_annotations:
               summary: "us does not answer"
               description: "The Region's node is down or cannot be reached. The other Regions still work; `meridian status` shows how many more can fail."
+              runbook: "docs/failover.md"
       - eval_time: 5m
         alertname: MeridianNoLeader
         exp_alerts:
@@ -87,6 +92,7 @@ tests:
             exp_annotations:
               summary: "the control log has no leader"
               description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
+              runbook: "docs/outages.md"
       - eval_time: 6m
         alertname: MeridianPeerUnreachable
         exp_alerts:
@@ -94,6 +100,7 @@ tests:
             exp_annotations:
               summary: "eu does not reach Region us-east-1"
               description: "If the Region itself answers, check the network between the two."
+              runbook: "docs/alerts.md#two-regions-do-not-reach-each-other"
   - name: keys whose primary Region is cut off
     interval: 30s
     input_series:
@@ -111,6 +118,7 @@ tests:
             exp_annotations:
               summary: "7 keys have their primary Region in us-east-1, which is unreachable"
               description: "Their replicas work, but the keys cannot be rotated, replicated or deleted. `meridian promote --from us-east-1` moves them."
+              runbook: "docs/failover.md"
   - name: a Region that is left behind
     interval: 30s
     input_series:
@@ -127,6 +135,7 @@ tests:
             exp_annotations:
               summary: "ap is 1000 changes behind"
               description: "It cannot be promoted until it has caught up, and answers KeyUnavailableException for material that it lacks."
+              runbook: "docs/alerts.md#a-region-is-behind"
       - eval_time: 5m
         alertname: MeridianReplicationSlow
         exp_alerts:
@@ -134,6 +143,7 @@ tests:
             exp_annotations:
               summary: "keys have waited for Region ap-southeast-1 for more than a minute"
               description: "It is down, or has not installed new material. meridian_key_replication_lag_milliseconds has the keys, and `meridian keys describe KEY` shows what each waits for."
+              runbook: "docs/alerts.md#a-region-is-behind"
       - eval_time: 5m
         alertname: MeridianRotationHeldUp
         exp_alerts:
@@ -141,6 +151,7 @@ tests:
             exp_annotations:
               summary: "a rotation has been in progress for more than an hour"
               description: "A Region that holds the key is down. Wait for it, or exclude it with `meridian rotation activate KEY --without REGION`."
+              runbook: "docs/alerts.md#a-rotation-waits"
   - name: a store or an audit log in trouble
     interval: 30s
     input_series:
@@ -150,7 +161,26 @@ tests:
       - {series: 'meridian_audit_unrecorded_requests{job="meridian", instance="eu"}', values: "0x2 7x20"}
       - {series: 'meridian_audit_queue{job="meridian", instance="us"}', values: "4000x20"}
       - {series: 'meridian_audit_damaged_day{job="meridian", instance="eu", day="2026-11-23"}', values: "_x2 1x20"}
+      - {series: 'meridian_audit_mirror_lag_seconds{job="meridian", instance="us"}', values: "3x20"}
+      - {series: 'meridian_audit_mirror_lag_seconds{job="meridian", instance="eu"}', values: "40+30x20"}
+      - {series: 'meridian_audit_files_taken{job="meridian", instance="us"}', values: "0x2 1x20"}
     alert_rule_test:
+      - eval_time: 2m
+        alertname: MeridianAuditMirrorBehind
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: eu}
+            exp_annotations:
+              summary: "the audit mirror has fallen behind eu"
+              description: "A lost disk would take the records that it lacks. The log of `meridian audit mirror` has the cause."
+              runbook: "docs/audit.md#the-mirror"
+      - eval_time: 2m
+        alertname: MeridianAuditFileTaken
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "another program has deleted, renamed or truncated the audit file of us"
+              description: "The Region continues in a new file. `meridian audit verify` shows whether records are missing."
+              runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
       - eval_time: 2m
         alertname: MeridianAuditRefusesRequests
         exp_alerts:
@@ -158,6 +188,7 @@ tests:
             exp_annotations:
               summary: "us refuses requests because they cannot be recorded"
               description: "The disk of the audit log is full or has failed. Operators' commands still work, in reserved space. Free space in the data directory's audit/."
+              runbook: "docs/health.md#audit-log"
       - eval_time: 2m
         alertname: MeridianStoreFailed
         exp_alerts:
@@ -165,6 +196,7 @@ tests:
             exp_annotations:
               summary: "the store of eu has failed"
               description: "Its disk is full or failing, or its data cannot be read; ReportFault in the audit log has the cause. Repair the disk and restart the node. The other Regions still work."
+              runbook: "docs/alerts.md#a-store-has-failed"
       - eval_time: 2m
         alertname: MeridianAuditGap
         exp_alerts:
@@ -172,6 +204,7 @@ tests:
             exp_annotations:
               summary: "eu has answered 7 requests without a record"
               description: "This is allowed by danger_go_on in its configuration. A signed gap record will have their number."
+              runbook: "docs/alerts.md#requests-were-not-recorded"
       - eval_time: 2m
         alertname: MeridianAuditQueueLong
         exp_alerts:
@@ -179,6 +212,7 @@ tests:
             exp_annotations:
               summary: "4000 audit records are waiting in us"
               description: "The disk is too slow for the number of requests. With more than 4,096 waiting records, requests are refused."
+              runbook: "docs/alerts.md#requests-are-slow"
       - {eval_time: 30s, alertname: MeridianAuditDayDamaged}
       - eval_time: 2m
         alertname: MeridianAuditDayDamaged
@@ -187,6 +221,7 @@ tests:
             exp_annotations:
               summary: "the audit log of 2026-11-23 in eu is damaged"
               description: "Events and key metrics lack what cannot be read. `meridian audit verify` shows what is missing. Put a copy of the file back and restart the node."
+              runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
   - name: requests that fail, are slow, or are denied
     interval: 30s
     input_series:
@@ -204,6 +239,7 @@ tests:
             exp_annotations:
               summary: "10% of the requests to us fail with server errors"
               description: "The node's log has the causes."
+              runbook: "docs/alerts.md#requests-fail"
       - eval_time: 15m
         alertname: MeridianSlow
         exp_alerts:
@@ -211,6 +247,7 @@ tests:
             exp_annotations:
               summary: "the p99 latency of data requests to us is 497.5ms"
               description: "Cryptography itself takes microseconds. Check the disk of the audit log and the load."
+              runbook: "docs/alerts.md#requests-are-slow"
       - eval_time: 15m
         alertname: MeridianManyDenials
         exp_alerts:
@@ -218,6 +255,7 @@ tests:
             exp_annotations:
               summary: "eu denies 10 requests a second"
               description: "`meridian audit search --outcome denied` shows the callers and actions; `meridian explain-access` shows the reason."
+              runbook: "docs/policies.md#why-is-this-denied"
   - name: a Region without the material of its keys
     interval: 30s
     input_series:
@@ -232,6 +270,7 @@ tests:
             exp_annotations:
               summary: "ap lacks the newest material of 3 multi-Region keys"
               description: "The Region cannot encrypt with these keys, so cryptography with them depends on the other Regions. The node's log has the cause; `meridian keys describe KEY` shows which Regions have the material."
+              runbook: "docs/health.md#missing-material"
   - name: what ends with time, and what may not be here
     interval: 30s
     input_series:
@@ -248,6 +287,7 @@ tests:
             exp_annotations:
               summary: "us refuses the access keys of the directory"
               description: "It has not reached a majority of Regions for longer than its lease. Principals of the principals file still have access."
+              runbook: "docs/outages.md#a-long-outage-of-the-other-regions"
       - eval_time: 1m
         alertname: MeridianImportedMaterialExpires
         exp_alerts:
@@ -255,6 +295,7 @@ tests:
             exp_annotations:
               summary: "imported material in us expires in 1d 0h 0m 0s"
               description: "The key then changes to PendingImport. Import the same material again with a later expiry."
+              runbook: "docs/alerts.md#imported-material-expires"
       - eval_time: 1m
         alertname: MeridianCertificateExpires
         exp_alerts:
@@ -262,6 +303,7 @@ tests:
             exp_annotations:
               summary: "the api certificate of us expires in 10d 0h 0m 0s"
               description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+              runbook: "docs/install.md#renew-certificates"
       - eval_time: 1m
         alertname: MeridianResidencyRefused
         exp_alerts:
@@ -269,6 +311,60 @@ tests:
             exp_annotations:
               summary: "us refuses 2 keys that a residency rule forbids there"
               description: "`meridian residency check` lists the keys and the rules."
+              runbook: "docs/residency.md#keys-that-violate-a-rule"
+  - name: refused calls of AWS KMS beside its health checks, and scanners
+    interval: 1m
+    input_series:
+      - {series: 'meridian_xks_requests_total{job="meridian", instance="us", operation="GetHealthStatus", outcome="Success"}', values: "0+1000x9"}
+      - {series: 'meridian_xks_requests_total{job="meridian", instance="us", operation="Decrypt", outcome="Success"}', values: "0+10x9"}
+      - {series: 'meridian_xks_requests_total{job="meridian", instance="us", operation="Decrypt", outcome="AccessDeniedException"}', values: "0+10x9"}
+      - {series: 'meridian_xks_requests_total{job="meridian", instance="eu", operation="Unknown", outcome="InvalidUriPathException"}', values: "0+1000x9"}
+    alert_rule_test:
+      - eval_time: 8m
+        alertname: MeridianXksRefused
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: us, operation: Decrypt}
+            exp_annotations:
+              summary: "us refuses 50% of the Decrypt calls of AWS KMS"
+              description: "Services of AWS that use these keys fail. `meridian audit search --outcome failure` shows the causes."
+              runbook: "docs/alerts.md#requests-fail"
+  - name: short-lived certificates before and after their renewal is due
+    interval: 30s
+    input_series:
+      - {series: 'meridian_certificate_expires_seconds{job="meridian", instance="us", certificate="xks"}', values: "172800x4"}
+      - {series: 'meridian_certificate_lifetime_seconds{job="meridian", instance="us", certificate="xks"}', values: "518400x4"}
+      - {series: 'meridian_certificate_expires_seconds{job="meridian", instance="eu", certificate="xks"}', values: "86400x4"}
+      - {series: 'meridian_certificate_lifetime_seconds{job="meridian", instance="eu", certificate="xks"}', values: "518400x4"}
+      - {series: 'meridian_certificate_expires_seconds{job="meridian", instance="ap", certificate="xks"}', values: "2505600x4"}
+      - {series: 'meridian_certificate_lifetime_seconds{job="meridian", instance="ap", certificate="xks"}', values: "7776000x4"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: MeridianCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: eu, certificate: xks}
+            exp_annotations:
+              summary: "the xks certificate of eu expires in 1d 0h 0m 0s"
+              description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+              runbook: "docs/install.md#renew-certificates"
+  - name: two clusters in one Prometheus
+    interval: 30s
+    input_series:
+      - {series: 'meridian_raft_is_leader{job="meridian", instance="us", kms_cluster="prod"}', values: "0x9"}
+      - {series: 'meridian_raft_committed_index{job="meridian", instance="us", kms_cluster="prod"}', values: "1x9"}
+      - {series: 'meridian_raft_applied_index{job="meridian", instance="us", kms_cluster="prod"}', values: "1x9"}
+      - {series: 'meridian_raft_is_leader{job="meridian", instance="us", kms_cluster="test"}', values: "1x9"}
+      - {series: 'meridian_raft_committed_index{job="meridian", instance="us", kms_cluster="test"}', values: "900x9"}
+      - {series: 'meridian_raft_applied_index{job="meridian", instance="us", kms_cluster="test"}', values: "900x9"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: MeridianRegionBehind}
+      - eval_time: 3m
+        alertname: MeridianNoLeader
+        exp_alerts:
+          - exp_labels: {severity: critical, kms_cluster: prod}
+            exp_annotations:
+              summary: "the control log has no leader"
+              description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
+              runbook: "docs/outages.md"
   - name: calls of AWS KMS that take longer than it waits
     interval: 1m
     input_series:
@@ -284,3 +380,18 @@ tests:
             exp_annotations:
               summary: "25% of the calls of AWS KMS to us take over 250 ms"
               description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."
+              runbook: "docs/alerts.md#requests-are-slow"
+  - name: a finding that lasts
+    interval: 1m
+    input_series:
+      - {series: 'meridian_finding{job="meridian", instance="eu", finding="incomplete"}', values: "1x5"}
+      - {series: 'meridian_finding{job="meridian", instance="us", finding="starting"}', values: "1 stale"}
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: MeridianRegionUnhealthy
+        exp_alerts:
+          - exp_labels: {severity: critical, job: meridian, instance: eu, finding: incomplete}
+            exp_annotations:
+              summary: "eu is not healthy: incomplete"
+              description: "`meridian status` names the cause and the next step."
+              runbook: "docs/health.md#incomplete"

@@ -6,13 +6,13 @@
 use crate::history::CutOff;
 use crate::workload::{Pace, Workload};
 use crate::{alone, faults};
-use meridian_tests::random::Random;
+use meridian_tests::random::{Random, rounds};
 use meridian_tests::{Cluster, ClusterOptions, REGIONS};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-/// How long faults are injected.
-const FAULTS: Duration = Duration::from_secs(90);
+/// Number of faults. Each takes about 4 s.
+const FAULTS: u32 = 24;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn partitions_cause_no_split_brain_and_lose_no_change() {
@@ -21,8 +21,7 @@ async fn partitions_cause_no_split_brain_and_lose_no_change() {
     let cluster = Arc::new(Cluster::start_with(ClusterOptions::with(&["--latency", faults::LATENCY_MS])));
     let workload = Workload::start(&cluster, Pace { pause: Duration::ZERO, ciphertexts: 100 }, &mut random).await;
     let mut cuts: Vec<CutOff> = Vec::new();
-    let started = Instant::now();
-    while started.elapsed() < FAULTS {
+    for _ in 0..rounds(FAULTS) {
         cuts.extend(faults::disturb_links(&cluster, random.pick::<&str>(&REGIONS), &mut random).await);
         faults::calm(&mut random).await;
     }

@@ -62,7 +62,7 @@ def frozen(*regions: str) -> Iterator[None]:
 
 def create_user() -> None:
     """Runs the operator's commands of the page, and gives this process the variables of the page's table."""
-    (commands,) = blocks(PAGE, "sh")
+    (commands,) = [block for block in blocks(PAGE, "sh") if "identity user create" in block]
     (cluster.directory.parent / "prod").symlink_to(cluster.directory)
     script = f'meridian() {{ "{Path(cluster.binary).absolute()}" "$@"; }}\n{commands}'
     printed = subprocess.check_output(

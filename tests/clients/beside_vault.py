@@ -28,6 +28,7 @@ from harness.alone import alone
 from harness.checks import eventually
 from harness.cluster import die_with_parent
 from harness.installed import API_PORT, Installed
+from harness.load import TLS_GROUP, wrk_environment
 from harness.regions import US
 
 ROUNDS, SECONDS = 3, 2
@@ -190,7 +191,8 @@ class Load:
         self.script.write_text("\n".join(lines))
         wrk = ["wrk", "-t1", f"-c{connections}", f"-d{SECONDS}s", "--timeout", "15s", "-s", str(self.script), url]
         before = cpu_microseconds(pid)
-        printed = subprocess.check_output(["taskset", "-c", str(self.core), *wrk], text=True, timeout=60)
+        command = ["taskset", "-c", str(self.core), *wrk]
+        printed = subprocess.check_output(command, env=wrk_environment(self.script.parent), text=True, timeout=60)
         requests, duration, p99, p999, errors = map(int, printed.rpartition("RESULT")[2].split())
         if errors or not requests:
             raise SystemExit(f"requests to {url} failed:\n{printed}")
@@ -224,7 +226,7 @@ def main() -> None:
         cluster.start(US)
         load = Load(Path(cluster.work.name) / "request.lua", cores[-1])
         heads = f"{'per s':>8}{'CPU µs':>8}{'p99 ms':>8}{'p99.9 ms':>9}"
-        print(f"{'':32}{'Meridian':>33}  {'Vault':>33}\n{'':32}{heads}  {heads}{'ratio':>7}")
+        print(f"{f'TLS 1.3, {TLS_GROUP}':32}{'Meridian':>33}  {'Vault':>33}\n{'':32}{heads}  {heads}{'ratio':>7}")
         for case in cases(cluster.client("kms", US, NODE), vault):
             if re.search(pattern, case.name):
                 print(f"{case.name:32}{compare(case, cluster, vault, load)}", flush=True)

@@ -1,12 +1,16 @@
 """Runs every client script against a development cluster: `python -m every_client MERIDIAN [SCRIPT...]`.
 
-Ends at the first script that fails. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
+One script runs on each core. Those that share the development cluster run in turn. No script begins after one has
+failed. `MERIDIAN_RECORDINGS` is the directory for recording all answers.
 """
 
 import os
 import subprocess
 import sys
+import tempfile
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness.cluster import Cluster
@@ -14,6 +18,9 @@ from harness.regions import PRINCIPALS
 
 # Longest time until the development cluster reports ready, according to its own measurement.
 READY_MILLISECONDS_MAX = 3_000
+# Scripts that depend on timeouts of a second or two. They run last, with the machine to themselves.
+TIMED = {"agent", "applications", "scenarios"}
+PRINTING = threading.Lock()
 
 # Each script with its arguments. ENDPOINT and MERIDIAN are replaced.
 SCRIPTS = {
@@ -24,6 +31,7 @@ SCRIPTS = {
     "aws_cli_walk": ["ENDPOINT"],
     "cloudtrail": ["ENDPOINT"],
     "cloudwatch": ["ENDPOINT"],
+    "tagging": ["ENDPOINT"],
     "encryption_sdk": ["ENDPOINT"],
     "s3_encryption_client": ["ENDPOINT"],
     "dynamodb_encryption_client": ["ENDPOINT"],
@@ -53,6 +61,10 @@ SCRIPTS = {
     "tour": ["MERIDIAN"],
     # Runs the failover recipes of docs/applications.md against an installed cluster with a frozen Region.
     "applications": ["MERIDIAN"],
+    # Runs docs/chaos.md, and programs against the built-in scenarios.
+    "scenarios": ["MERIDIAN"],
+    # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
+    "agent": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
     "xks": ["MERIDIAN"],
     # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.
@@ -73,21 +85,39 @@ def arguments(script, cluster):
     return given
 
 
+def run_in_turn(scripts, cluster, failed):
+    """Runs scripts one after the other, until any script has failed. Prints each one's output when it has ended."""
+    for script in scripts:
+        if failed:
+            return
+        started, command = time.monotonic(), [sys.executable, "-m", script, *arguments(script, cluster)]
+        # A pipe would stay open as long as any process that the script has started.
+        with tempfile.TemporaryFile() as output:
+            code = subprocess.run(command, stdout=output, stderr=subprocess.STDOUT).returncode
+            output.seek(0)
+            text = output.read().decode(errors="replace")
+        with PRINTING:
+            print(f"\n-- {script}\n{text}-- {script}: {time.monotonic() - started:.0f} s", flush=True)
+        if code != 0:
+            failed.append(script)
+
+
 def main():
     binary, *chosen = sys.argv[1:]
+    scripts, failed = chosen or list(SCRIPTS), []
+    shared = [script for script in scripts if "ENDPOINT" in SCRIPTS[script]]
+    own = [[script] for script in scripts if script not in shared and script not in TIMED]
     with Cluster(binary, principals=PRINCIPALS) as cluster:
-        print(f"ready in {cluster.ready_milliseconds} ms")
+        print(f"ready in {cluster.ready_milliseconds} ms", flush=True)
         if cluster.ready_milliseconds > READY_MILLISECONDS_MAX:
             print("that is too slow")
             return 1
-        for script in chosen or SCRIPTS:
-            print(f"\n-- {script}", flush=True)
-            started = time.monotonic()
-            code = subprocess.run([sys.executable, "-m", script, *arguments(script, cluster)]).returncode
-            print(f"-- {script}: {time.monotonic() - started:.0f} s", flush=True)
-            if code != 0:
-                return code
-    return 0
+        with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
+            list(pool.map(lambda some: run_in_turn(some, cluster, failed), [shared, *own]))
+        run_in_turn([script for script in scripts if script in TIMED], cluster, failed)
+    if failed:
+        print(f"FAILED  {', '.join(failed)}")
+    return 1 if failed else 0
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from harness.regions import AP, EU, REGIONS, US, arn, clients, material, metadat
 from harness.specs import ALGORITHMS_MEMBER, KINDS
 from harness.uses import check, make, public_key_of
 
-# Number of keys that are processed at the same time, so that their RSA keys are generated in parallel.
+# Number of keys that are processed at the same time, so that their waits overlap.
 WORKERS = 4
 # The shortest waiting period: seven days that last a second each.
 WAITING_DAYS = 7
@@ -165,21 +165,22 @@ lives = [Life(kind) for kind in KINDS]
 cluster, kms = None, {}
 
 
-def each(step):
+def each(step, at_once=WORKERS):
     """Runs the step for every key, several at a time. Fails with the first error."""
 
     def one(life):
         with about(life.kind):
             step(life)
 
-    with ThreadPoolExecutor(WORKERS) as workers:
+    with ThreadPoolExecutor(at_once) as workers:
         for future in [workers.submit(one, life) for life in lives]:
             future.result()
 
 
 @claim
 def every_kind_of_key_is_created_as_a_multi_region_key():
-    each(Life.create)
+    # A node on two cores generates one RSA key at a time, and refuses a request that waits too long for its turn.
+    each(Life.create, at_once=1)
 
 
 @claim

@@ -16,14 +16,16 @@ from pathlib import Path
 from typing import Any
 
 import pkcs11
+from aws_encryption_sdk import CommitmentPolicy, EncryptionSDKClient
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.serialization import pkcs12
 from pkcs11 import Attribute, Mechanism, ObjectClass
 from pkcs11.util.ec import encode_ecdsa_signature
 
 from harness.alone import alone
-from harness.checks import about, claim, equal, eventually, fail, passed, refused, run
+from harness.checks import about, claim, equal, eventually, fail, holds, passed, refused, run
 from harness.cluster import COMMAND_SECONDS
 from harness.installed import Installed
 from harness.migration import (
@@ -131,6 +133,12 @@ def messages_of_the_encryption_sdk_move_in_and_out_with_their_context() -> None:
 
     move_in_and_out(write, recipe.decrypt, recipe.encrypt_again)
 
+    old, new = (importlib.import_module("keys").find_key(US, create(cluster.kms(US))) for _ in range(2))
+    first_version = EncryptionSDKClient(commitment_policy=CommitmentPolicy.FORBID_ENCRYPT_ALLOW_DECRYPT)
+    message = first_version.encrypt(source=MESSAGE, keyring=recipe.keyring([old]))[0]
+    moved = recipe.encrypt_again([new, old], message)
+    equal(EncryptionSDKClient().decrypt(source=moved, keyring=recipe.keyring([new]))[0], MESSAGE)
+
 
 @claim
 def keys_from_files_keep_their_public_keys_macs_and_oaep_ciphertexts() -> None:
@@ -138,7 +146,7 @@ def keys_from_files_keep_their_public_keys_macs_and_oaep_ciphertexts() -> None:
     pem = serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
     files = {"signing.pem": signing.private_bytes(*pem), "rsa.pem": decrypting.private_bytes(*pem)}
     short = os.urandom(20)
-    files |= {"hmac.key": short.ljust(32, b"\0"), "aes.key": os.urandom(32)}
+    files |= {"hmac.key": short, "aes.key": os.urandom(32)}
     for name, content in files.items():
         Path(name).write_bytes(content)
     follow_section("Import from files")
@@ -154,6 +162,67 @@ def keys_from_files_keep_their_public_keys_macs_and_oaep_ciphertexts() -> None:
         check_rsa_key(cluster, "alias/file-rsa", encrypt(MESSAGE, oaep), algorithm)
         request = {"CiphertextBlob": encrypt(MESSAGE, padding.PKCS1v15()), "EncryptionAlgorithm": algorithm}
         refused("InvalidCiphertextException", None, cluster.kms(US).decrypt, KeyId="alias/file-rsa", **request)
+
+
+def import_file(alias: str, spec: str, content: bytes, algorithm: str = "", password: str = "secret") -> str:
+    """Runs the page's programs. Returns their complaint, which is empty after an import."""
+    Path("key").write_bytes(content)
+    is_secret = spec.startswith("HMAC")
+    usage, kind = ("GENERATE_VERIFY_MAC", "secret") if is_secret else ("SIGN_VERIFY", "private")
+    algorithm = algorithm or ("RSAES_OAEP_SHA_256" if is_secret else "RSA_AES_KEY_WRAP_SHA_256")
+    command = ["python", "import_key.py", alias, spec, usage, algorithm, f"python wrap.py {kind} < key"]
+    environment = os.environ | {"KEY_PASSWORD": password}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=SECTION_SECONDS)
+    return done.stderr if done.returncode else ""
+
+
+@claim
+def key_files_in_their_usual_forms_move_in_and_others_leave_no_key() -> None:
+    key, kms = ec.generate_private_key(ec.SECP256R1()), cluster.kms(US)
+    encoding, form = serialization.Encoding, serialization.PrivateFormat
+    plain, encrypted = serialization.NoEncryption(), serialization.BestAvailableEncryption(b"secret")
+    files = {
+        "pem": key.private_bytes(encoding.PEM, form.PKCS8, encrypted),
+        "der": key.private_bytes(encoding.DER, form.TraditionalOpenSSL, plain),
+        "p12": pkcs12.serialize_key_and_certificates(b"key", key, None, None, encrypted),
+        "ssh": key.private_bytes(encoding.PEM, form.OpenSSH, plain),
+    }
+    for name, content in files.items():
+        equal(import_file(name, "ECC_NIST_P256", content), "", name)
+        equal(kms.get_public_key(KeyId=f"alias/{name}")["PublicKey"], key.public_key().public_bytes(*DER), name)
+    before = kms.list_keys()["Keys"]
+    for cause, complaint in {
+        "KEY_PASSWORD": import_file("none", "ECC_NIST_P256", files["pem"], password="wrong"),
+        "not RSA_2048": import_file("none", "RSA_2048", files["der"]),
+        "exists already": import_file("pem", "ECC_NIST_P256", files["der"]),
+    }.items():
+        holds(cause in complaint and "Traceback" not in complaint, complaint)
+    equal(kms.list_keys()["Keys"], before)
+    holds("InvalidCiphertext" in import_file("none", "HMAC_256", bytes(32), "RSAES_OAEP_SHA_1"), "the wrong padding")
+    [left] = [it["KeyId"] for it in kms.list_keys()["Keys"] if it not in before]
+    equal(kms.describe_key(KeyId=left)["KeyMetadata"]["KeyState"], "PendingDeletion")
+
+
+@claim
+def long_hmac_secrets_keep_their_macs() -> None:
+    for length in (44, 128, 129):
+        secret = os.urandom(length)
+        equal(import_file(f"mac-{length}", "HMAC_256", secret), "")
+        check_hmac_key(cluster, f"alias/mac-{length}", hmac.digest(secret, MESSAGE, "sha256"))
+
+
+@claim
+def a_pss_signature_with_the_longest_salt_verifies_only_under_the_public_key() -> None:
+    key, kms, digest = rsa.generate_private_key(65537, 2048), cluster.kms(US), hashes.SHA256()
+    pem = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    equal(import_file("pss", "RSA_2048", key.private_bytes(*pem)), "")
+    usual, longest = (padding.PSS(padding.MGF1(digest), salt) for salt in (32, padding.PSS.MAX_LENGTH))
+    request = {"KeyId": "alias/pss", "Message": MESSAGE, "SigningAlgorithm": "RSASSA_PSS_SHA_256"}
+    holds(kms.verify(**request, Signature=key.sign(MESSAGE, usual, digest))["SignatureValid"], "the usual salt")
+    signature = key.sign(MESSAGE, longest, digest)
+    refused("KMSInvalidSignatureException", None, kms.verify, **request, Signature=signature)
+    public_key = serialization.load_der_public_key(kms.get_public_key(KeyId="alias/pss")["PublicKey"])
+    public_key.verify(signature, MESSAGE, longest, digest)
 
 
 @claim

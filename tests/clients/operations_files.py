@@ -12,6 +12,8 @@ import tempfile
 import urllib.request
 from pathlib import Path
 
+import yaml
+
 from harness.checks import claim, equal, holds, run
 from harness.cluster import Cluster
 from harness.regions import EU, US, clients, create
@@ -23,6 +25,8 @@ DASHBOARD = DEPLOY / "grafana" / "meridian.json"
 PAGE = DEPLOY.parent / "docs" / "metrics.md"
 # Offsets of the operations ports from the base port of a development cluster.
 OPERATIONS = (31, 32, 33)
+# Labels that installations commonly give their targets.
+TARGET_LABELS = ("region", "cluster", "namespace")
 # Suffixes of a histogram's series.
 SUFFIXES = ("_bucket", "_sum", "_count")
 # The lag is deliberately in milliseconds, which is its usual magnitude.
@@ -88,6 +92,46 @@ def every_alert_has_a_test():
     tests = "".join(file.read_text() for file in RULE_TESTS)
     tested = set(re.findall(r"alertname: (\w+)\n +exp_alerts:", tests))
     equal(sorted(alerts - tested), [])
+
+
+@claim
+def every_alert_names_a_section_of_the_manual():
+    for rule in (rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule in group["rules"]):
+        name, _, anchor = rule["annotations"]["runbook"].replace("{{ $labels.finding }}", "incomplete").partition("#")
+        titles = re.findall(r"^#+ (.+)", (DEPLOY.parent / name).read_text(), re.MULTILINE)
+        anchors = ["", *(re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles)]
+        equal(anchor in anchors, True, f"{name} has the runbook of {rule['alert']}")
+
+
+def with_target_labels(series):
+    """Returns a series as Prometheus stores it for a target with `TARGET_LABELS`."""
+    for name in TARGET_LABELS:
+        series = re.sub(rf"\b{name}=", f"exported_{name}=", series)
+    return series.replace("{", "{" + "".join(f'{name}="of-target", ' for name in TARGET_LABELS), 1)
+
+
+def without_target_labels(expression):
+    """Drops these labels from a result, so that the expectations of the tests apply."""
+    for name in TARGET_LABELS:
+        for label, value in ((name, "of-target"), (f"exported_{name}", ".*")):
+            expression = f'label_replace({expression}, "{label}", "", "{label}", "{value}")'
+    return expression
+
+
+@claim
+def every_test_of_an_alert_holds_if_the_targets_have_labels_of_their_own():
+    rules = yaml.safe_load(RULES.read_text())
+    for rule in (rule for group in rules["groups"] for rule in group["rules"]):
+        rule["expr"] = without_target_labels(rule["expr"])
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / RULES.name).write_text(json.dumps(rules))
+        for file in RULE_TESTS:
+            tests = yaml.safe_load(file.read_text())
+            for series in (series for test in tests["tests"] for series in test["input_series"]):
+                series["series"] = with_target_labels(series["series"])
+            (Path(folder) / file.name).write_text(json.dumps(tests))
+        tested = promtool("test", "rules", *(Path(folder) / file.name for file in RULE_TESTS))
+    equal(tested.returncode, 0, tested.stdout + tested.stderr)
 
 
 @claim

@@ -13,7 +13,7 @@ from harness.cluster import Cluster
 from harness.page import follow
 
 ROOT = Path(__file__).resolve().parents[2]
-RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md")
+RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md", "lost-disk.md")
 # The default of the commands on the pages.
 PORT = 8700
 # Far more than the commands of a page need, also on a busy machine.
@@ -47,6 +47,11 @@ def the_tour_of_the_readme_prints_what_it_shows() -> None:
 @claim
 def accounts_are_separate_until_a_key_is_shared() -> None:
     follow_on_new_cluster(ROOT / "docs/accounts.md")
+
+
+@claim
+def grpcurl_and_python_fail_a_key_over_and_back() -> None:
+    follow_on_new_cluster(ROOT / "docs/failover.md", "Fail over by RPC", f"PROTO='{ROOT}/proto'{AWAIT_REPLICA}")
 
 
 @claim

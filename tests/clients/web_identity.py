@@ -3,52 +3,23 @@
 The script is the identity provider: it signs tokens as a Kubernetes cluster does. It has a cluster of its own.
 """
 
-import base64
 import functools
 import json
 import os
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
 
 from harness.checks import claim, equal, eventually, fail, holds, run
 from harness.cluster import Cluster
+from harness.issuer import ISSUER, POD, PROVIDER, key_set, token
 from harness.regions import ACCOUNT, REGIONS, US
 
-ISSUER = "https://kubernetes.default.svc/one"
-PROVIDER = f"arn:aws:iam::{ACCOUNT}:oidc-provider/{ISSUER.removeprefix('https://')}"
 ROLE = f"arn:aws:iam::{ACCOUNT}:role/orders"
-POD = "system:serviceaccount:shop:orders"
-KEY = rsa.generate_private_key(public_exponent=65537, key_size=2048)
-
-
-def encoded(data):
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-def key_set():
-    """The public key as at a cluster's /openid/v1/jwks."""
-    numbers = KEY.public_key().public_numbers()
-    modulus, exponent = (encoded(n.to_bytes((n.bit_length() + 7) // 8)) for n in (numbers.n, numbers.e))
-    key = {"use": "sig", "kty": "RSA", "kid": "one", "alg": "RS256", "n": modulus, "e": exponent}
-    return json.dumps({"keys": [key]})
-
-
-def token(subject=POD, audience="sts.amazonaws.com", age=0):
-    """A projected service account token, with claims that only Kubernetes has."""
-    at = int(time.time()) - age
-    claims = {"iss": ISSUER, "sub": subject, "aud": [audience], "iat": at, "nbf": at, "exp": at + 3607}
-    claims["kubernetes.io"] = {"namespace": "shop", "serviceaccount": {"name": "orders", "uid": "1"}}
-    header = {"alg": "RS256", "kid": "one"}
-    signed = ".".join(encoded(json.dumps(part).encode()) for part in (header, claims))
-    return f"{signed}.{encoded(KEY.sign(signed.encode(), padding.PKCS1v15(), hashes.SHA256()))}"
 
 
 def pod(region=US):

@@ -16,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -28,12 +29,12 @@ from harness.alone import alone
 from harness.checks import about, claim, equal, eventually, holds, refused, run
 from harness.importing import import_material
 from harness.installed import API_PORT, OPERATIONS_PORT, Installed
-from harness.page import follow
+from harness.page import blocks, follow
 from harness.regions import session
 
 US, EU, AP = "us-east-1", "eu-west-1", "ap-southeast-1"
 HOSTS = {US: "127.0.0.2", EU: "127.0.0.3", AP: "127.0.0.4"}
-PORT, PATH = 8740, "/meridian/kms/xks/v1"
+PORT, PATH = 8750, "/meridian/kms/xks/v1"
 PAGE = Path(__file__).parent.parent.parent / "docs" / "aws-services.md"
 METADATA = {
     "awsPrincipalArn": "arn:aws:iam::444455556666:role/orders",
@@ -264,6 +265,7 @@ def credentials_work_on_their_own_listener_only_and_two_at_once() -> None:
 @claim
 def a_key_policy_admits_one_key_principal_or_service() -> None:
     policy = json.loads((Path(cluster.work.name) / "policy.json").read_text())
+    del policy["Statement"][2:]
     for name in ("kmsKeyArn", "awsPrincipalArn", "kmsViaService", "awsSourceVpc", "awsSourceVpce", "kmsOperation"):
         policy["Statement"][1]["Condition"] = {"StringEquals": {f"xks:{name}": "this"}}
         key_id = new_key(json.dumps(policy))
@@ -272,6 +274,34 @@ def a_key_policy_admits_one_key_principal_or_service() -> None:
         fails(call("metadata", key_id), 403, "AccessDeniedException")
     policy["Statement"][1] |= {"Effect": "Deny", "Condition": {"StringEquals": {"xks:kmsKeyAnr": "this"}}}
     refused("MalformedPolicyDocumentException", None, new_key, policy=json.dumps(policy))
+
+
+@claim
+def the_pages_policy_admits_one_account_and_its_listener_needs_no_client_certificate() -> None:
+    foreign = METADATA | {"kmsKeyArn": "arn:aws:kms:eu-west-1:999999999999:key/444455556666"}
+    stranger = "arn:aws:iam::999999999999:role/backup.amazonaws.com"
+    for caller in (stranger, "ec2.amazonaws.com", "AWS Internal", METADATA["awsPrincipalArn"]):
+        for operation in ("encrypt", "metadata"):
+            answer = call(operation, plaintext="AA==", requestMetadata=foreign | {"awsPrincipalArn": caller})
+            fails(answer, 403, "AccessDeniedException")
+        equal(call("encrypt", plaintext="AA==", requestMetadata=METADATA | {"awsPrincipalArn": caller})[0], 200)
+    creating = METADATA | {"kmsKeyArn": None}
+    equal(call("metadata", requestMetadata=creating)[0], 200)
+    fails(call("metadata", requestMetadata=creating | {"awsPrincipalArn": stranger}), 403, "AccessDeniedException")
+    equal(sorted(tomllib.loads(blocks(PAGE, "toml")[0])["xks"]), ["cert", "key", "listen"])
+
+
+@claim
+def signed_calls_are_found_by_the_id_of_aws_and_also_with_a_wrong_path() -> None:
+    def found(*criteria: str) -> str:
+        return cluster.run("audit", "search", "--region", EU, "--output", "json", *criteria)
+
+    call("metadata", region=EU, requestMetadata=METADATA | {"kmsRequestId": "from-cloudtrail"})
+    equal(found("--request-id", "from-cloudtrail").count("from-cloudtrail"), 1)
+    equal(send(EU, "POST", "/kms/xks/v1/health")[0], 404)
+    fails(post("/kms/xks/v1/health", {}, EU), 404, "InvalidUriPathException")
+    records = found("--operation", "InvalidXksCall")
+    equal((records.count("InvalidUriPathException"), records.count("user/aws-kms")), (1, 1), records)
 
 
 @claim

@@ -12,7 +12,7 @@ from botocore.credentials import Credentials
 from harness.alone import alone
 from harness.checks import eventually, holds
 from harness.installed import Installed
-from harness.load import metric
+from harness.load import TLS_GROUP, metric, wrk_environment
 from harness.regions import US
 from xks import HOSTS, METADATA, PATH, PORT, credentials_in
 
@@ -48,9 +48,11 @@ def main() -> None:
         headers = [word for name, value in request.headers.items() for word in ("-H", f"{name}: {value}")]
         command = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{SECONDS}s", "--latency", "-s", str(script), *headers, url]
         before = metric(cluster, US, "process_cpu_seconds_total")
-        printed = subprocess.run(command, check=True, capture_output=True, text=True, timeout=SECONDS + 60).stdout
+        printed = subprocess.check_output(
+            command, env=wrk_environment(cluster.directory), text=True, timeout=SECONDS + 60
+        )
         cores = (metric(cluster, US, "process_cpu_seconds_total") - before) / SECONDS
-        print(f"{printed}The node used {cores:.2f} cores.")
+        print(f"{printed}The node used {cores:.2f} cores. The TLS group is {TLS_GROUP}.")
         holds("Non-2xx" not in printed and "Socket errors" not in printed, "calls have failed")
 
 

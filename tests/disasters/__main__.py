@@ -16,6 +16,7 @@ from harness.alone import alone
 from harness.checks import Difference
 from harness.cluster import output_of
 
+from . import released
 from .run import Run
 from .site import Site
 from .steps import DISASTERS, delete_disks, draw_disasters, restart_all
@@ -48,18 +49,26 @@ def seeds(given: argparse.Namespace) -> Iterator[int]:
 
 def passes(given: argparse.Namespace, keys: Path, seed: int) -> bool:
     self_restore, is_grown = given.rounds is not None or seed % 2 == 1, seed % 4 >= 2
-    with Site(given.binary, keys, self_restore, is_grown) as site:
+    is_released = seed % 10 == 0 and given.rounds is None
+    if is_released:
+        keys, is_grown = released.unpack(keys.with_name(str(seed))), False
+    with Site(given.binary, keys, self_restore, is_grown, released.CLUSTER_ID if is_released else "disasters") as site:
         run = Run(site, seed, given.verbose)
         title = f"seed {seed}, self_restore {'on' if self_restore else 'off'}{', grown' if is_grown else ''}"
+        title += ", from 0.2" if is_released else ""
         try:
-            site.found()
+            (released.found if is_released else Site.found)(site)
             with run.traffic.running():
                 run.traffic.await_changes(run.traffic.directory, 1)
+                if is_released:
+                    released.lose_disk_during_upgrade(run)
                 if given.rounds is None:
                     draw_disasters(run, given.disasters, given.only)
                 else:
                     delete_disks(run, given.rounds)
                 restart_all(run)
+                if is_released:
+                    released.check_ciphertexts(site)
         except Exception as error:
             print(f"FAILED  {title}", *run.steps, sep="\n")
             print(error if isinstance(error, Difference) else traceback.format_exc())

@@ -7,8 +7,9 @@ if it was acknowledged or a check has seen it, unless only a destroyed disk had 
 import math
 from collections import defaultdict
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 ABSENT, PRESENT = "absent", "present"
 ENABLED, DISABLED, PENDING_DELETION = "Enabled", "Disabled", "PendingDeletion"
@@ -61,17 +62,20 @@ class Reading:
     subjects: set[str] = field(default_factory=set)
     cells: dict[Cell, str] = field(default_factory=dict)
     # By key and material version: the plaintext that Decrypt returns, or None if it refuses.
-    plaintexts: dict[tuple[str, str], str | None] = field(default_factory=dict)
+    plaintexts: dict[tuple[str, str], str | bool | None] = field(default_factory=dict)
 
     def value(self, cell: Cell) -> str:
         return self.cells.get(cell, ABSENT)
 
 
 class Ciphertext(NamedTuple):
-    """An acknowledged data key."""
+    """A request that needs one material version, such as the decryption of an acknowledged data key."""
 
-    blob: str
-    plaintext: str
+    request: dict[str, Any]
+    plaintext: str | bool
+    operation: str = "Decrypt"
+    # The member of the answer that has `plaintext`.
+    member: str = "Plaintext"
 
 
 class Ledger:
@@ -83,6 +87,15 @@ class Ledger:
         self.gaps: list[Gap] = []
         # Keys that a check has found destroyed after their waiting period, by Region and key.
         self.destroyed: set[tuple[str, str]] = set()
+
+    @contextmanager
+    def excusing(self, gaps: list[Gap]) -> Iterator[None]:
+        """Accepts the loss of further writes for a while."""
+        lasting, self.gaps = self.gaps, self.gaps + gaps
+        try:
+            yield
+        finally:
+            self.gaps = lasting
 
     def keys(self, region: str) -> list[str]:
         """Returns the keys that a Region has or had."""

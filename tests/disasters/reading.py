@@ -86,9 +86,11 @@ def read_key(connection: Connection, ledger: Ledger, reading: Reading, key: str)
             "KMSInvalidStateException",
             "InvalidCiphertextException",
             "KeyUnavailableException",
+            "KMSInvalidSignatureException",
+            "KMSInvalidMacException",
         )
-        answer = ask(connection, "Decrypt", {"CiphertextBlob": ciphertext.blob}, *refusals)
-        reading.plaintexts[key, version] = answer.json.get("Plaintext")
+        answer = ask(connection, ciphertext.operation, ciphertext.request, *refusals)
+        reading.plaintexts[key, version] = answer.json.get(ciphertext.member)
 
 
 def read_access_keys(site: Site, secrets: dict[str, str], reading: Reading) -> None:

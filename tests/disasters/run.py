@@ -37,6 +37,8 @@ class Run:
         self.steps: list[str] = []
         # Backup files and copies of the folder.
         self.sources: dict[str, list[Path]] = {region: [] for region in REGIONS}
+        # Regions with changes that only a destroyed disk had, until the operator has given them up.
+        self.incomplete: set[str] = set()
         # Snapshots of each Region's present node.
         self.snapshots: dict[str, list[Snapshot]] = {region: [] for region in REGIONS}
 
@@ -89,14 +91,19 @@ class Run:
             for region in REGIONS:
                 self._agreeing(region, time.monotonic() + AGREEMENT_SECONDS, with_keys=False)
 
+    def compare(self, region: str, with_keys: bool = True) -> tuple[Reading, list[str]]:
+        """Reads a Region once, and returns its differences from the ledger. A missing answer is one."""
+        reading = Reading(region, self.site.now())
+        try:
+            reading = read_keys(self.site, self.ledger, region) if with_keys else reading
+            read_access_keys(self.site, self.traffic.directory.secrets, reading)
+        except NoAnswer as error:
+            return reading, [f"{region}: {error}"]
+        return reading, self.ledger.differences(reading)
+
     def _agreeing(self, region: str, end: float, with_keys: bool = True) -> Reading:
         while True:
-            try:
-                reading = read_keys(self.site, self.ledger, region) if with_keys else Reading(region, self.site.now())
-                read_access_keys(self.site, self.traffic.directory.secrets, reading)
-                differences = self.ledger.differences(reading)
-            except NoAnswer as error:
-                differences = [f"{region}: {error}"]
+            reading, differences = self.compare(region, with_keys)
             if not differences:
                 return reading
             if time.monotonic() > end:
@@ -130,8 +137,8 @@ class Run:
                         client.set_state(key, "EnableKey")
 
 
-def report(differences: list[str]) -> None:
+def report(differences: list[str], lead: str = "") -> None:
     """Fails if there are differences."""
     if differences:
         shown = "\n".join(f"  {line}" for line in differences[:DIFFERENCES_SHOWN])
-        fail(f"{len(differences)} differences from what clients were told:\n{shown}")
+        fail(f"{lead}{len(differences)} differences from what clients were told:\n{shown}")

@@ -58,6 +58,14 @@ def restore_in_any_order(run: Run, region: str, needed: list[Path], may_advise: 
         restore(run, region, source, may_advise)
 
 
+def accept_loss(run: Run, region: str) -> None:
+    """Gives up the changes that have missed the folder. No other disaster may need this."""
+    if region in run.incomplete:
+        run.incomplete.remove(region)
+        run.say(f"{region}: stop-waiting")
+        run.site.insist("region", "stop-waiting", region, "--yes")
+
+
 def recover(run: Run) -> None:
     run.say("recover")
     plan = re.search(r"recover apply --plan (\w+)", output := run.site.insist("recover", "plan"))

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from harness.checks import fail
-from harness.cluster import COMMAND_SECONDS
+from harness.cluster import COMMAND_SECONDS, die_with_parent
 from harness.installed import API_PORT, Installed
 from harness.signed import Connection
 
@@ -41,15 +41,17 @@ class Result(NamedTuple):
 class Site(Installed):
     """A cluster whose backup folders are outside the directories of its nodes, as on other volumes."""
 
-    def __init__(self, binary: str, keys: Path, self_restore: bool, is_grown: bool) -> None:
+    def __init__(self, binary: str, keys: Path, self_restore: bool, is_grown: bool, cluster_id: str) -> None:
         founders = {region: HOSTS[region] for region in (REGIONS[:1] if is_grown else REGIONS)}
-        super().__init__(binary, founders, "disasters", "--backup-recipient", str(keys / "recipient.pub"))
+        super().__init__(binary, founders, cluster_id, "--backup-recipient", str(keys / "recipient.pub"))
         self.keys, self.self_restore = keys, self_restore
         self.began = time.monotonic()
         self.tls = ssl.create_default_context(cafile=self.authority)
         self.administrator = self.credentials()
         self.volumes = Path(self.work.name) / "volumes"
         self.places = 0
+        # When each node was killed.
+        self.kills: list[tuple[str, float]] = []
         for region in REGIONS:
             self.folder(region).mkdir(parents=True)
         for region in founders:
@@ -186,6 +188,7 @@ class Site(Installed):
         self._check_processes()
         for region in regions:
             self.nodes[region].kill()
+            self.kills.append((region, self.now()))
         for region in regions:
             self.stop(region, signal.SIGKILL)
 
@@ -200,6 +203,42 @@ class Site(Installed):
         self.insist("region", "replace", region, "--node", str(node), "--yes", "--no-wait")
         self._bind_to_its_address(region)
         self._install(region)
+
+    @contextmanager
+    def clone(self, region: str) -> Iterator[Connection]:
+        """Runs a copy of a Region's machine, which has the same folder and reaches no other Region."""
+        with self.frozen(region):
+            place = copy(self.directory / region, self.new_place(f"{region}-clone"))
+        file, port = place / "node.toml", API_PORT + 1000
+        file.write_text(re.sub(r':8(7\d\d)"', r':9\1"', file.read_text()))
+        with open(place / "node.log", "w") as log:
+            command = [self.binary, "node", "--config", file]
+            node = subprocess.Popen(command, stdout=log, stderr=log, preexec_fn=die_with_parent)
+        try:
+            yield Connection(f"https://{HOSTS[region]}:{port}", region, self.administrator, self.tls)
+        finally:
+            node.kill()
+            node.wait(COMMAND_SECONDS)
+
+    @contextmanager
+    def small_volume(self, region: str) -> Iterator[Path]:
+        """Restarts a node with its audit log on a volume that can be filled, and at the end without it."""
+        audit, aside = self.data(region) / "audit", self.new_place("audit")
+        self.kill(region)
+        copy(audit, aside)
+        size = sum(file.stat().st_size for file in aside.rglob("*")) + (32 << 20)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", audit], check=True)
+        try:
+            shutil.copytree(aside, audit, dirs_exist_ok=True)
+            self.launch(region)
+            self.await_health()
+            yield audit
+            self.kill(region)
+            copy(audit, aside)
+        finally:
+            subprocess.run(["umount", "--lazy", audit], check=True)
+        copy(aside, audit)
+        self.launch(region)
 
     @contextmanager
     def frozen(self, region: str) -> Iterator[None]:

@@ -1,5 +1,7 @@
 """The disasters. Each begins in a healthy cluster and follows its runbook to the end."""
 
+import contextlib
+import os
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -7,15 +9,18 @@ from pathlib import Path
 from harness.checks import fail
 
 from .ledger import SHARED, Gap
-from .reading import NoAnswer, read_keys
+from .reading import NoAnswer, ask, read_keys
 from .run import Run, Snapshot, report
-from .runbooks import recover, restore_all_folders, restore_in_any_order
+from .runbooks import accept_loss, recover, restore, restore_all_folders, restore_in_any_order
 from .site import REGIONS, copy
+from .verdict import await_verdict, judge_status, kill_once_known
 
 # How long the operator waits for a leader before following the runbook for a lost majority.
 ELECTION_SECONDS = 8
 # Below the clients' timeout. A request that a client has given up could otherwise take effect after its next one.
 FROZEN_SECONDS = 8
+# Longer than a node takes to start, and than the pause between two of its surveys of the folder.
+CLONE_SECONDS = 6
 
 
 def others(region: str) -> list[str]:
@@ -45,11 +50,14 @@ def await_restore(run: Run, region: str, away: Path | None = None) -> None:
         return_folder(run, region, away)
     elif site.self_restore:
         site.await_ready(region)
+        accept_loss(run, region)
         run.check_at_once(region)
     site.await_health()
     if not site.self_restore:
+        judge_status(run, seconds=0)
         run.try_work(region)
         restore_in_any_order(run, region, [site.folder(region)])
+    accept_loss(run, region)
 
 
 def take_folder(run: Run, region: str) -> Path:
@@ -72,6 +80,7 @@ def kill_with_folder(run: Run, region: str) -> Path | None:
     run.site.kill(region)
     if away:
         run.ledger.gaps.append(Gap(region, since, run.site.now()))
+        run.incomplete.add(region)
         return_folder(run, region, away)
     return take_folder(run, region) if run.chance(0.3) else None
 
@@ -166,17 +175,126 @@ def older_folder(run: Run, region: str) -> None:
 
 def older_machine(run: Run, region: str) -> None:
     """Disk and folder return to one moment. The operator has kept the last folder, and restores it."""
-    site, snapshot = run.site, run.random.choice(run.snapshots[region])
-    site.kill(region)
-    last = site.folder(region).rename(site.new_place(f"{region}-last-folder"))
-    run.say(f"{region}: kill, keep {last.name}, put {snapshot.folder.name} back")
-    copy(snapshot.folder, site.folder(region))
+    snapshot = run.random.choice(run.snapshots[region])
+    last = exchange_folder(run, region, snapshot.folder)
     put_back(run, region, snapshot)
-    site.launch(region)
-    site.await_health()
+    start_with_incomplete_folder(run, region, last)
+
+
+def stale_folder(run: Run, region: str) -> None:
+    """A new disk or a new machine gets last night's copy of the folder."""
+    last = exchange_folder(run, region, run.random.choice(run.snapshots[region]).folder)
+    run.random.choice([delete_disk, replace])(run, region)
+    start_with_incomplete_folder(run, region, last)
+
+
+def partial_folder(run: Run, region: str) -> None:
+    """A new disk gets a copy of the folder that was interrupted, within its last file of changes or before it."""
+    last, share = exchange_folder(run, region), run.random.uniform(-0.3, 1)
+    file = max(run.site.folder(region).glob("*.changes"), key=lambda file: file.stat().st_mtime_ns)
+    run.say(f"{region}: keep {max(share, 0):.0%} of {file.name}")
+    if share < 0:
+        file.unlink()
+    else:
+        os.truncate(file, int(file.stat().st_size * share))
+    delete_disk(run, region)
+    start_with_incomplete_folder(run, region, last)
+
+
+def exchange_folder(run: Run, region: str, other: Path | None = None) -> Path:
+    """Kills a node, and replaces its folder with a copy of itself or of another one. Returns the original."""
+    kill_once_known(run, region)
+    last = run.site.folder(region).rename(run.site.new_place(f"{region}-last-folder"))
+    run.say(f"{region}: keep {last.name}, put a copy of {(other or last).name} in its place")
+    copy(other or last, run.site.folder(region))
+    return last
+
+
+def start_with_incomplete_folder(run: Run, region: str, last: Path) -> None:
+    """Only `status` can tell the operator that the `last` folder is needed."""
+    run.say(f"{region}: start")
+    run.site.launch(region)
+    run.site.await_health()
+    judge_status(run)
     run.try_work(region)
     restore_in_any_order(run, region, [last])
     run.sources[region].append(last)
+    if not run.site.self_restore:
+        restore(run, region, run.site.folder(region))
+
+
+def empty_mount_points(run: Run, region: str) -> None:
+    """All machines boot without their data volumes, or one without both volumes. They return one after the other."""
+    site, regions = run.site, run.random.sample(REGIONS, len(REGIONS)) if run.chance(0.6) else [region]
+    kill_once_known(run, region)
+    site.kill(*(other for other in regions if other != region))
+    places = {it: [site.data(it)] + [site.folder(it)] * (len(regions) == 1) for it in regions}
+    volumes = {place: place.rename(site.new_place("volume")) for it in regions for place in places[it]}
+    run.say(f"start {', '.join(regions)} on empty mount points")
+    for place in volumes:
+        place.mkdir(mode=0o700)
+    # A mount hides whatever clients would write below it.
+    with run.traffic.paused():
+        site.launch(*regions)
+        judge_status(run, seconds=ELECTION_SECONDS)
+        for it in regions:
+            run.say(f"{it}: kill, mount the volumes, start")
+            site.kill(it)
+            for place in places[it]:
+                place.rename(site.new_place("hidden"))
+                volumes[place].rename(place)
+            site.launch(it)
+            time.sleep(run.random.uniform(0, 3))
+    site.await_health()
+    for it in () if site.self_restore else regions:
+        restore(run, it, site.folder(it))
+
+
+def running_clone(run: Run, region: str) -> None:
+    """A copy of the machine runs beside it with the same folder, and a caller changes a key there."""
+    site, client = run.site, run.traffic.keys[region]
+    with client.busy:
+        run.check(region)
+        key, text = client.create_plain_key(), f"{client.unique()} on the clone"
+        run.say(f"{region}: start a clone, and change {key.id} there")
+        files = set(site.folder(region).iterdir())
+        with site.clone(region) as connection:
+
+            def is_changed() -> bool:
+                with contextlib.suppress(NoAnswer):
+                    return bool(ask(connection, "UpdateKeyDescription", {"KeyId": key.id, "Description": text}))
+                return False
+
+            # A clone may also refuse to serve.
+            site.reaches(is_changed, CLONE_SECONDS)
+            time.sleep(CLONE_SECONDS)
+            judge_status(run, seconds=0)
+    run.say(f"{region}: stop the clone, and remove its files")
+    generation = site.status()[region]["backup_folder"]["generation"]
+    for file in set(site.folder(region).iterdir()) - files:
+        if generation not in file.name:
+            file.unlink()
+
+
+def full_disk(run: Run, region: str) -> None:
+    """The volume of the audit log fills up, so that the Region refuses requests."""
+    site = run.site
+    run.say(f"{region}: restart with a small volume, and fill it")
+    with site.small_volume(region) as volume:
+        with contextlib.suppress(OSError), open(volume / "filler", "wb", buffering=0) as filler:
+            while True:
+                filler.write(bytes(4096))
+        connection = site.connect(region)
+
+        def refuses() -> bool:
+            return any(connection.send("GenerateRandom", {"NumberOfBytes": 1}).status != 200 for _ in range(500))
+
+        site.until(f"{region} refuses requests", refuses)
+        judge_status(run)
+        run.say(f"{region}: make room")
+        (volume / "filler").unlink()
+        await_verdict(run)
+        run.work(region)
 
 
 def folder_away(run: Run, region: str) -> None:
@@ -284,6 +402,11 @@ DISASTERS: dict[Callable[[Run, str], None], int] = {
     older_copy: 4,
     older_folder: 1,
     older_machine: 2,
+    stale_folder: 2,
+    partial_folder: 2,
+    empty_mount_points: 2,
+    running_clone: 1,
+    full_disk: 1,
     folder_away: 1,
     needless_restores: 1,
     lost_machine: 2,
@@ -308,6 +431,7 @@ def draw_disasters(run: Run, count: int, names: list[str]) -> None:
         run.say(f"== {disaster.__name__} in {region}")
         disaster(run, region)
         run.check(*REGIONS)
+        await_verdict(run)
         if run.site.self_restore and run.chance(0.4):
             needless_restores(run, region)
             run.check(region)

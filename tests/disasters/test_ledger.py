@@ -146,7 +146,7 @@ class Judge(unittest.TestCase):
         self.reports("imported material of key is present", {IMPORT: PRESENT})
 
     def test_ciphertexts_decrypt_exactly_while_their_key_is_enabled(self):
-        self.ledger.ciphertexts["key"]["v1"] = Ciphertext("blob", "secret")
+        self.ledger.ciphertexts["key"]["v1"] = Ciphertext({"CiphertextBlob": "blob"}, "secret")
         self.accepts({}, plaintext=["secret"])
         self.reports("does not decrypt", {}, plaintext=[None])
         self.reports("does not decrypt", {}, plaintext=["other"])

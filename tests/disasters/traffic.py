@@ -13,9 +13,12 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError, EndpointConnectionError
 
+from harness.checks import fail
 from harness.importing import WRAPPING_SPEC, wrapped
 from harness.regions import ACCOUNT
+from harness.specs import KINDS, MAC_BYTES, Kind
 
+from .kinds import evidence
 from .ledger import (
     ABSENT,
     ACCESS_KEY,
@@ -29,7 +32,6 @@ from .ledger import (
     SHARED,
     STATE,
     Cell,
-    Ciphertext,
     Ledger,
     Write,
 )
@@ -52,6 +54,9 @@ class Key:
 
     id: str
     material: bytes | None
+    kind: Kind
+    # Whether they import further versions. They neither replicate such a key nor delete its material.
+    has_versions: bool
 
 
 def policy(name: str) -> str:
@@ -66,7 +71,7 @@ class Client(threading.Thread):
         super().__init__(daemon=True)
         self.traffic, self.site, self.ledger = traffic, traffic.site, traffic.ledger
         self.random, self.pause = random.Random(seed), pause
-        self.busy = threading.Lock()
+        self.busy = threading.RLock()
         self.attempts = self.acknowledged = 0
         self.error: Exception | None = None
 
@@ -135,16 +140,31 @@ class KeyClient(Client):
 
     def create(self) -> None:
         is_imported, name, sent = self.random.random() < 0.25, self.unique(), self.site.now()
+        kinds = [it for it in KINDS if not is_imported or it.spec in MAC_BYTES]
+        kind = KINDS[0] if self.random.random() < 0.7 else self.random.choice(kinds)
         body = {"MultiRegion": self.random.random() < 0.45, "Policy": policy(name), "Description": name}
+        body |= kind.arguments()
         answer = self.send("CreateKey", {**body, "Origin": "EXTERNAL" if is_imported else "AWS_KMS"})
         if answer is None:
             return
-        key = Key(answer["KeyMetadata"]["KeyId"], self.random.randbytes(32) if is_imported else None)
+        material = self.random.randbytes(MAC_BYTES.get(kind.spec, 32)) if is_imported else None
+        has_versions = is_imported and kind == KINDS[0] and self.random.random() < 0.4
+        key = Key(answer["KeyMetadata"]["KeyId"], material, kind, has_versions)
         self.record(first_cells(self.region, key, name), sent, True)
         self.keys.append(key)
         if is_imported:
             self.change_import(key)
         self.encrypt(key)
+
+    def create_plain_key(self) -> Key:
+        """Creates a single-Region key that no date will destroy."""
+        name, sent = self.unique(), self.site.now()
+        answer = self.send("CreateKey", {"Policy": policy(name), "Description": name})
+        if answer is None:
+            fail(f"{self.region} creates no key")
+        key = Key(answer["KeyMetadata"]["KeyId"], None, KINDS[0], False)
+        self.record(first_cells(self.region, key, name), sent, True)
+        return key
 
     def has_created(self, key: Key) -> bool:
         """Only a key's creator changes what its Regions share, so that no two clients write the same cells."""
@@ -152,7 +172,7 @@ class KeyClient(Client):
 
     def replicate(self, key: Key) -> None:
         free = [region for region in REGIONS if Cell(region, key.id, STATE) not in self.ledger.writes]
-        if not (key.id.startswith("mrk-") and self.has_created(key) and free):
+        if not (key.id.startswith("mrk-") and self.has_created(key) and free) or key.has_versions:
             return
         region, name = self.random.choice(free), self.unique()
         body = {"KeyId": key.id, "ReplicaRegion": region, "Policy": policy(name), "Description": name}
@@ -174,9 +194,8 @@ class KeyClient(Client):
         self.keys.append(key)
 
     def encrypt(self, key: Key) -> None:
-        if answer := self.send("GenerateDataKey", {"KeyId": key.id, "NumberOfBytes": 16}):
-            ciphertext = Ciphertext(answer["CiphertextBlob"], answer["Plaintext"])
-            self.ledger.ciphertexts[key.id].setdefault(answer["KeyMaterialId"], ciphertext)
+        if found := evidence(self.send, key.id, key.kind):
+            self.ledger.ciphertexts[key.id].setdefault(*found)
 
     def rotate(self, key: Key) -> None:
         self.send("RotateKeyOnDemand", {"KeyId": key.id})
@@ -185,14 +204,15 @@ class KeyClient(Client):
     def change_schedule(self, key: Key) -> None:
         if not self.has_created(key):
             return
-        cell, shared = self.cell(key, SCHEDULE), key.id.startswith("mrk-")
+        # The Region's store keeps a copy of a multi-Region key's schedule, so no loss of the majority may undo it.
+        cell = self.cell(key, SCHEDULE)
         if self.ledger.last(cell) != ABSENT and self.random.random() < 0.5:
-            self.send("DisableKeyRotation", {"KeyId": key.id}, {cell: ABSENT}, shared=shared)
+            self.send("DisableKeyRotation", {"KeyId": key.id}, {cell: ABSENT})
         else:
             # No such period ends during a run.
             days = self.random.randrange(2000, 2560)
             body = {"KeyId": key.id, "RotationPeriodInDays": days}
-            self.send("EnableKeyRotation", body, {cell: str(days)}, shared=shared)
+            self.send("EnableKeyRotation", body, {cell: str(days)})
 
     def set_state(self, key: Key, operation: str) -> None:
         state = {"EnableKey": ENABLED, "ScheduleKeyDeletion": PENDING_DELETION}.get(operation, DISABLED)
@@ -210,19 +230,26 @@ class KeyClient(Client):
 
     def change_import(self, key: Key) -> None:
         cell = self.cell(key, MATERIAL)
-        if self.ledger.last(cell) == PRESENT and self.random.random() < 0.7:
+        if key.has_versions and key.id in self.ledger.ciphertexts:
+            self.send_import(key, self.random.randbytes(32), {}, ImportType="NEW_KEY_MATERIAL")
+            self.rotate(key)
+            return
+        if self.ledger.last(cell) == PRESENT and self.random.random() < 0.7 and not key.has_versions:
             self.send("DeleteImportedKeyMaterial", {"KeyId": key.id}, {cell: ABSENT})
             return
-        body = {"KeyId": key.id, "WrappingAlgorithm": WRAPPING, "WrappingKeySpec": WRAPPING_SPEC}
-        if (given := self.send("GetParametersForImport", body)) is None:
-            return
-        material = base64.b64encode(wrapped(WRAPPING, base64.b64decode(given["PublicKey"]), key.material)).decode()
-        body = {"KeyId": key.id, "ImportToken": given["ImportToken"], "EncryptedKeyMaterial": material}
-        self.send("ImportKeyMaterial", {**body, "ExpirationModel": "KEY_MATERIAL_DOES_NOT_EXPIRE"}, {cell: PRESENT})
+        self.send_import(key, key.material, {cell: PRESENT})
         if self.recorded and self.was_deleted_while_disabled(key):
             # As in AWS, the import that a key waits for enables it. The answer does not say whether it has waited.
             self.record({self.cell(key, STATE): ENABLED}, self.recorded[0].sent, False)
         self.encrypt(key)
+
+    def send_import(self, key: Key, material: bytes, cells: dict[Cell, str], **more: str) -> None:
+        body = {"KeyId": key.id, "WrappingAlgorithm": WRAPPING, "WrappingKeySpec": WRAPPING_SPEC}
+        if (given := self.send("GetParametersForImport", body)) is None:
+            return
+        encrypted = base64.b64encode(wrapped(WRAPPING, base64.b64decode(given["PublicKey"]), material)).decode()
+        body = {"KeyId": key.id, "ImportToken": given["ImportToken"], "EncryptedKeyMaterial": encrypted, **more}
+        self.send("ImportKeyMaterial", {**body, "ExpirationModel": "KEY_MATERIAL_DOES_NOT_EXPIRE"}, cells)
 
     def was_deleted_while_disabled(self, key: Key) -> bool:
         was_disabled = any(write.value == DISABLED for write in self.ledger.writes[self.cell(key, STATE)])

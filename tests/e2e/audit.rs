@@ -255,7 +255,9 @@ async fn an_unreachable_region_is_recorded_as_a_fault_and_its_return_as_a_recove
         let cluster = &cluster;
         move || async move {
             let arguments = ["audit", "search", "--output", "json", "--region", US, "--operation", operation];
-            let found = cluster.cli_async(&arguments).await.json().as_array().unwrap().clone();
+            let mut found = cluster.cli_async(&arguments).await.json().as_array().unwrap().clone();
+            // A paused virtual machine makes the wall clock leap, which is a fault too.
+            found.retain(|record| record["serviceEventDetails"]["component"] != "Clock");
             (!found.is_empty()).then_some(found)
         }
     };

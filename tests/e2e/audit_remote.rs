@@ -91,14 +91,14 @@ async fn a_reader_finds_tampering_in_a_running_cluster() {
     with_changed(&day, |lines| drop(lines.pop()), || finds(second_day, "missing"));
     only_files_of_the_log_are_sent(&cluster).await;
 
-    // With its latest day gone the chain is intact, and only the checkpoints show the loss.
+    // A running Region writes its latest day again. `audit_log_lost` has the loss that only checkpoints show.
     for file in meridian_tests::search::files(&cluster.data_dir(EU).join("audit")) {
         let name = file.file_name().unwrap().to_str().unwrap();
         if name.starts_with("audit-") && name.ends_with(".jsonl") && !name.contains("-2020-") {
             std::fs::rename(&file, file.with_extension("hidden")).unwrap();
         }
     }
-    finds("", "all later ones are missing");
+    eventually("the latest day is back", || async { (verify(&cluster, "").0 == 0).then_some(()) }).await;
 
     cluster.kill(EU);
     let partial = audit(&cluster, "reconcile --output json");

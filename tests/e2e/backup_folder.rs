@@ -203,7 +203,7 @@ async fn without_a_folder_status_counts_the_keys_on_one_disk() {
     let us = cluster.kms(US);
     drop((keys::create(&us).await, keys::create(&us).await));
     let shown = cluster.cli(&["status"]).await.done().stdout;
-    assert!(shown.contains("2 keys of us-east-1 exist on its disk only and are in no backup."), "{shown}");
+    assert!(shown.contains("us-east-1 has 2 keys on its disk only, and in no backup."), "{shown}");
     let status = status(&cluster).await;
     assert!(status["keys_without_backup"] == 2 && status["backup_folder"].is_null(), "{status}");
 }

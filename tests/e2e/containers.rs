@@ -90,7 +90,7 @@ async fn health_distinguishes_a_ready_node_a_waiting_one_and_none() {
     let live = ["health", "--live", "--config", text(&file)];
     eventually("the node answers", || async { (run(&live).code == 0).then_some(()) }).await;
     let waiting = run(&["health", "--config", text(&file)]);
-    assert!(waiting.code == 1 && waiting.stderr.contains("not ready: this Region"), "{waiting:?}");
+    assert!(waiting.code == 1 && waiting.stderr.contains("not ready: us-east-1"), "{waiting:?}");
 
     cluster.start_again(EU).await;
     let environment = [("MERIDIAN__OPS__LISTEN", address.as_str())];

@@ -1,7 +1,9 @@
 //! `meridian drill` on a development cluster, with its report.
 
+use crate::operators::{does, is_refused, run, with_principal};
+use meridian_tests::installed::Installed;
 use meridian_tests::{AP, Cluster, EU, US, eventually, keys};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::path::Path;
 
 /// Creates a key in all three Regions, with an alias in the first one.
@@ -40,6 +42,8 @@ async fn a_lost_region_is_practised_and_the_signed_report_cannot_be_changed() {
     for step in ["cut off", "promoted", "rotated", "healed", "converged"] {
         assert!(report["steps"].as_array().unwrap().iter().any(|found| found["name"] == step), "{step}: {report}");
     }
+    assert_eq!((&report["operator"], &report["not_tried"]), (&json!("operator"), &json!([])));
+    assert!(regions.iter().all(|region| region["aws_api"]["calls"].as_u64() > Some(0)), "{report}");
     let described = cluster.cli_async(&["keys", "describe", &key_id, "--output", "json"]).await.done().json();
     assert_eq!(described["key"]["primary_region"], EU);
     assert_eq!(described["rotation"]["on_demand_rotations"], 1);
@@ -134,10 +138,130 @@ async fn a_rotation_and_a_lost_disk_are_practised() {
     let single = keys::create(&cluster.direct(AP)).await;
     let ciphertext = keys::encrypt(&cluster.direct(AP), &single, b"single").await;
     let restore = ["drill", "restore", "--key", &key_id, "--region", AP, "--measure", "1s", "--output", "json"];
-    let report = cluster.cli_async(&restore).await.done().json();
+    let count = ["audit", "search", "--region", AP, "--limit", "100000", "--output", "json"];
+    let records = cluster.cli_async(&count).await.done().json().as_array().unwrap().len();
+    let answer = cluster.cli_async(&restore).await.done();
+    let announced =
+        answer.stderr.split_once("and with it ").unwrap().1.split_once(" records of its audit log").unwrap().0;
+    let announced: usize = announced.replace(',', "").parse().unwrap();
+    assert!((records..records + 100).contains(&announced), "{records}: {answer:?}");
+    let report = answer.json();
     let note = report["notes"][0].as_str().unwrap();
     assert!(is_kept(&report) && note.starts_with("2 single-Region keys") && note.contains("2 of them"), "{report}");
     assert_eq!(keys::decrypt(&cluster.direct(AP), &ciphertext).await, b"single");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_report_of_a_frozen_region_names_what_stopped_and_who_did_not_fail_over() {
+    let cluster = Cluster::start();
+    let key_id = key_everywhere(&cluster).await;
+    let single = keys::create(&cluster.direct(US)).await;
+    cluster.direct(US).create_alias().alias_name("alias/cache").target_key_id(&single).send().await.unwrap();
+    drop(cluster.cli_async(&["identity", "user", "create", "mobile"]).await.done());
+    let created =
+        cluster.cli_async(&["identity", "access-key", "create", "mobile", "--output", "json"]).await.done().json();
+    let [id, secret] = ["access_key_id", "secret_access_key"].map(|name| created[name].as_str().unwrap());
+    // A refused call shows too where a principal turns.
+    let calls_in = async |region| drop(cluster.direct_as(region, id, secret).list_keys().send().await);
+    calls_in(US).await;
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("drill.json"), "earlier").unwrap();
+    let drill =
+        ["drill", "region-loss", "--key", &key_id, "--from", US, "--to", EU, "--measure", "1s", "--no-rotation"];
+    // A busy machine can miss the drill's times, so only the report counts.
+    let more = ["--cut", "pause", "--hold", "8s", "--output", "json", "--report", directory.path().to_str().unwrap()];
+    let line = [&drill[..], &more].concat();
+    let application = async {
+        loop {
+            calls_in(AP).await;
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+        }
+    };
+    let report =
+        tokio::select! { answer = cluster.cli_async(&line) => answer.json(), () = application => unreachable!() };
+    let (impact, outage) = (&report["impact"], &report["outage"]);
+    assert!(outage["to_ms"].as_u64().unwrap() - outage["from_ms"].as_u64().unwrap() >= 8_000, "{outage}");
+    assert_eq!(impact["has_stopped"], true);
+    assert_eq!(impact["keys"], json!([{ "key_id": single, "multi_region": false, "aliases": ["alias/cache"] }]));
+    assert_eq!(impact["aliases"], json!([{ "name": "alias/drilled", "key_id": key_id }]));
+    // The drill calls the other Regions as the same user, which does not count.
+    assert_eq!((&impact["user_count"], &impact["principal_count"]), (&json!(2), &json!(1)), "{impact}");
+    assert!(impact["principals"][0]["principal"].as_str().unwrap().ends_with("user/meridian"), "{impact}");
+    assert_eq!(report["not_tried"][0]["promise"], "The key rotates without the lost Region");
+    assert_eq!(std::fs::read_to_string(directory.path().join("earlier-1/drill.json")).unwrap(), "earlier");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drill_on_an_installation_checks_everything_before_it_asks() {
+    let mut cluster = Installed::make(&[US, EU, AP], &[]);
+    with_principal(&cluster);
+    cluster.serve_http();
+    cluster.start_all().await;
+    let key = keys::create_primary(&cluster.kms(US)).await;
+    keys::replicate(&cluster.kms(US), &cluster.kms(EU), &key).await;
+    let common = format!("--key {key} --measure 1s --callers 1 --principal principal-app.pem");
+    let loss = format!("drill region-loss --from {US} --to {EU} {common}");
+    is_refused(&cluster, ".", &loss, "add --yes");
+    is_refused(&cluster, ".", &format!("{loss} --report cluster.toml/a"), "cannot write to");
+    let no_kms = format!("{loss} --endpoint {EU}=http://{}", cluster.operations(EU));
+    is_refused(&cluster, ".", &no_kms, "applications could not use it");
+
+    // A busy machine can miss the drill's times, so only the report counts.
+    let output = run(&cluster, ".", &format!("drill rotation {common} --report done")).1;
+    let report = std::fs::read_to_string(cluster.directory().join("done/drill.json")).expect(&output);
+    let report: Value = serde_json::from_str(&report).unwrap();
+    assert!(report["regions"][1]["endpoint_checks"]["calls"].as_u64() > Some(0), "{report}");
+    assert!(report["not_tried"][0]["promise"].as_str().unwrap().ends_with("through its AWS API"), "{report}");
+    assert!(!does(&cluster, ".", "drill verify done").contains("every promise"));
+
+    let statement = |effect, action| json!({ "Effect": effect, "Principal": "*", "Action": action, "Resource": "*" });
+    let policy = json!({ "Statement": [statement("Allow", "kms:*"), statement("Deny", "kms:RotateKeyOnDemand")] });
+    cluster.kms(EU).put_key_policy().key_id(&key).policy(policy.to_string()).send().await.unwrap();
+    is_refused(&cluster, ".", &loss, &format!("lacks kms:RotateKeyOnDemand in {EU}"));
+
+    // On loopback, no application on another machine reaches the Region.
+    cluster.kill(AP);
+    let (file, api) = (cluster.directory().join(AP).join("node.toml"), cluster.api(AP));
+    let address = api.as_str();
+    let on_loopback = format!("127.0.0.1:{}", address.rsplit_once(':').unwrap().1);
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(address, &on_loopback)).unwrap();
+    cluster.start_again(AP).await;
+    eventually("the drill names the endpoint", || async {
+        run(&cluster, ".", &loss)
+            .1
+            .contains(&format!("the AWS API of {AP} at http://{address} does not answer"))
+            .then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn advice_names_its_cluster_and_the_plan_what_stays_behind() {
+    let cluster = Cluster::start();
+    let key_id = key_everywhere(&cluster).await;
+    let single = keys::create(&cluster.direct(US)).await;
+    cluster.direct(US).create_alias().alias_name("alias/cache").target_key_id(&single).send().await.unwrap();
+    let file = cluster_file(&cluster);
+    let plan = eventually("the plan has the names", || async {
+        let plan = cluster.cli_async(&["promote", "--from", US, "--plan"]).await.stdout;
+        plan.contains(&format!("Stays behind single-Region keys, 1: {single} (alias/cache)")).then_some(plan)
+    })
+    .await;
+    assert!(plan.starts_with("Cluster      dev-") && plan.contains(&format!("{key_id} (alias/drilled)")), "{plan}");
+    assert!(plan.contains("the new primary Region lacks, 1: alias/drilled"), "{plan}");
+
+    cluster.chaos(&["kill", US]).await;
+    let advice = eventually("status advises a promotion", || async {
+        let status = meridian_tests::cli::run(&["status", "--cluster", &file]).stdout;
+        Some(format!("promote --from{}", status.split_once("meridian promote --from")?.1.lines().next()?))
+    })
+    .await;
+    assert_eq!(advice, format!("promote --from {US} --cluster {file}"));
+    let pasted: Vec<&str> = advice.split(' ').chain(["--yes"]).collect();
+    eventually("the pasted advice moves the key", || async {
+        meridian_tests::cli::run(&pasted).stdout.contains("The primary Region of 1 key has moved").then_some(())
+    })
+    .await;
 }
 
 /// Writes a cluster file for a development cluster, and returns its path.

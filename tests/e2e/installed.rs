@@ -97,3 +97,25 @@ async fn plaintext(cluster: &Installed, region: &str, ciphertext: &Value) -> Vec
     let answer = cluster.done(region, "Decrypt", &json!({ "CiphertextBlob": ciphertext })).await;
     STANDARD.decode(answer["Plaintext"].as_str().unwrap()).unwrap()
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_has_no_secret_key_and_status_names_one_that_has() {
+    let cluster = Installed::start(&[US, EU], &[WITNESS]).await;
+    let file = |region: &str| cluster.directory().join(region).join("principals.toml");
+    let (none, principals) =
+        (std::fs::read_to_string(file(WITNESS)).unwrap(), std::fs::read_to_string(file(US)).unwrap());
+    assert!(principals.contains("secret_key =") && none.lines().all(|line| line.starts_with('#')), "{none}");
+    let is_named = || async {
+        let status = cluster.cli(&["status"]).await;
+        (status.stdout + &status.stderr).contains("The witness eu-north-1 has secret keys")
+    };
+    assert!(!is_named().await);
+    for (text, expected) in [(principals, true), (String::new(), false)] {
+        std::fs::write(file(WITNESS), text).unwrap();
+        cluster.reload(WITNESS);
+        meridian_tests::eventually("status follows the file", || async {
+            (is_named().await == expected).then_some(())
+        })
+        .await;
+    }
+}

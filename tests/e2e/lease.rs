@@ -28,7 +28,9 @@ async fn is_refused(cluster: &Installed, user: &aws::Kms) {
     let ready = http1::get(&cluster.operations(EU), "/readyz").await;
     assert_eq!(ready.status, 200, "the principals of the file are served");
     assert!(String::from_utf8(ready.body).unwrap().contains("the lease has expired"));
-    assert_eq!(http1::get(&cluster.operations(EU), "/readyz?lease").await.status, 503);
+    for query in ["lease", "xks"] {
+        assert_eq!(http1::get(&cluster.operations(EU), &format!("/readyz?{query}")).await.status, 503);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -140,6 +140,46 @@ async fn a_region_is_promoted_only_after_it_has_caught_up() {
     assert_eq!(promoted.epoch, 2);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rpc_and_the_command_find_the_same_alias_of_another_region() {
+    let cluster = Cluster::start();
+    let [us, eu, ap] = [US, EU, AP].map(|region| cluster.direct(region));
+    let key_id = keys::create_primary(&us).await;
+    keys::replicate(&us, &eu, &key_id).await;
+    let (single, other) = (keys::create(&us).await, keys::create_primary(&ap).await);
+    for (kms, name, target) in [
+        (&us, "one", &key_id),
+        (&eu, "near", &key_id),
+        (&us, "cache", &single),
+        (&us, "two", &key_id),
+        (&ap, "two", &other),
+    ] {
+        kms.create_alias().alias_name(format!("alias/{name}")).target_key_id(target).send().await.unwrap();
+    }
+    let operator = Identity::named(&cluster.data_dir(), "operator");
+    let channel = connect(&cluster.grpc(EU), EU, &cluster.data_dir().join("ca/ca.pem"), Some(&operator)).await.unwrap();
+    let plan = async |key: &str| {
+        let request = PromoteRequest { key_id: key.to_owned(), to_region: EU.to_owned(), ..Default::default() };
+        KmsClient::new(channel.clone()).promote(request).await.map(|answer| answer.into_inner().plan.unwrap())
+    };
+    let found = eventually("the alias is found", || async { plan("alias/one").await.ok() }).await;
+    assert!(
+        found.key_id.ends_with(&key_id) && found.alias_region == US && found.cluster_id.starts_with("dev-"),
+        "{found:?}"
+    );
+    assert!(found.aliases == ["alias/near"] && found.stays_behind.contains(US), "{found:?}");
+    for (key, reason) in [
+        ("alias/cache", "is not a multi-Region key"),
+        (single.as_str(), "is not a multi-Region key"),
+        ("alias/two", "points to several keys"),
+        ("alias/none", "No alias alias/none"),
+    ] {
+        let refusal = plan(key).await.unwrap_err();
+        let answer = cluster.cli_async(&["promote", key, "--to", EU, "--yes"]).await;
+        assert!(refusal.message().contains(reason) && answer.stderr.contains(reason), "{refusal:?} {answer:?}");
+    }
+}
+
 /// Restarts a Region with an election timeout that is longer than any delay in this test.
 async fn stay_a_follower(cluster: &Cluster, region: &str) {
     let path = cluster.region_dir(region).join("node.toml");

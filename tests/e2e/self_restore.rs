@@ -15,23 +15,23 @@ use std::process::Command;
 const SELF_RESTORE: &str = "self_restore = true\n";
 /// A principal of no directory.
 const APP: &str = "arn:aws:iam::444455556666:role/app";
-const UNKNOWN: &str = "00000000-0000-4000-8000-000000000000";
+pub(crate) const UNKNOWN: &str = "00000000-0000-4000-8000-000000000000";
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
 }
 
-fn put_back(copy: &Path, original: &Path) {
+pub(crate) fn put_back(copy: &Path, original: &Path) {
     std::fs::remove_dir_all(original).unwrap();
     std::fs::rename(copy, original).unwrap();
 }
 
-async fn error_for(kms: &Kms, key_id: &str) -> String {
+pub(crate) async fn error_for(kms: &Kms, key_id: &str) -> String {
     refused(kms.describe_key().key_id(key_id).send().await).code
 }
 
 /// Starts three Regions, and waits for the first full backup.
-async fn started(folder: &BackupFolder) -> Installed {
+pub(crate) async fn started(folder: &BackupFolder) -> Installed {
     let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
     folder_becomes(&cluster, "current").await;
     cluster
@@ -43,7 +43,7 @@ fn empty(folder: &BackupFolder) {
     files.for_each(|file| std::fs::remove_file(file).unwrap());
 }
 
-fn lose_disk(cluster: &mut Installed) {
+pub(crate) fn lose_disk(cluster: &mut Installed) {
     cluster.kill(US);
     std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
 }
@@ -75,11 +75,11 @@ async fn a_lost_disk_is_back_when_the_node_is_ready() {
         assert_eq!(error_for(&us, UNKNOWN).await, "NotFoundException");
     }
     let shown = cluster.cli(&["status"]).await.stdout;
-    assert!(shown.contains("has merged its backup folder") && shown.contains("keys returned: 2"), "{shown}");
+    assert!(shown.contains("has merged its backup folder") && shown.contains("keys restored: 2"), "{shown}");
     assert!(shown.contains("holds 1 deletion") && !shown.contains("in backups only"), "{shown}");
     let records =
         cluster.cli(&["audit", "search", "--operation", "ReportRecovery", "--region", US, "--output", "json"]).await;
-    assert!(records.stdout.contains("keys returned: 2"), "{records:?}");
+    assert!(records.stdout.contains("keys restored: 2"), "{records:?}");
 
     folder_becomes(&cluster, "current").await;
     let merge = status(&cluster).await["backup_folder"]["last_merge"].clone();
@@ -149,6 +149,12 @@ async fn a_late_folder_is_awaited_and_a_copy_of_it_hides_nothing() {
     cluster.start_again(US).await;
     for key_id in [early.as_str(), "alias/unknown"] {
         assert_eq!(error_for(&us, key_id).await, "DependencyTimeoutException");
+    }
+    let rules = cluster.directory().join("rules.toml");
+    std::fs::write(&rules, format!("[[rule]]\nname = 'eu'\nallow = ['{EU}']\n")).unwrap();
+    for command in ["check", "put"] {
+        let unchecked = cluster.cli(&["residency", command, rules.to_str().unwrap()]).await;
+        assert!(unchecked.code == 69 && unchecked.stderr.contains("may lack some of its keys"), "{unchecked:?}");
     }
     std::fs::rename(&nightly, &folder.path).unwrap();
     keys::state_becomes(&us, &early, &KeyState::Enabled).await;

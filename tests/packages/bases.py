@@ -50,7 +50,7 @@ def rust() -> str:
         return name
     toolchain = Path(call("rustc", "--print", "sysroot", cwd=ROOT))
     with tempfile.TemporaryDirectory() as work:
-        for part in ["bin", "lib"]:
+        for part in ["bin", "lib", "share/doc/rust/licenses"]:
             shutil.copytree(toolchain / part, Path(work, "rust", part), symlinks=True)
         shutil.copy(ssl.get_default_verify_paths().cafile, Path(work, "trusted.pem"))
         copies = "COPY rust /usr/local\nCOPY trusted.pem /etc/ssl/certs/ca-certificates.crt"

@@ -211,6 +211,23 @@ def the_pods_form_a_cluster_although_the_founder_starts_last() -> None:
 
 
 @claim
+def the_mirror_keeps_a_verified_copy_of_every_region() -> None:
+    call(*operator("operator", "create", "mirror", "--rights=read", "--out=mirror", "--cluster=prod"))
+    server.put_secret("mirror", work / "mirror")
+    helm("upgrade", US, values=VALUES[US] | {"existingSecret": US, "auditMirror": {"existingSecret": "mirror"}})
+    pod = server.create(pod_of(server.get("statefulset", f"{US}-mirror")))
+    options = [f"--name={PREFIX}-pod-mirror", "--network", NETWORK]
+    containers["mirror"] = call("docker", "run", "--detach", *options, *docker_arguments(server, pod))
+    cleanup.callback(attempt, "docker", "rm", "--force", containers["mirror"])
+
+    def is_complete() -> bool:
+        verified = attempt(*operator("audit", "verify", f"--mirror={US}-mirror-0/mirror/mirror"))
+        return verified.returncode == 0 and all(f"{region}/0001" in verified.stdout for region in VALUES)
+
+    eventually("the mirror has verified copies", is_complete)
+
+
+@claim
 def a_new_pod_has_the_keys_and_the_backups_of_the_former_one() -> None:
     key = kms(US).create_key(MultiRegion=True)["KeyMetadata"]["KeyId"]
     kms(US).replicate_key(KeyId=key, ReplicaRegion=EU)

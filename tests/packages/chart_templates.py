@@ -84,6 +84,22 @@ def dependencies_in_one_namespace_have_their_own_names_and_pods() -> None:
 
 
 @claim
+def the_external_key_store_gets_a_listener_a_certificate_a_service_and_an_open_port() -> None:
+    holds("xks" not in json.dumps(render("kms", chart, values=REQUIRED)).lower(), "it is off by default")
+    resources = render("kms", chart, values=REQUIRED | {"xks": {"enabled": True, "existingSecret": "public"}})
+    equal(find(resources, "Service", "kms-xks")["ports"], [{"name": "xks", "port": 443, "targetPort": "xks"}])
+    holds({"ports": [{"port": 8750}], "from": []} in find(resources, "NetworkPolicy", "kms")["ingress"], "the port")
+    pod = find(resources, "StatefulSet", "kms")["template"]["spec"]
+    [node] = pod["containers"]
+    settings = {it["name"]: it["value"] for it in node["env"]}
+    holds({"name": "xks", "containerPort": 8750} in node["ports"], "the pod's port")
+    equal(settings["MERIDIAN__XKS__LISTEN"], "0.0.0.0:8750")
+    [mount] = [it["mountPath"] for it in node["volumeMounts"] if it["name"] == "xks"]
+    equal(settings["MERIDIAN__XKS__CERT"], f"{mount}/tls.crt")
+    equal([it["secret"]["secretName"] for it in pod["volumes"] if it["name"] == "xks"], ["public"])
+
+
+@claim
 def additions_reach_the_pod_and_the_services() -> None:
     extra = {
         "extraEnv": [{"name": "HSM_CONF", "value": "/opt/hsm/conf"}],

@@ -79,6 +79,15 @@ def the_cluster_starts_with_one_port_on_loopback() -> None:
 
 
 @claim
+def the_mirror_has_a_verified_copy_of_every_region() -> None:
+    def is_complete() -> bool:
+        verified = attempt(MERIDIAN, "audit", "verify", "--mirror", "/mirror", cwd=home.name, env=environment)
+        return verified.returncode == 0 and all(f"{region}/0001" in verified.stdout for region in (US, EU, AP))
+
+    eventually("the mirror has verified copies", is_complete)
+
+
+@claim
 def the_tour_works() -> None:
     follow_tour(PRELUDE, home.name, environment)
 
@@ -169,4 +178,6 @@ if __name__ == "__main__":
             print(attempt(*COMPOSE, "logs", "--tail=5", env=environment).stdout)
     finally:
         attempt(*COMPOSE, "--profile=*", "down", "--volumes", "--timeout=1", "--rmi=local", env=environment)
+        # The page's commands write into the clone, from which a release is built later.
+        call("git", "clean", "--force", "-d", cwd=CLONE)
     sys.exit(code)

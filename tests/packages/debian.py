@@ -24,7 +24,7 @@ from harness.regions import AP, EU, US
 from .machines import CONFIRM, Machines, Reactions
 from .tools import ROOT, call
 
-RUNBOOKS = ("members.md", "older-copies.md", "outages.md", "drills.md", "upgrades.md", "backups.md")
+RUNBOOKS = ("members.md", "older-copies.md", "outages.md", "drills.md", "upgrades.md", "backups.md", "lost-disk.md")
 PAGES = ("install.md", *RUNBOOKS, "root-key.md", "security.md")
 ADMIN = "admin"
 SA = "sa-east-1"
@@ -35,6 +35,7 @@ CHECK = "meridian node --config /etc/meridian/node.toml --check"
 PLACES = {
     "# On the administrator's machine, as root": (False, "root"),
     "# On each Region's machine, as root": (True, "root"),
+    "# On that Region's machine, as root": (True, "root"),
 }
 # The blocks that do not run, by heading and position below it.
 NOT_RUN = {
@@ -42,6 +43,7 @@ NOT_RUN = {
 }
 # Version of the package that is installed first. It has the same binary, and sorts before every release.
 FORMER_VERSION = "0~former"
+MIRROR_CHECK = "meridian audit verify --mirror /var/lib/meridian-mirror"
 
 hosts = {US: "kms-use1", EU: "kms-euw1", AP: "kms-apse1"}
 done: set[tuple[str, int]] = set()
@@ -163,6 +165,9 @@ def the_installation_page_gives_three_regions() -> None:
     for host in hosts.values():
         machines.run(host, "systemctl is-active meridian-node")
     follow("4. Use it")
+    eventually(
+        "the mirror has verified copies", lambda: machines.succeeds(ADMIN, f"{MIRROR_CHECK} | grep -q {AP}/0001")
+    )
     follow("5. Take the secrets offline")
     secrets.update({region: encrypt(region) for region in hosts})
     for region, host in hosts.items():
@@ -227,7 +232,7 @@ def a_moved_data_directory_holds_its_dates_until_the_operator_decides() -> None:
     machines.run(hosts[EU], f"systemctl stop meridian-node; {move}; systemctl start meridian-node")
     healthy()
     eventually("the date is held", lambda: key in admin(f"meridian region held-dates {EU} {CLUSTER}"))
-    holds("has applied these dates" in follow("A Region starts from a copy of its data directory"), "they are applied")
+    holds("has applied these dates" in follow("Held dates"), "they are applied")
 
 
 def root_key_is_changed(region: str) -> None:
@@ -308,8 +313,10 @@ def a_check_names_a_unit_that_would_not_start() -> None:
 
 @runbook
 def a_lost_disk_is_restored_from_the_backup_folder() -> None:
-    machines.run(hosts[EU], "systemctl stop meridian-node; rm -r /var/lib/meridian; systemctl start meridian-node")
+    machines.run(hosts[EU], "systemctl stop meridian-node; rm -r /var/lib/meridian")
+    follow("A Region has lost its disk", 0, regions=[EU])
     healthy()
+    follow("A Region has lost its disk", 1)
     holds(secrets[EU].key in kms(EU, "list-keys"), "the single-Region key is back without a command")
     with from_offline_storage("backup-keys/identity.key"):
         follow("Restore a Region that lost its disk")
@@ -334,7 +341,8 @@ def a_new_authority_ends_the_former_operator_certificate() -> None:
     heading = "Replace the authority"
     holds("Step 2 of 4" in follow(heading), "every Region trusts both authorities")
     follow("Back up every day")
-    holds("Step 3 of 4" in follow(heading, 3), "the backup timer has a new certificate")
+    follow("4. Use it", 1)
+    holds("Step 3 of 4" in follow(heading, 3), "the backup timer and the mirror have new certificates")
     holds("Step 4 of 4" in follow(heading, 1, 2, 3), "every Region has a new certificate")
     holds("is replaced" in follow(heading, 1, 2, 3), "every Region has dropped the former authority")
     admin("mv prod/ca/ca-key.pem /media/offline/prod/ca")
@@ -396,7 +404,10 @@ def a_region_moves_to_another_machine() -> None:
     follow("Replace a node", 0)
     follow("3. Install each machine", 1, 2, 3, regions=[EU])
     follow("Replace a node", 1)
-    holds("no longer waits" in follow("Replace a node", 2), "the Region has waited for the folder of its lost machine")
+    holds(
+        "no longer waits" in follow("The backup folder is lost too"),
+        "the Region has waited for the folder of its lost machine",
+    )
     healthy()
     decrypts(EU, secrets["all"])
     secrets[EU] = encrypt(EU)
@@ -427,7 +438,7 @@ def an_upgrade_keeps_data_and_configuration_and_restarts_nothing() -> None:
         hosts[SA], "systemctl is-enabled -q meridian-node; systemctl show -P FragmentPath meridian-node"
     )
     holds(unit.endswith("/lib/systemd/system/meridian-node.service"), unit)
-    follow("2. Return, if something is wrong", regions=[AP])
+    follow("2. Roll back, if something is wrong", regions=[AP])
     healthy()
     follow(heading, regions=[AP])
     follow("3. Finish")

@@ -11,9 +11,9 @@ from pathlib import Path
 
 from harness.checks import eventually
 
-from .tools import PORT, attempt, call, from_conda
+from .tools import HELM, PORT, attempt, call, from_conda
 
-PROGRAMS = from_conda("kubernetes-helm=4.2.0", "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16")
+PROGRAMS = from_conda(HELM, "kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd=3.4.16")
 NAMESPACE = "kms"
 START_SECONDS = 300
 
@@ -130,7 +130,7 @@ def docker_arguments(server: ApiServer, pod: dict) -> list[str]:
         f"--read-only={limits['readOnlyRootFilesystem']}",
         f"--security-opt=no-new-privileges={not limits['allowPrivilegeEscalation']}".lower(),
         *(f"--cap-drop={name}" for name in limits["capabilities"]["drop"]),
-        *(f"--env={variable['name']}={variable['value'].replace('$$', '$')}" for variable in container["env"]),
+        *(f"--env={variable['name']}={variable['value'].replace('$$', '$')}" for variable in container.get("env", [])),
         *(
             f"--volume={volumes / mount['name']}:{mount['mountPath']}:{'ro' if mount.get('readOnly') else 'rw'}"
             for mount in container["volumeMounts"]

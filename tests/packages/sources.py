@@ -24,13 +24,20 @@ def base_images() -> dict[str, str]:
 
 def clone() -> None:
     shutil.rmtree(CLONE, ignore_errors=True)
-    call("git", "clone", "--quiet", ROOT, CLONE)
+    # With one branch, the clone that deploy/release makes has the same references, so Docker compiles only once.
+    call("git", "clone", "--quiet", "--single-branch", ROOT, CLONE)
     if PREBUILT:
         shutil.copy(PREBUILT, CLONE / "crates/prebuilt")
+        (CLONE / "crates/licenses").write_text(call(CLONE / "deploy/libraries", "licenses") + "\n")
         file = CLONE / "deploy/Dockerfile"
-        text, count = re.subn(r"COPY \. \.\nRUN cargo .*", "COPY crates/prebuilt /meridian", file.read_text())
+        copies = "COPY crates/prebuilt /meridian\nCOPY crates/licenses /THIRD-PARTY-LICENSES"
+        text, count = re.subn(r"COPY \. \.\nRUN cargo (.*\\\n)*.*", copies, file.read_text())
         assert count == 1, "the Dockerfile has no build stage to replace"
         file.write_text(text)
+        # deploy/release builds only what is committed.
+        author = ["-c", "user.name=test", "-c", "user.email=test@localhost"]
+        call("git", "add", "--all", cwd=CLONE)
+        call("git", *author, "commit", "--quiet", "--message=Use a prebuilt binary", cwd=CLONE)
 
 
 def program() -> Path:

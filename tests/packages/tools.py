@@ -16,6 +16,9 @@ PREFIX = os.environ.get("MERIDIAN_PACKAGES_PREFIX", "meridian-test")
 PORT = int(os.environ.get("MERIDIAN_PACKAGES_PORT", "18710"))
 # Far more than a command needs, also on a busy machine.
 COMMAND_SECONDS = 600
+# Packages of conda-forge. The workflow names the same versions.
+HELM = "kubernetes-helm=4.2.0"
+MDBOOK = "mdbook=0.5.2"
 
 
 def attempt(*command: object, seconds: int = COMMAND_SECONDS, **options: object) -> subprocess.CompletedProcess[str]:

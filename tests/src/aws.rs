@@ -69,7 +69,7 @@ fn client_with(endpoint: &str, region: &str, credentials: Credentials) -> Kms {
         .operation_attempt_timeout(Duration::from_secs(20))
         .build();
     let mut config = aws_sdk_kms::Config::builder()
-        .behavior_version(BehaviorVersion::v2026_01_12())
+        .behavior_version(BehaviorVersion::v2026_12_14())
         .credentials_provider(credentials)
         .region(Region::new(region.to_owned()))
         .endpoint_url(endpoint)

@@ -11,7 +11,8 @@ pub struct BackupFolder {
     pub path: PathBuf,
     /// The recipient's private key.
     pub identity: PathBuf,
-    recipient: PathBuf,
+    /// Its public key.
+    pub recipient: PathBuf,
     _work: std::sync::Arc<tempfile::TempDir>,
 }
 

@@ -210,9 +210,15 @@ impl Cluster {
         format!("127.0.0.1:{}", self.base)
     }
 
-    /// Returns `ip:port` of a Region's AWS API.
+    /// Returns `ip:port` of a node's own AWS API. No code of `meridian dev` is between a test and this address.
     #[must_use]
     pub fn api(&self, region: &str) -> String {
+        self.door(region).replace("127.0.0.1", "127.0.87.1")
+    }
+
+    /// Returns `ip:port` of a Region for clients, where `meridian dev` injects their faults.
+    #[must_use]
+    pub fn door(&self, region: &str) -> String {
         self.address(region, 10)
     }
 

@@ -141,7 +141,9 @@ impl RawRequest {
         talk(stream, rest).await
     }
 
-    fn bytes(&self) -> Vec<u8> {
+    /// Returns the request as it is sent.
+    #[must_use]
+    pub fn bytes(&self) -> Vec<u8> {
         let mut bytes = format!("{}\r\n", self.line).into_bytes();
         for (name, value) in &self.headers {
             bytes.extend_from_slice(format!("{name}: {value}\r\n").as_bytes());

@@ -23,7 +23,10 @@ def run(binary: Path, _prefix: Path) -> None:
         os.environ["AWS_CONFIG_FILE"] = str(cluster.directory / "aws.config")
         used = {tool: operations_of(tool, cluster, US) for tool in TOOLS}
         holds("attack-at-dawn" not in Path("secrets.yaml").read_text(), "sops has encrypted the file")
+        cluster.nodes[US].send_signal(signal.SIGSTOP)
+        behind_the_agent(cluster)
         cluster.stop(US, signal.SIGKILL)
+        behind_the_agent(cluster)
         for tool in TOOLS:
             in_replica = operations_of(f"{tool} through a replica", cluster, EU)
             holds(in_replica, f"{tool} has called {EU}")
@@ -32,8 +35,20 @@ def run(binary: Path, _prefix: Path) -> None:
     PAGE.check_complete()
 
 
+def behind_the_agent(cluster: Installed) -> None:
+    """Checks that the replica's Region has served each tool, and only after a failover."""
+    records = records_of("Behind the agent", cluster, EU)
+    equal({record.get("additionalEventData", {}).get("failoverFrom") for record in records}, {US})
+    served = {(it["eventName"], it["requestParameters"].get("keyId", "").rpartition("/")[2]) for it in records}
+    holds({("Encrypt", "vault"), ("Sign", "cosign"), ("Decrypt", "sops")} <= served, f"each tool was served: {served}")
+
+
 def operations_of(section: str, cluster: Installed, region: str) -> set[str]:
-    """Runs a section, and returns the KMS operations that it adds to a Region's audit log."""
+    return {record["eventName"] for record in records_of(section, cluster, region)}
+
+
+def records_of(section: str, cluster: Installed, region: str) -> list[dict]:
+    """Runs a section, and returns the administrator's records that it adds to a Region's audit log."""
 
     def records() -> list[dict]:
         search = ["audit", "search", "--data-dir", cluster.directory / region / "data", "--output", "json"]
@@ -41,7 +56,7 @@ def operations_of(section: str, cluster: Installed, region: str) -> set[str]:
 
     before = len(records())
     PAGE.follow(section)
-    return {record["eventName"] for record in records()[before:]}
+    return records()[before:]
 
 
 def named_actions(section: str) -> set[str]:

@@ -20,6 +20,8 @@ pub struct Event {
     pub event_id: String,
     /// `requestID`, as text.
     pub request_id: Option<String>,
+    /// The ID that AWS gave the request, for a call of the external key store.
+    pub aws_request_id: Option<String>,
     /// The caller's ARN, or its equivalent in `userIdentity`.
     pub principal: String,
     /// `sourceIPAddress`.
@@ -103,7 +105,7 @@ struct RawRole<'a> {
     user_name: Option<Cow<'a, str>>,
 }
 
-/// The members with which a caller can name a key.
+/// The members with which a caller can name a key, and what AWS sends with a call of the external key store.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct RawParameters<'a> {
@@ -115,6 +117,7 @@ struct RawParameters<'a> {
     destination_key_id: Option<Cow<'a, str>>,
     #[serde(borrow)]
     target_key_id: Option<Cow<'a, str>>,
+    request_metadata: Option<serde_json::Value>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -169,6 +172,15 @@ impl<'a> RawEvent<'a> {
         Timestamp::from_millis(self.meridian.time_millis)
     }
 
+    /// Returns whether the request has this ID, here or in AWS.
+    pub(crate) fn has_request_id(&self, id: &str) -> bool {
+        self.request_id.as_deref() == Some(id) || self.aws_request_id() == Some(id)
+    }
+
+    fn aws_request_id(&self) -> Option<&str> {
+        self.parameters.as_ref()?.request_metadata.as_ref()?.get("kmsRequestId")?.as_str()
+    }
+
     /// Returns whether the event concerns a key: as a resource, or because the caller named it.
     pub(crate) fn is_about(&self, key: &KeyId) -> bool {
         let named = |text: &str| {
@@ -204,6 +216,7 @@ impl<'a> RawEvent<'a> {
             name: self.name.to_string(),
             event_id: self.event_id.to_string(),
             request_id: text(&self.request_id),
+            aws_request_id: self.aws_request_id().map(str::to_owned),
             principal: principal.into_iter().next().map_or_else(String::new, |name| name.to_string()),
             source_address: self.source_address.to_string(),
             error_code: text(&self.error_code),

@@ -17,7 +17,7 @@ const WINDOW: u64 = 1024 * 1024;
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Records are in the order of their time, unless the clock was set back. Steps up to this length change no answer.
-const CLOCK_STEP_MAX: Duration = Duration::from_secs(15 * 60);
+pub(crate) const CLOCK_STEP_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// A question about the history of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,7 +184,7 @@ fn skip_newer(files: &LogFiles, query: &HistoryQuery, before: Cursor) -> io::Res
 }
 
 /// Returns when the event in the second line after a position happened; `None` if there is no such record.
-fn time_after(files: &LogFiles, position: Cursor) -> io::Result<Option<Timestamp>> {
+pub(crate) fn time_after(files: &LogFiles, position: Cursor) -> io::Result<Option<Timestamp>> {
     let mut lines = files.lines(position.day, position.offset)?;
     // The first line may have begun before the position. If it begins there, it is kept.
     lines.next_line()?;

@@ -24,6 +24,7 @@ mod elements;
 mod event;
 mod event_id;
 mod excerpt;
+mod follower;
 mod gap;
 mod history;
 mod identity;
@@ -31,6 +32,7 @@ mod json;
 mod key_requests;
 mod log_files;
 mod member;
+mod mirror;
 mod operation;
 mod reconcile;
 mod record;
@@ -53,12 +55,14 @@ pub use elements::Elements;
 pub use event::Event;
 pub use event_id::derived_id;
 pub use excerpt::Excerpt;
+pub use follower::{Followed, Follower};
 pub use gap::Gap;
 pub use history::{AttributeKey, HistoryPage, HistoryQuery, LookupAttribute, PastEvent, look_up};
 pub use identity::{Identity, RoleIdentity, UserIdentity};
 pub use key_requests::{KeyRequest, ReadTo, key_requests};
 pub use log_files::{DamagedDays, LogFiles, is_verified_file};
 pub use member::Member;
+pub use mirror::{LogCopy, Mirror, MirrorDirectory, MirrorError, MirroredLog};
 pub use operation::{EventSource, Operation};
 pub use reconcile::{
     ClusterEvidence, ControlFacts, Discrepancy, KeyUse, KeyUses, Obligation, Reconciliation, RegionLog, reconcile,
@@ -75,6 +79,6 @@ pub use verify::{
 };
 pub use volume::{DiskVolume, MemoryVolume, PowerCut, Volume, VolumeFile};
 pub use writer::{
-    AuditError, AuditLog, Damage, LogState, OpenError, Priority, Receipt, RecordedCallback, Unrecordable,
+    AuditError, AuditLog, Damage, LogState, OpenError, Priority, Receipt, RecordedCallback, TakenFiles, Unrecordable,
     WriterOptions, WriterPorts, WriterStatus,
 };

@@ -74,7 +74,9 @@ impl Member {
     pub const POLICY_NAME: Self = Self("policyName");
     pub const PRIMARY_REGION: Self = Self("primaryRegion");
     pub const REPLICA_REGION: Self = Self("replicaRegion");
+    pub const RESOURCE_ARN_LIST: Self = Self("resourceARNList");
     pub const RESOURCE_OWNERS: Self = Self("resourceOwners");
+    pub const RESOURCE_TYPE_FILTERS: Self = Self("resourceTypeFilters");
     pub const RETIRING_PRINCIPAL: Self = Self("retiringPrincipal");
     pub const RETIRING_SERVICE_PRINCIPAL: Self = Self("retiringServicePrincipal");
     pub const ROTATION_PERIOD_IN_DAYS: Self = Self("rotationPeriodInDays");
@@ -124,6 +126,11 @@ impl Member {
     pub const REPLICA_TAGS: Self = Self("replicaTags");
     pub const SIGNING_ALGORITHMS: Self = Self("signingAlgorithms");
     pub const SOURCE_KEY_MATERIAL_ID: Self = Self("sourceKeyMaterialId");
+}
+
+impl Member {
+    /// In `additionalEventData`: the Region that the caller, such as `meridian agent`, says it has failed over from.
+    pub const FAILOVER_FROM: Self = Self("failoverFrom");
 }
 
 /// Members of `additionalEventData` of attested requests (AWS KMS Developer Guide, "Monitoring attested requests").
@@ -203,6 +210,7 @@ impl Member {
     pub const FIRST_SEQUENCE: Self = Self("firstSequence");
     pub const FORMAT_LEVEL: Self = Self("formatLevel");
     pub const FROM_REGION: Self = Self("fromRegion");
+    pub const ACCEPTED_LOSSES: Self = Self("acceptedLosses");
     pub const RESTORED_ITEMS: Self = Self("restoredItems");
     pub const KEY_IDS: Self = Self("keyIds");
     pub const KEYS: Self = Self("keys");

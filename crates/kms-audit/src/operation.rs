@@ -16,6 +16,8 @@ pub enum EventSource {
     CloudTrail,
     /// The CloudWatch API.
     CloudWatch,
+    /// The Resource Groups Tagging API.
+    Tagging,
     /// Meridian's own operations, which AWS does not have.
     Meridian,
 }
@@ -30,6 +32,7 @@ impl EventSource {
             Self::Iam => "iam.amazonaws.com",
             Self::CloudTrail => "cloudtrail.amazonaws.com",
             Self::CloudWatch => "monitoring.amazonaws.com",
+            Self::Tagging => "tagging.amazonaws.com",
             Self::Meridian => "meridian",
         }
     }
@@ -37,7 +40,7 @@ impl EventSource {
     /// Returns the caller of an event without a request (`invokedBy`, `sourceIPAddress`, `userAgent`).
     pub(crate) const fn internal(self) -> &'static str {
         match self {
-            Self::Kms | Self::Sts | Self::Iam | Self::CloudTrail | Self::CloudWatch => "AWS Internal",
+            Self::Kms | Self::Sts | Self::Iam | Self::CloudTrail | Self::CloudWatch | Self::Tagging => "AWS Internal",
             Self::Meridian => "Meridian Internal",
         }
     }

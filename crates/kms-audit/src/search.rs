@@ -12,7 +12,7 @@ pub const TAIL_RECORDS_MAX: usize = 10_000;
 /// Most text that [`tail`] returns, in bytes.
 const TAIL_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Size of the part at the end of a file that is read first, in bytes. Each further part is four times as large.
-const TAIL_WINDOW: u64 = 4 * 1024 * 1024;
+const TAIL_WINDOW: u64 = 256 * 1024;
 
 /// Search criteria. The default matches every record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub struct Filter {
     pub to: Option<Timestamp>,
     /// Records with this outcome.
     pub outcome: Option<WantedOutcome>,
-    /// Records with this `requestID`.
+    /// Records with this `requestID`, or with this `kmsRequestId` of AWS.
     pub request_id: Option<String>,
 }
 
@@ -83,6 +83,9 @@ impl Filter {
         if self.key.as_ref().is_some_and(|key| !text.contains(key.as_str())) {
             return Read::Other;
         }
+        if self.from.is_some_and(|from| time_in(text).is_some_and(|time| time < from)) {
+            return Read::Other;
+        }
         let Some(raw) = RawEvent::parse(line) else { return Read::Unreadable };
         if !self.admits(&raw) {
             return Read::Other;
@@ -90,15 +93,32 @@ impl Filter {
         raw.to_event().map_or(Read::Unreadable, |event| Read::Wanted(Box::new(event), text.to_owned()))
     }
 
+    /// Returns the text of a line that is a matching record.
+    pub(crate) fn matching(&self, line: &[u8]) -> Option<String> {
+        if let Read::Wanted(_, text) = self.read(line) { Some(text) } else { None }
+    }
+
+    /// Returns where the matching records can begin in a day.
+    pub(crate) fn offset_in(&self, files: &LogFiles, day: Day) -> io::Result<u64> {
+        self.from.filter(|from| Day::of(*from) == day).map_or(Ok(0), |from| files.offset_before(day, from))
+    }
+
     fn admits(&self, event: &RawEvent<'_>) -> bool {
         self.key.as_ref().is_none_or(|key| event.is_about(key))
             && self.principal.as_ref().is_none_or(|principal| event.is_by(principal))
             && self.operation.as_ref().is_none_or(|operation| event.name.eq_ignore_ascii_case(operation))
-            && self.request_id.as_deref().is_none_or(|id| event.request_id.as_deref() == Some(id))
+            && self.request_id.as_deref().is_none_or(|id| event.has_request_id(id))
             && self.from.is_none_or(|from| event.time() >= from)
             && self.to.is_none_or(|to| event.time() < to)
             && self.outcome.as_ref().is_none_or(|outcome| outcome.admits(event.error_code.as_deref()))
     }
+}
+
+/// Reads the time of a record without parsing the rest. Its member comes after every text of a caller.
+fn time_in(record: &str) -> Option<Timestamp> {
+    const MEMBER: &str = ",\"timeMillis\":";
+    let rest = record.get(memchr::memmem::rfind(record.as_bytes(), MEMBER.as_bytes())? + MEMBER.len()..)?;
+    rest.split_once(',')?.0.parse().ok().map(Timestamp::from_millis)
 }
 
 impl Found {
@@ -148,7 +168,7 @@ pub struct Search {
 }
 
 impl Search {
-    /// Starts a search. Skips files of days before the filter's time.
+    /// Starts a search. Seeks to the filter's time.
     #[must_use]
     pub fn new(files: LogFiles, filter: Filter) -> Self {
         let files = match filter.from {
@@ -229,7 +249,7 @@ impl Search {
     fn step(&mut self) -> io::Result<Step> {
         let Some((day, lines)) = &mut self.reading else {
             let Some(day) = self.days.pop_front() else { return Ok(Step::Ended) };
-            self.reading = Some((day, self.files.lines(day, 0)?));
+            self.reading = Some((day, self.files.lines(day, self.filter.offset_in(&self.files, day)?)?));
             return Ok(Step::Turned);
         };
         let Some(line) = lines.next_line()? else {
@@ -361,10 +381,12 @@ fn tail_of_day(
     wanted: Tail,
 ) -> io::Result<Tail> {
     let length = files.open(day)?.length()?;
+    // The end of the line before the first one that can match.
+    let earliest = filter.offset_in(files, day)?.saturating_sub(1);
     let mut window = TAIL_WINDOW.max(u64::try_from(RECORD_BYTES_MAX).unwrap_or_default());
     loop {
         let mut last = Tail { count: wanted.count, bytes: 0, found: VecDeque::new() };
-        let start = length.saturating_sub(window);
+        let start = length.saturating_sub(window).max(earliest);
         let mut lines = files.lines(day, start)?;
         // The first line begins before this part, unless the part is the whole file.
         let mut partial = start > 0;
@@ -380,7 +402,7 @@ fn tail_of_day(
             }
             partial = false;
         }
-        if start == 0 || last.is_full() {
+        if start == earliest || last.is_full() {
             return Ok(last);
         }
         window = window.saturating_mul(4);

@@ -23,7 +23,7 @@ pub trait Volume: Send + Sync + fmt::Debug {
     /// [`io::ErrorKind::NotFound`] if it does not exist, and any other error of the system.
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>>;
 
-    /// Opens a file for reading and writing; creates it with mode 0600 if it does not exist.
+    /// Opens a file for reading and writing; creates it if it does not exist.
     ///
     /// # Errors
     /// Any error of the system.
@@ -98,4 +98,12 @@ pub trait VolumeFile: Send + Sync + fmt::Debug {
     /// # Errors
     /// Any error of the system.
     fn try_lock(&mut self) -> io::Result<bool>;
+
+    /// Returns whether the file still has the name by which it was opened. Only other programs can change that.
+    ///
+    /// # Errors
+    /// Any error of the system.
+    fn has_its_name(&self) -> io::Result<bool> {
+        Ok(true)
+    }
 }

@@ -6,17 +6,19 @@ mod day_file;
 mod engine;
 mod error;
 mod gathering;
-mod head_note;
+pub(crate) mod head_note;
 mod journal;
 mod opening;
 mod options;
 mod reserve;
 mod shared;
+mod taken;
 mod trouble;
 
 pub use error::{AuditError, Damage, OpenError};
 pub use options::{Unrecordable, WriterOptions, WriterPorts};
 pub use shared::{LogState, WriterStatus};
+pub use taken::TakenFiles;
 
 use crate::archive::Move;
 use crate::{Archive, ArchiveError, Head, LogName, Record, SignedArchiveNote};
@@ -262,7 +264,8 @@ fn run(waiting: &Receiver<Option<Pending>>, mut engine: Engine, shared: &Shared,
     let mut next_tick = Instant::now() + interval;
     loop {
         let is_settled = engine.is_settled();
-        let wait = if is_settled { Duration::MAX } else { next_tick.saturating_duration_since(Instant::now()) };
+        // An idle writer still checks that no other program has taken its file.
+        let wait = if is_settled { interval * 2 } else { next_tick.saturating_duration_since(Instant::now()) };
         let first = waiting.recv_timeout(wait);
         if is_settled {
             next_tick = Instant::now() + interval;
@@ -277,6 +280,7 @@ fn run(waiting: &Receiver<Option<Pending>>, mut engine: Engine, shared: &Shared,
                 }
                 shared.gathering.wait(|| shared.waiting());
             }
+            Err(RecvTimeoutError::Timeout) if is_settled => engine.tick(),
             Err(RecvTimeoutError::Timeout) => {}
             Ok(None) | Err(RecvTimeoutError::Disconnected) => return engine.stop(),
         }

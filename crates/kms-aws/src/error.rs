@@ -24,6 +24,9 @@ pub enum WireError {
     /// The operation does not exist. AWS sends no message.
     #[error("unknown operation")]
     UnknownOperation,
+    /// The request is for a service of AWS that Meridian does not have.
+    #[error("Meridian does not have the service '{0}'. It has kms, sts, iam, cloudtrail, monitoring and tagging.")]
+    UnknownService(String),
     /// The body is not a JSON object, or a member does not have the JSON type of the API model.
     #[error("{0}")]
     Serialization(Cow<'static, str>),
@@ -62,6 +65,9 @@ pub enum Fault {
     /// An operation's of CloudTrail.
     #[error(transparent)]
     CloudTrail(#[from] CloudTrailFault),
+    /// An invalid parameter of the tagging API.
+    #[error("{0}")]
+    Tagging(&'static str),
 }
 
 impl From<SignatureFault> for Fault {
@@ -198,6 +204,7 @@ impl ErrorRow {
             E::Signature(fault) => Self::of_signature(fault),
             E::UndeterminedOperation => Self::caller("AccessDeniedException").capital(),
             E::UnknownOperation => Self::caller("UnknownOperationException").silent(),
+            E::UnknownService(_) => Self::caller("UnknownOperationException"),
             E::Serialization(_) => Self::caller("SerializationException"),
             E::MalformedHttpRequest => Self::caller("MalformedHttpRequestException"),
             E::RequestEntityTooLarge(_) => {
@@ -238,6 +245,7 @@ impl Fault {
             Self::Wire(error) => ErrorRow::of_wire(error),
             Self::Kms(error) => ErrorRow::of_kms(error),
             Self::CloudTrail(fault) => ErrorRow::of_cloud_trail(fault),
+            Self::Tagging(_) => ErrorRow::caller("InvalidParameterException"),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::cloudwatch::{CloudWatchFault, CloudWatchOperation, CloudWatchProtocol
 use crate::iam::{IamFault, IamOperation};
 use crate::sigv4::{SignatureFault, Verifier};
 use crate::sts::{Form, StsFault, StsOperation, WebIdentityRequest};
-use crate::{Fault, Principals, WireError, operations};
+use crate::{Fault, Principals, WireError, operations, tagging};
 use answer::{Answered, Failure, log, respond};
 use bytes::Bytes;
 use http::request::Parts;
@@ -119,7 +119,11 @@ impl Api {
             return BodyUse::Needed;
         }
         match service {
-            AwsService::Kms | AwsService::CloudTrail | AwsService::CloudWatch | AwsService::Iam => BodyUse::Unneeded,
+            AwsService::Kms
+            | AwsService::CloudTrail
+            | AwsService::CloudWatch
+            | AwsService::Iam
+            | AwsService::Tagging => BodyUse::Unneeded,
             AwsService::Sts => BodyUse::Small,
         }
     }
@@ -155,8 +159,12 @@ impl Api {
         }
         let record = self.record(request_id, kind, &parts, origin);
         let mut request = InProgress { request_id, protocol, started, outcome, record };
+        let lacking = kind.operation.is_none().then(|| AwsService::lacking(&parts)).flatten();
         // The boxes keep the state of the other services out of requests to KMS.
         let answered = match service {
+            _ if lacking.is_some() => {
+                Err(Failure::of_wire(WireError::UnknownService(lacking.unwrap_or_default()), protocol, request_id))
+            }
             AwsService::Kms => {
                 let answered = self.answer_kms(kind.operation, &parts, body, &mut request).await;
                 answered.map_err(|fault| Failure::of_json(&fault))
@@ -173,6 +181,9 @@ impl Api {
             AwsService::Sts => {
                 let answered = Box::pin(self.answer_query(&parts, &body, &mut request)).await;
                 answered.map_err(|fault| Failure::of_query(&fault, protocol.encoding(), request_id))
+            }
+            AwsService::Tagging => {
+                self.answer_tagging(&parts, &body, &mut request).map_err(|fault| Failure::of_json(&fault))
             }
             AwsService::Iam => {
                 let answered = Box::pin(self.answer_iam(&parts, &body, &mut request)).await;
@@ -270,6 +281,15 @@ impl Api {
         request.outcome.operation = Some(ApiOperation::CloudTrail(operation));
         let (service, history, now) = (&*self.service, &*self.history, self.gate.clock.now());
         Ok(operation.run(service, history, now, &caller, body, &mut request.record.parameters).await?.into())
+    }
+
+    fn answer_tagging(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, Fault> {
+        let caller = self.admit(AwsService::Tagging, parts, body, request)?;
+        if AwsService::Tagging.requested(parts)? != tagging::GET_RESOURCES {
+            return Err(WireError::UnknownOperation.into());
+        }
+        request.outcome.operation = Some(ApiOperation::GetResources);
+        Ok(tagging::get_resources(&self.service, &caller, body, &mut request.record.parameters)?.into())
     }
 
     async fn answer_cloud_watch(

@@ -16,10 +16,12 @@ mod issuer_keys;
 mod json;
 mod next_token;
 mod operations;
+mod path;
 mod principals;
 mod session_cache;
 mod sigv4;
 mod sts;
+mod tagging;
 mod xks;
 
 pub use cloudtrail::{CloudTrailFault, CloudTrailOperation, EventHistory, HistoryFault};
@@ -27,6 +29,7 @@ pub use cloudwatch::{
     CloudWatchFault, CloudWatchOperation, CloudWatchProtocol, FiguresFault, KeyFigures, KnownMetrics,
 };
 pub use error::{ErrorRow, Fault, MessageMember, WireError};
+pub use handler::claims::FAILOVER_FROM;
 pub use handler::{
     Api, ApiOperation, BODY_BYTES_MAX, BodyUse, Content, Outcome, Protocol, RequestIds, RequestKind, refusal,
 };
@@ -34,6 +37,9 @@ pub use iam::IamOperation;
 pub use issuer_keys::IssuerKeys;
 pub use json::blob_codec;
 pub use principals::{DuplicateAccessKey, Principal, Principals};
+pub use sigv4::relay::SignedRequest;
 pub use sigv4::{CLOCK_SKEW_MAX, DateFault, ScopeFault, SignatureFault, Verifier as SignatureVerifier};
 pub use sts::StsOperation;
-pub use xks::{XKS_BODY_BYTES_MAX, XKS_PATH, Xks, XksCall, XksFault, XksOperation, XksOutcome, XksRequest};
+pub use xks::{
+    XKS_BODY_BYTES_MAX, XKS_INVALID_CALL, XKS_PATH, Xks, XksCall, XksFault, XksOperation, XksOutcome, XksRequest,
+};

@@ -1,4 +1,4 @@
-//! Tokens for the next page of CloudTrail and CloudWatch. They hold a position, and a digest of the parameters for which
+//! Tokens for the next page of the services beside KMS. They hold a position, and a digest of the parameters for which
 //! they are valid. They are not secret: a changed token only skips or repeats what its caller may see.
 
 use aws_lc_rs::digest::{Context, SHA256};

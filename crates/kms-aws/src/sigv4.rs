@@ -6,6 +6,7 @@
 mod canonical;
 mod presented;
 mod query;
+pub(crate) mod relay;
 mod signing_key;
 mod time;
 
@@ -37,6 +38,8 @@ const STS_CLOCK_SKEW_MAX: Duration = Duration::from_secs(15 * 60);
 /// Room for the string to sign.
 const TO_SIGN_BYTES: usize = 192;
 const X_AMZ_TARGET: &str = "x-amz-target";
+/// The name of the host in HTTP/2. A signer may use it in place of `host`.
+const AUTHORITY: &str = ":authority";
 
 /// Why a signature was not accepted. `Display` is AWS's text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -166,6 +169,14 @@ pub(crate) fn is_signed_for(parts: &Parts, service: &str) -> bool {
         || form_urlencoded::parse(query.as_bytes()).any(|(name, value)| name == "X-Amz-Credential" && names(&value))
 }
 
+/// Returns the service for which a request claims to be signed.
+pub(crate) fn signed_service(parts: &Parts) -> Option<String> {
+    let query = Query::parse(parts.uri.query().unwrap_or_default());
+    let presented = Presented::find(parts, &query, Some(CLOCK_SKEW_MAX)).ok()?;
+    let [.., service, _] = presented.scope.parts();
+    Some(service.to_owned())
+}
+
 /// Returns the Region for which a request claims to be signed, unless it is `own`.
 pub(crate) fn other_region(parts: &Parts, own: &RegionName) -> Option<RegionName> {
     // Nearly every request is for this Region, which is the third part of its credential scope.
@@ -249,13 +260,7 @@ impl Verifier {
         } else {
             Arc::new(SigningKey::derive(secret, scope))
         };
-        let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
-        for line in [ALGORITHM, presented.stamp.as_str(), presented.scope.without_access_key()] {
-            to_sign.extend_from_slice(line.as_bytes());
-            to_sign.push(b'\n');
-        }
-        to_sign.extend_from_slice(&canonical);
-        let expected = canonical::hex(key.sign(&to_sign).as_ref()).ok_or(SignatureFault::Mismatch)?;
+        let expected = signature(&key, &presented, &canonical).ok_or(SignatureFault::Mismatch)?;
         if verify_slices_are_equal(&expected, presented.signature.as_bytes()).is_ok() {
             Ok(Arc::clone(&entry.principal.identity))
         } else {
@@ -305,6 +310,17 @@ impl Verifier {
     }
 }
 
+/// Returns the signature of a request whose canonical form has this hash.
+fn signature(key: &SigningKey, presented: &Presented<'_>, canonical: &[u8]) -> Option<[u8; 64]> {
+    let mut to_sign = Vec::with_capacity(TO_SIGN_BYTES);
+    for line in [ALGORITHM, presented.stamp.as_str(), presented.scope.without_access_key()] {
+        to_sign.extend_from_slice(line.as_bytes());
+        to_sign.push(b'\n');
+    }
+    to_sign.extend_from_slice(canonical);
+    canonical::hex(key.sign(&to_sign).as_ref())
+}
+
 /// Returns the principal of the access key. For temporary credentials, also checks that the session is valid.
 fn signer(principals: &Principals, presented: &Presented<'_>, now: Timestamp) -> Result<Arc<Entry>, SignatureFault> {
     let [access_key, ..] = presented.scope.parts();
@@ -337,7 +353,7 @@ fn xks_signer(principals: &Principals, presented: &Presented<'_>) -> Result<Arc<
 fn check_signed_headers(parts: &Parts, presented: &Presented<'_>) -> Result<(), SignatureFault> {
     let (mut host, mut date, mut target) = (false, false, false);
     for name in presented.signed_headers.split(';') {
-        host |= name == HOST.as_str();
+        host |= name == HOST.as_str() || name == AUTHORITY;
         date |= presented.date_header.as_ref().is_some_and(|date| name == date.as_str());
         target |= name == X_AMZ_TARGET;
     }

@@ -26,6 +26,8 @@ use std::sync::Arc;
 
 /// Largest body, in bytes. A call with the largest plaintext, associated data and ARNs has about 22 KiB.
 pub const XKS_BODY_BYTES_MAX: usize = 64 * 1024;
+/// The operation, in records and metrics, of a signed request whose path or method is that of no call.
+pub const XKS_INVALID_CALL: &str = "InvalidXksCall";
 /// Room in a response for everything but the ciphertext or plaintext.
 const FRAME_BYTES: usize = 320;
 
@@ -68,11 +70,10 @@ impl Xks {
         Self { service, principals, clock, calls, verifier }
     }
 
-    /// Returns whether this Region can answer calls: it records them, accepts users, and knows all its keys.
+    /// Returns whether a request claims to be signed with an access key.
     #[must_use]
-    pub fn is_ready(&self) -> bool {
-        let has_lease = self.principals.sessions().is_some_and(|sessions| sessions.identities().lease().holds());
-        has_lease && self.service.is_complete() && self.calls.check(Priority::Request).is_ok()
+    pub fn is_signed(parts: &Parts) -> bool {
+        claims::access_key(parts).is_some()
     }
 
     /// Decides by the head of a call whether its body must be read.
@@ -82,23 +83,30 @@ impl Xks {
         if is_known { BodyUse::Needed } else { BodyUse::Unneeded }
     }
 
-    /// Answers a call once its audit record is on stable storage. `body` is the reason if the listener could not read it.
-    /// If the future is dropped, the call is recorded as one that ended before its response.
+    /// Answers a call once its audit record is on stable storage. `call` and `body` are the reasons if the listener
+    /// could not read them. If the future is dropped, the call is recorded as one that ended before its response.
+    /// `is_healthy` returns whether this Region answers every caller about every key.
     pub fn handle<'a>(
         &'a self,
         (request_id, origin): (RequestId, Origin),
-        (call, parts): (XksCall<'a>, &'a Parts),
+        (call, parts): (Result<XksCall, XksFault>, &'a Parts),
         body: Result<Bytes, WireError>,
+        is_healthy: &'a (dyn Fn() -> bool + Sync),
     ) -> PortFuture<'a, XksOutcome> {
         Box::pin(async move {
             // This comes before the work, so that nothing is done that cannot be recorded.
             if let Err(error) = self.calls.check(Priority::Request) {
                 return XksFault::unrecorded(error).into();
             }
-            let mut record = self.calls.begin(Priority::Request, request_id, audited(call.operation), UNANSWERED);
+            let operation = audited(call.as_ref().ok().map(|call| call.operation));
+            let mut record = self.calls.begin(Priority::Request, request_id, operation, UNANSWERED);
             record.origin = origin;
             claims::note_client(&mut record, parts);
-            let answered = self.answer(call, parts, body, &mut record).await;
+            let is_health_check = call.as_ref().is_ok_and(|call| call.operation == XksOperation::GetHealthStatus);
+            let answered = self.answer(call, parts, body, &mut record).await.and_then(|body| {
+                // AWS takes any health status, also DEGRADED, as the promise that the next call succeeds.
+                if is_health_check && !is_healthy() { Err(WireError::ServiceUnavailable.into()) } else { Ok(body) }
+            });
             let is_authenticated = record.is_authenticated();
             record.claimed_access_key = claims::access_key(parts).filter(|_| !is_authenticated);
             let ended = match &answered {
@@ -114,24 +122,26 @@ impl Xks {
 
     async fn answer(
         &self,
-        call: XksCall<'_>,
+        call: Result<XksCall, XksFault>,
         parts: &Parts,
         body: Result<Bytes, WireError>,
         record: &mut CallRecord,
     ) -> Result<Bytes, XksFault> {
-        let body = body?;
-        let identity =
-            self.verifier.verify(&self.principals, parts, &body, self.clock.now()).map_err(WireError::from)?;
-        let caller = record.authenticated(identity);
+        let admitted = body.and_then(|body| {
+            let identity = self.verifier.verify(&self.principals, parts, &body, self.clock.now())?;
+            Ok((record.authenticated(identity), body))
+        });
+        // The record of a wrong path names the signer too.
+        let (call, (caller, body)) = (call?, admitted?);
         let request = XksRequest::parse(call.operation, &body);
         crate::operations::wipe(body);
         // A text that is no key ID can be a misplaced secret.
-        if KeyId::parse(call.key_id).is_ok() {
-            record.parameters = Elements::new().text(Member::KEY_ID, call.key_id.to_owned());
+        if KeyId::parse(&call.key_id).is_ok() {
+            record.parameters = Elements::new().text(Member::KEY_ID, call.key_id.clone());
         }
         let metadata = request.metadata.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
         record.parameters = std::mem::take(&mut record.parameters).pairs(Member::REQUEST_METADATA, metadata);
-        self.run(&caller, call.key_id, request).await
+        self.run(&caller, &call.key_id, request).await
     }
 
     async fn run(&self, caller: &Caller, key_id: &str, request: XksRequest) -> Result<Bytes, XksFault> {
@@ -171,7 +181,7 @@ impl Xks {
             out.objects("ekmFleetDetails", [self.service.region()], |out, region| {
                 out.text("id", region.as_str());
                 out.text("model", MODEL);
-                out.text("healthStatus", if self.is_ready() { "ACTIVE" } else { "DEGRADED" });
+                out.text("healthStatus", "ACTIVE");
             });
         });
         body.into()
@@ -193,13 +203,14 @@ fn key_metadata(key: ExternalKey) -> Bytes {
 }
 
 /// Returns the operation for the audit record. It is the one that is authorised, so that searches and figures count the call.
-fn audited(operation: XksOperation) -> Operation<'static> {
+fn audited(operation: Option<XksOperation>) -> Operation<'static> {
     match operation {
-        XksOperation::GetKeyMetadata => KmsOperation::DescribeKey.into(),
-        XksOperation::Encrypt => KmsOperation::Encrypt.into(),
-        XksOperation::Decrypt => KmsOperation::Decrypt.into(),
-        XksOperation::GetHealthStatus => {
-            Operation { source: EventSource::Meridian, name: operation.name().into(), read_only: true }
+        Some(XksOperation::GetKeyMetadata) => KmsOperation::DescribeKey.into(),
+        Some(XksOperation::Encrypt) => KmsOperation::Encrypt.into(),
+        Some(XksOperation::Decrypt) => KmsOperation::Decrypt.into(),
+        Some(XksOperation::GetHealthStatus) | None => {
+            let name = operation.map_or(XKS_INVALID_CALL, XksOperation::name);
+            Operation { source: EventSource::Meridian, name: name.into(), read_only: true }
         }
     }
 }

@@ -21,7 +21,8 @@ const MAGIC: [u8; 5] = *b"MRDC\x01";
 pub struct Position {
     /// Batches of the generation that the store has. A store that counts fewer is an older copy.
     pub batches: u64,
-    /// Where the last synced write begins. An unreadable record before it is damage, a later one a torn write.
+    /// Where those batches end. An unreadable record before it is damage, a later one a torn write. Up to 0.3 it is where
+    /// the last of them begins.
     pub intact: u64,
 }
 
@@ -54,7 +55,8 @@ pub(crate) struct ChangesFile<R> {
     input: R,
     opener: BackupOpener,
     offset: u64,
-    intact: u64,
+    /// What the beginning of the file says.
+    pub(crate) position: Position,
     /// Whether the file has ended in a record that cannot be read.
     pub(crate) is_torn: bool,
 }
@@ -70,7 +72,7 @@ impl<R: Read> ChangesFile<R> {
         let header = opened.header.clone();
         let (input, opener, start) = opened.into_parts();
         let (digest, offset) = (opener.digest(), Position::BYTES + start as u64);
-        let mut file = Self { input, opener, offset, intact: position.intact, is_torn: false };
+        let mut file = Self { input, opener, offset, position, is_torn: false };
         let end = file.record()?.and_then(|record| decode_end(&record.message).ok());
         let end = end.ok_or_else(|| damaged("the Region's signature is missing"))?;
         Ok((file, Signed { header, digest, end }))
@@ -99,7 +101,7 @@ impl<R: Read> ChangesFile<R> {
                 self.offset += bytes.len() as u64;
                 Ok(Some(record))
             }
-            Err(_unreadable) if self.offset < self.intact => Err(damaged(format!(
+            Err(_unreadable) if self.offset < self.position.intact => Err(damaged(format!(
                 "the record at byte {} was changed or cut off, so the later changes in this file are missing",
                 self.offset
             ))),

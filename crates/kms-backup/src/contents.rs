@@ -2,8 +2,8 @@
 
 use crate::ReadError;
 use crate::file::{BackupFile, Next, Opening};
-use kms_core::backup::{KeyBackup, SharedBackup};
-use kms_core::restore::Source;
+use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::restore::Source;
 use kms_crypto::KeyMaterial;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem};
 use kms_types::{KeyId, KeyMaterialId};
@@ -76,7 +76,7 @@ impl Backup {
         Ok(Self { signed: Signed { header: file.header, digest, end }, source, shared: vec![shared], materials, files })
     }
 
-    /// Returns whether the file has stamps of its own; see `kms_core::unstamped`.
+    /// Returns whether the file has stamps of its own; see `kms_core::recovery::unstamped`.
     #[must_use]
     pub const fn is_stamped(&self) -> bool {
         self.signed.header.signing_key_id.is_some()

@@ -6,7 +6,7 @@
 mod sum;
 
 use crate::changes::ChangesFile;
-use crate::{Backup, FolderFile, Generation, Kind, Opening, ReadError, RegionFiles, Signed};
+use crate::{Backup, FolderFile, Generation, Kind, Opening, Reach, ReadError, RegionFiles, Signed};
 use kms_crypto::KeyMaterial;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::Timestamp;
@@ -64,7 +64,7 @@ struct Opened {
     file: FolderFile,
     signed: Signed,
     content: Content,
-    /// This file and the files that it covers, unless it is damaged or the changes beside it are missing.
+    /// This file, and the files and positions that it covers, unless it is damaged or the changes beside it are missing.
     whole: Vec<(String, u64)>,
 }
 
@@ -152,6 +152,8 @@ impl FolderReader<'_> {
             let ((mut changes, signed), mut records) = (ChangesFile::open(input, self.opening)?, Vec::new());
             let outcome =
                 std::iter::from_fn(|| changes.next().transpose()).try_for_each(|it| it.map(|it| records.push(it)));
+            let at = records.last().map_or(signed.header.origin.taken_at, |(at, ..)| *at);
+            whole.extend(Reach { batch: changes.position.batches, at }.as_files(file.generation.id));
             if let Err(error) = outcome {
                 let ReadError::Damaged(why) = error else { return Err(error) };
                 folder.damage.push(format!("{name}: {why}"));

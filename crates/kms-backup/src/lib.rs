@@ -1,4 +1,4 @@
-//! Reads backup files and backup folders into sources that a restore merges (`kms_core::restore`).
+//! Reads backup files and backup folders into sources that a restore merges (`kms_core::recovery::restore`).
 //!
 //! A node that restores itself and the operator's command read with the same code. They differ in the key with which
 //! they open a file, and in how they check its signature.
@@ -8,12 +8,14 @@ mod contents;
 mod file;
 mod folder;
 mod names;
+mod reach;
 
 pub use changes::Position;
 pub use contents::{Backup, Signed};
 pub use file::{Opening, read_header, with_identity};
 pub use folder::{Folder, FolderReader};
 pub use names::{FolderFile, Generation, Kind, RegionFiles};
+pub use reach::Reach;
 
 /// Why a file cannot be read. The text is for operators.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -66,10 +66,12 @@ pub fn list(snapshot: &Snapshot, now_ms: u64) -> Vec<Item> {
     }));
     let listed = [primaries::sentences(&status.regions), status::absence::sentences(&status.down_regions)].concat();
     let notes = status.notes.iter().filter(|note| !listed.contains(note));
+    let findings = status::answered(&status.regions).flat_map(|(_, region)| region.verdict());
+    let refusals: Vec<String> = findings.filter(|it| it.refuses_requests).map(|it| it.text()).collect();
     items.extend(status.warnings.iter().chain(notes).map(|text| {
         let is_recovery = text.contains("`meridian recover plan`");
-        let (urgency, command) = if is_recovery { (Urgency::Now, "recover plan") } else { (Urgency::Soon, "status") };
-        Item::new(urgency, text.clone(), command)
+        let urgency = if is_recovery || refusals.contains(text) { Urgency::Now } else { Urgency::Soon };
+        Item::new(urgency, text.clone(), if is_recovery { "recover plan" } else { "status" })
     }));
     items.extend(without_replica(snapshot));
     for region in &snapshot.regions {
@@ -167,7 +169,10 @@ fn old_backup(status: &RegionStatus, now_ms: u64) -> Option<Item> {
 
 fn certificates(region: &Watched, now_ms: u64) -> impl Iterator<Item = Item> {
     let ends = region.detail.iter().flat_map(|detail| &detail.certificate_ends_ms);
-    ends.filter(move |(_, end)| end.saturating_sub(now_ms) < CERTIFICATE_NOTICE_MS).map(move |(kind, end)| {
+    // A short-lived certificate is renewed when a third of its time is left.
+    let lifetime = |kind: &String| region.detail.as_ref()?.certificate_lifetimes_ms.get(kind).copied();
+    let notice = move |kind| lifetime(kind).map_or(CERTIFICATE_NOTICE_MS, |all| CERTIFICATE_NOTICE_MS.min(all / 4));
+    ends.filter(move |(kind, end)| end.saturating_sub(now_ms) < notice(*kind)).map(move |(kind, end)| {
         let (urgency, verb) = if *end < now_ms { (Urgency::Now, "expired") } else { (Urgency::Soon, "expires") };
         let text = format!("The {kind} certificate of {} {verb} at {}.", region.name, time(*end));
         Item::new(urgency, text, "certificates renew --help")
@@ -193,8 +198,13 @@ mod tests {
             last_backup_at_ms: Some(7 * DAY_MS),
             ..RegionStatus::default()
         });
-        let ends = [("api", 20), ("authority", 40), ("cluster", 9)].map(|(kind, day)| (kind.to_owned(), day * DAY_MS));
-        region.detail = Some(PollResponse { certificate_ends_ms: ends.into(), ..PollResponse::default() });
+        let ends = [("api", 20), ("authority", 40), ("cluster", 9), ("xks", 12)]
+            .map(|(kind, day)| (kind.to_owned(), day * DAY_MS));
+        region.detail = Some(PollResponse {
+            certificate_ends_ms: ends.into(),
+            certificate_lifetimes_ms: [("xks".to_owned(), 6 * DAY_MS)].into(),
+            ..PollResponse::default()
+        });
         let status = Status::with_copies(vec![region.status_answer()], Ok(Default::default()));
         let items = list(&Snapshot { status, regions: vec![region], are_copies_outdated: false }, 10 * DAY_MS);
         let expected = [

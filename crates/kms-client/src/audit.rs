@@ -15,7 +15,7 @@ pub async fn follow(
     count: u32,
     mut take: impl FnMut(Vec<String>),
 ) -> ClientError {
-    let request = TailAuditRequest { filter: Some(filter), count, follow: true };
+    let request = TailAuditRequest { filter: Some(filter), count, follow: true, ..TailAuditRequest::default() };
     let opened = async { client.ask(region, client.audit(region)?.tail_audit(request)).await };
     let mut pages = match opened.await {
         Ok(pages) => pages,

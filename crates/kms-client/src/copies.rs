@@ -3,7 +3,7 @@
 use crate::text::list;
 use crate::{Client, ClientError, Result};
 use kms_core::control::FormatLevel;
-use kms_core::copies::Loss;
+use kms_core::recovery::copies::Loss;
 use kms_proto::cluster::v1::{self as pb, CountCopiesRequest, Departure, LossSummary, PlanLossRequest, PlannedKey};
 use kms_types::{Invalid, KeyId, KeyMaterialId, RegionName};
 use serde::Serialize;

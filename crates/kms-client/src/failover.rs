@@ -1,19 +1,26 @@
 //! Moves the primary Region of all keys away from one Region, and back to it.
 //!
-//! Each candidate says what keeps it from taking each key. The Region that is left is never asked, so it does not matter
-//! how it fails.
+//! Each candidate says what keeps it from taking each key. No decision depends on the Region that is left, so it does not
+//! matter how it fails.
+
+mod staying;
+
+pub use staying::Staying;
 
 use crate::promote::{Move, STARTS_DELETION};
 use crate::{Client, ClientError, ErrorKind, Event, Result, paging, text};
 use futures::{StreamExt as _, TryStreamExt as _};
-use kms_core::control::{FormatLevel, MOVES_MAX};
+use kms_core::control::{FormatLevel, KEYS_PER_COMMAND_MAX};
 use kms_proto::cluster::v1::{PlanPromotionsRequest, PlanPromotionsResponse, PlannedPromotion, PromoteKeysRequest};
 use kms_types::RegionName;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Calls in progress at one time. Their audit records must fit into a Region's queue beside those of requests.
 const CONCURRENCY: usize = 4;
+/// Longest wait for what a plan only shows.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Which keys move, and which do not.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -32,6 +39,10 @@ pub struct Plan {
     pub waiting_rotations: Vec<String>,
     /// The keys that move, and are disabled or pending deletion in their primary Region now.
     pub not_enabled: Vec<String>,
+    /// The aliases of the plan's keys in the Regions that answer, by key ID. Empty until [`Plan::add_names`].
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// What stays in the Region that is left; `None` until [`Plan::add_names`], or if that Region does not answer.
+    pub staying: Option<Staying>,
 }
 
 /// A key that can move.
@@ -113,7 +124,7 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
     let mut calls = Vec::new();
     for (to, keys) in plan.by_target() {
         let to = client.known(to)?;
-        for keys in keys.chunks(MOVES_MAX) {
+        for keys in keys.chunks(KEYS_PER_COMMAND_MAX) {
             let epochs = keys.iter().map(|key| (key.key_id.clone(), key.epoch)).collect();
             calls.push(promote(client, to.clone(), PromoteKeysRequest { epochs, is_departure: plan.is_departure }));
         }
@@ -129,6 +140,11 @@ pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
         }
     }
     Ok(done)
+}
+
+/// Returns a client for what a plan only shows. It must not hold up a failover.
+pub(crate) fn for_names(client: &Client) -> Client {
+    client.with_timeout(NAMES_TIMEOUT.min(client.answer_timeout() / 3)).with_progress(drop)
 }
 
 /// Returns whether the cluster can move many keys in one command, which needs a finished upgrade.
@@ -222,6 +238,8 @@ impl Plan {
             without_replica,
             waiting_rotations: Vec::from_iter(rotations),
             not_enabled,
+            aliases: BTreeMap::new(),
+            staying: None,
         }
     }
 
@@ -233,23 +251,22 @@ impl Plan {
 
     /// Returns the plan as labelled lines. Long lists are summed up.
     pub fn facts(&self) -> Vec<(&'static str, String)> {
-        let ids = |keys: &[&Ready]| keys.iter().map(|key| key.key_id.clone()).collect::<Vec<_>>();
         let mut facts: Vec<_> = self
             .by_target()
             .iter()
-            .map(|(to, keys)| ("Ready", format!("to {to}, {}", text::list(&ids(keys)))))
+            .map(|(to, keys)| ("Ready", format!("to {to}, {}", self.list(keys.iter().map(|key| &key.key_id)))))
             .collect();
         if facts.is_empty() {
             facts.push(("Ready", "none".to_owned()));
         }
-        facts.extend(by_reason(&self.blocked).into_iter().map(|line| ("Blocked", line)));
+        facts.extend(self.by_reason(&self.blocked).into_iter().map(|line| ("Blocked", line)));
         if !self.not_enabled.is_empty() {
-            facts
-                .extend([("Not enabled", text::list(&self.not_enabled)), ("", format!("for each: {STARTS_DELETION}"))]);
+            facts.extend([("Not enabled", self.list(&self.not_enabled)), ("", format!("for each: {STARTS_DELETION}"))]);
         }
         if self.is_departure {
-            facts.push(("No replica", text::list(&self.without_replica)));
-            facts.push(("Rotations", text::list(&self.waiting_rotations)));
+            facts.push(("No replica", self.list(&self.without_replica)));
+            facts.extend(self.staying_lines().into_iter().zip(["Stays behind", ""]).map(|(line, label)| (label, line)));
+            facts.push(("Rotations", self.list(&self.waiting_rotations)));
         }
         if !self.waiting_rotations.is_empty() {
             facts.push((
@@ -269,7 +286,10 @@ impl Plan {
         if staying.is_empty() {
             return Ok(());
         }
-        Err(ClientError::new(ErrorKind::Failed, format!("some keys cannot move: {}", by_reason(&staying).join("; "))))
+        Err(ClientError::new(
+            ErrorKind::Failed,
+            format!("some keys cannot move: {}", self.by_reason(&staying).join("; ")),
+        ))
     }
 
     fn by_target(&self) -> BTreeMap<&str, Vec<&Ready>> {
@@ -277,12 +297,26 @@ impl Plan {
         self.ready.iter().for_each(|key| targets.entry(key.to_region.as_str()).or_default().push(key));
         targets
     }
-}
 
-fn by_reason(keys: &[Blocked]) -> Vec<String> {
-    let mut reasons = BTreeMap::<_, Vec<_>>::new();
-    keys.iter().for_each(|key| reasons.entry(&key.reason).or_default().push(key.key_id.clone()));
-    reasons.into_iter().map(|(reason, keys)| format!("{reason}, {}", text::list(&keys))).collect()
+    fn by_reason(&self, keys: &[Blocked]) -> Vec<String> {
+        let mut reasons = BTreeMap::<_, Vec<_>>::new();
+        keys.iter().for_each(|key| reasons.entry(&key.reason).or_default().push(&key.key_id));
+        reasons.into_iter().map(|(reason, keys)| format!("{reason}, {}", self.list(keys))).collect()
+    }
+
+    fn list<'a>(&self, keys: impl IntoIterator<Item = &'a String>) -> String {
+        text::list(&self.named(keys))
+    }
+
+    /// Adds to each key ID its first alias. Keys with an alias come first, because long lists are cut.
+    fn named<'a>(&self, keys: impl IntoIterator<Item = &'a String>) -> Vec<String> {
+        let mut keys: Vec<_> =
+            keys.into_iter().map(|id| (id, self.aliases.get(id).and_then(BTreeSet::first))).collect();
+        keys.sort_by_key(|(_, alias)| alias.is_none());
+        keys.into_iter()
+            .map(|(id, alias)| alias.map_or_else(|| id.clone(), |alias| format!("{id} ({alias})")))
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -331,6 +365,7 @@ mod tests {
             "Ready: to eu, 1: both",
             "Blocked: rule; sa refuses, 1: far",
             "No replica: 1: alone",
+            "Stays behind: the single-Region keys and aliases of us-east-1, which has not listed them",
             "Rotations: none",
         ];
         assert_eq!(facts, expected);

@@ -76,7 +76,7 @@ impl MayLose {
         };
         let Self { before, during, after } = self;
         format!(
-            "Regions that may be lost before control changes stop: {} now, {} during this change, {} afterwards.",
+            "Regions that may be lost before shared changes stop: {} now, {} during this change, {} afterwards.",
             number(before),
             number(during),
             number(after)

@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod add;
+pub mod advice;
 pub mod attention;
 pub mod audit;
 pub mod cluster;

@@ -2,9 +2,11 @@
 
 use crate::{Client, ClientError, ErrorKind, Event, Result, failover, keys};
 use futures::{StreamExt as _, TryStreamExt as _};
+use kms_proto::cluster::v1::DescribeKeyRequest;
 use kms_proto::kms::v1::{PromoteRequest, PromoteResponse, PromoteResult};
 use kms_types::RegionName;
 use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -16,6 +18,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// What a promotion would do, as a Region has planned it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Plan {
+    /// The cluster.
+    pub cluster_id: String,
     /// The key's ARN.
     pub key_id: String,
     /// Its primary Region now.
@@ -40,6 +44,8 @@ pub struct Plan {
     pub obstacles: Vec<String>,
     /// Identifies the plan. The cluster refuses a plan that is out of date.
     pub plan_hash: String,
+    /// The key's aliases in each Region that has answered. Empty until [`Plan::add_aliases`].
+    pub aliases: BTreeMap<String, Vec<String>>,
     #[serde(skip)]
     route: Route,
 }
@@ -139,6 +145,39 @@ pub async fn apply_all(client: &Client, moves: Vec<Move>) -> Result<()> {
 }
 
 impl Plan {
+    /// Asks the Regions that answer for the key's aliases, which are for the reader and decide nothing.
+    pub async fn add_aliases(&mut self, client: &Client) {
+        let client = &failover::for_names(client);
+        let request = &DescribeKeyRequest { key_id: self.key_id.clone() };
+        let regions = client.regions().filter(|region| !self.unreachable_regions.contains(&region.to_string()));
+        let answers = regions.map(|region| async move {
+            let answer = client.ask(region, client.inspection(region).ok()?.inspect_key(request.clone())).await.ok()?;
+            Some((region.to_string(), answer.described?.key?.aliases))
+        });
+        self.aliases = futures::future::join_all(answers).await.into_iter().flatten().collect();
+    }
+
+    /// Returns the names of the key, and those that the new primary Region lacks.
+    fn alias_facts(&self) -> [(&'static str, String); 2] {
+        let joined = |names: Vec<&str>| if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+        let all: BTreeSet<&str> = self.aliases.values().flatten().map(String::as_str).collect();
+        let (from, to) = (&self.from_region, &self.to_region);
+        let behind = match self.aliases.get(from).zip(self.aliases.get(to)) {
+            Some((old, new)) => {
+                match old.iter().filter(|name| !new.contains(name)).map(String::as_str).collect::<Vec<_>>() {
+                    lacking if lacking.is_empty() => String::new(),
+                    lacking => format!("; {to} lacks {}", joined(lacking)),
+                }
+            }
+            None => String::new(),
+        };
+        let known = if self.aliases.contains_key(from) { "" } else { " in the Regions that answer" };
+        [
+            ("Aliases", format!("{}{known}", joined(all.into_iter().collect()))),
+            ("Stays behind", format!("the key's aliases, grants and policy in {from}{behind}")),
+        ]
+    }
+
     /// Checks that the plan can be carried out.
     ///
     /// # Errors
@@ -161,13 +200,16 @@ impl Plan {
         let (applied, committed) = (self.target_applied_index, self.committed_index);
         let caught_up = if applied >= committed { "yes" } else { "not yet" };
         let staged = if self.staged_material_id.is_empty() { "none" } else { "yes; the new primary finishes it" };
+        let [aliases, behind] = self.alias_facts();
         let mut facts = vec![
             ("Key", self.key_id.clone()),
+            aliases,
             ("Primary now", format!("{} (epoch {})", self.from_region, self.epoch)),
             ("Primary then", format!("{} (epoch {})", self.to_region, self.epoch.saturating_add(1))),
             ("Unreachable", none(&self.unreachable_regions)),
             ("Caught up", format!("{caught_up} ({applied} of {committed})")),
             ("Rotation", staged.to_owned()),
+            behind,
             ("Would be lost", none(&self.would_be_lost)),
             ("Obstacles", none(&self.obstacles)),
         ];
@@ -186,11 +228,22 @@ async fn begin(client: &Client, key: &str, to: &RegionName, is_unreviewed: bool)
     // Any Region can promote. The target is asked first; if it does not answer, another Region gives the reason.
     let route = Route { through: client.living(to).await?, ..Route::direct(key, to) };
     match route.begin(client, is_unreviewed).await {
-        // Each Region has its own aliases.
+        // A Region before version 0.4 neither asks the others for an alias, nor answers such a question.
         Err(refused) if refused.kind() == ErrorKind::Failed && keys::is_alias(key) => {}
         outcome => return outcome,
     }
+    if let Err(ambiguous) = keys::aliases::resolve(client, &client.regions_except(None), key).await
+        && ambiguous.kind() == ErrorKind::InvalidArgument
+    {
+        return Err(ambiguous);
+    }
     let found = keys::describe(client, key).await?;
+    if !found.key.multi_region {
+        let region = found.answered_by;
+        return Err(ClientError::failed(format!(
+            "{key} of {region} is not a multi-Region key, so it has no primary Region to move"
+        )));
+    }
     let key_id = found.key.key_id;
     client.report(Event::AliasResolved { region: found.answered_by, alias: key.to_owned(), key_id: key_id.clone() });
     Route { key: key_id, ..route }.begin(client, is_unreviewed).await
@@ -247,12 +300,12 @@ impl Route {
     }
 
     async fn plan(&self, client: &Client) -> Result<Plan> {
-        self.plan_in(self.call(client, String::new(), false).await?)
+        self.plan_in(client, self.call(client, String::new(), false).await?)
     }
 
     async fn unreviewed(&self, client: &Client) -> Result<Outcome> {
         let mut answer = self.call(client, String::new(), true).await?;
-        let (result, plan) = (answer.result.take(), self.plan_in(answer)?);
+        let (result, plan) = (answer.result.take(), self.plan_in(client, answer)?);
         Ok(match result {
             Some(result) => Outcome::Done(Promotion { plan, result: result.into() }),
             None => Outcome::Planned(plan),
@@ -265,9 +318,18 @@ impl Route {
         client.change(&self.through, client.keys(&self.through)?.promote(request)).await
     }
 
-    fn plan_in(&self, answer: PromoteResponse) -> Result<Plan> {
+    fn plan_in(&self, client: &Client, answer: PromoteResponse) -> Result<Plan> {
         let plan = answer.plan.ok_or_else(|| ClientError::failed("the Region's answer has no plan in it"))?;
+        let mut route = self.clone();
+        if let Ok(region) = RegionName::parse(&plan.alias_region) {
+            let key_id = plan.key_id.rsplit('/').next().unwrap_or_default().to_owned();
+            // The plan stays valid if that Region fails now.
+            let alias = std::mem::replace(&mut route.key, key_id.clone());
+            client.report(Event::AliasResolved { region, alias, key_id });
+        }
         Ok(Plan {
+            cluster_id: client.cluster_id().to_string(),
+            aliases: BTreeMap::new(),
             key_id: plan.key_id,
             from_region: plan.from_region,
             to_region: plan.to_region,
@@ -280,7 +342,7 @@ impl Route {
             staged_material_id: plan.staged_material_id,
             obstacles: plan.obstacles,
             plan_hash: plan.plan_hash,
-            route: self.clone(),
+            route,
         })
     }
 }

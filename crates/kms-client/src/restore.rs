@@ -1,14 +1,16 @@
 //! Merges a backup file or a backup folder into its Region. `kms_backup` reads them.
 //!
-//! The order is that of `kms_core::restore::Source::batches`. The Region decides about each key, so [`apply`] continues
+//! The order is that of `kms_core::recovery::restore::Source::batches`. The Region decides about each key, so [`apply`] continues
 //! wherever an interrupted one has stopped.
 
 mod findings;
 mod folder;
+mod founding;
 mod sending;
 
 pub use findings::{Findings, Names};
 pub use folder::{FolderFacts, folder_status, stop_waiting};
+pub use founding::{found_again, unfounded};
 
 use crate::{Client, ClientError, Result};
 use kms_backup::{Backup, Folder};
@@ -62,6 +64,7 @@ struct Source {
     is_foreign: bool,
     /// Whether the Region's present store has written to it.
     is_current: bool,
+    is_folder: bool,
 }
 
 /// Asks the Region what a restore would do.
@@ -70,9 +73,10 @@ struct Source {
 /// Fails when the backup is of another Region or cluster, or the Region has no majority.
 pub async fn plan(client: &Client, region: &RegionName, input: Input, options: Options) -> Result<Plan> {
     let (mut sources, mut folder) = match input {
-        Input::File(backup) => {
-            (vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false }], None)
-        }
+        Input::File(backup) => (
+            vec![Source { backup: *backup, is_foreign: options.new_cluster, is_current: false, is_folder: false }],
+            None,
+        ),
         Input::Folder(folder, status) => {
             let (sources, facts) = folder::sources(client, region, *folder, &status, &options).await?;
             (sources, Some(facts))
@@ -96,7 +100,7 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
         if findings.destroyed.contains(key_id) {
             findings
                 .obstacles
-                .insert(key_id.to_owned(), "a multi-Region key that its owner deleted never returns".to_owned());
+                .insert(key_id.to_owned(), "a multi-Region key that its owner deleted is never restored".to_owned());
         } else if !findings.mentions(key_id) {
             findings.obstacles.insert(key_id.to_owned(), "it is not among the keys of this restore".to_owned());
         }

@@ -1,6 +1,7 @@
 //! The state of every Region, and the verdicts that follow from all of them.
 
 pub(crate) mod absence;
+mod audit_log;
 mod backup_folder;
 mod clock_differences;
 mod files;
@@ -13,11 +14,14 @@ mod root_key;
 mod settings;
 mod slow_links;
 mod starting;
+mod verdict;
+mod witness_secrets;
 
 pub use files::FileDifference;
 pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, RegionStatus};
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
+pub use verdict::Finding;
 
 use crate::copies::Copies;
 use crate::{Answer, Client, ClientError, Result, serialise};
@@ -107,12 +111,10 @@ impl Status {
     fn of(answers: Vec<StatusAnswer>, redundancy: Redundancy) -> Self {
         let mut outlook = Outlook::of(&answers, redundancy);
         let control_changes_work = outlook.group.leader.is_some() && outlook.group.spare().is_some();
-        let mut problem = silence(&answers)
-            .or_else(|| outlook.problem())
-            .or_else(|| backup_folder::problem(&answers))
-            .or_else(|| files::problem(&answers));
+        let mut problem = silence(&answers).or_else(|| outlook.problem());
         let is_starting = (problem.is_some() || !control_changes_work)
             && outlook.group.strangers.is_empty()
+            && !verdict::is_founding_in_doubt(&answers)
             && starting::is_starting(&answers);
         if is_starting {
             outlook.excuse_start(starting::sentence(&answers));
@@ -123,6 +125,7 @@ impl Status {
             absence::sentences(&down_regions),
             if outlook.group.lacks_majority() { Vec::new() } else { primaries::sentences(&answers) },
             backup_folder::sentences(&answers, is_starting),
+            audit_log::sentences(&answers),
             settings::sentences(&answers),
             slow_links::sentences(&answers),
         ];

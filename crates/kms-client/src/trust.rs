@@ -170,9 +170,11 @@ impl Plan {
     pub fn warning(&self) -> Option<&'static str> {
         let reseal = self.answer.reseal.as_ref().filter(|it| it.without_copy_count > 0 || it.unknown_count > 0)?;
         Some(if reseal.former_root_key_helps {
-            "Such material returns from a backup, or with the Region's former root key, also after this confirmation."
+            "Such material can be restored from a backup, or with the Region's former root key, also after this \
+             confirmation."
         } else {
-            "After this confirmation such material returns only from a backup. Look for the Region's former root key first."
+            "After this confirmation such material can be restored only from a backup. Look for the Region's former \
+             root key first."
         })
     }
 

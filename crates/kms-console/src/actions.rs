@@ -128,9 +128,17 @@ pub(crate) async fn fault(visit: Visit, Form(form): Form<BTreeMap<String, String
     let (fault, title) = match form.get("fault") {
         "kill" => (Fault::Kill, format!("Kill {region}")),
         "isolate" => (Fault::Isolate, format!("Isolate {region}")),
-        "heal" => (Fault::Heal, "Heal all links".to_owned()),
+        "heal" => (Fault::Heal, format!("Heal {region} and all links")),
         "restart" => (Fault::Restart, format!("Restart {region}")),
         "destroy-disk" => (Fault::DestroyDisk, format!("Destroy the disk of {region}")),
+        name @ ("delay" | "throttle" | "fail" | "silence" | "lose-answers") => {
+            let given = ["operations", "share", "random-seed", "for"].into_iter().filter(|it| !form.get(it).is_empty());
+            let mut arguments = vec![name.to_owned()];
+            arguments.extend(given.map(|option| format!("--{option}={}", form.get(option))));
+            arguments.extend(["--".to_owned(), region.to_string()]);
+            arguments.extend((name == "delay").then(|| form.get("ms").to_owned()));
+            (Fault::Calls(arguments), format!("Disturb the calls to {region}"))
+        }
         _ => return visit.problem(StatusCode::BAD_REQUEST, "There is no such fault."),
     };
     answer(&visit, visit.app.activities.start(title, false, |_| visit.app.host.cause(fault, region)), "./")

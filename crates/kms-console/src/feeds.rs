@@ -1,6 +1,7 @@
 //! The newest audit records for each filter that a page shows. Each Region records the opening of a stream once, so an
 //! open page adds no further records.
 
+use crate::mirrored;
 use futures::FutureExt as _;
 use futures::future::RemoteHandle;
 use kms_audit::Event;
@@ -10,6 +11,7 @@ use kms_proto::cluster::v1::AuditFilter;
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -29,11 +31,15 @@ struct Feed {
     filter: AuditFilter,
     used: Instant,
     streams: BTreeMap<RegionName, Stream>,
+    /// What the mirror had when each Region last came or went.
+    mirrored: BTreeMap<RegionName, Stream>,
 }
 
 struct Stream {
     /// Since when the Region had answered. The stream is opened again only after the Region has been away.
     since_ms: u64,
+    /// How many breaks the Region had declared when the mirror was read.
+    breaks: usize,
     received: Arc<Mutex<Received>>,
     _task: RemoteHandle<()>,
 }
@@ -54,14 +60,25 @@ pub(crate) struct Records {
 
 impl Feeds {
     /// Returns what these Regions have sent so far, and opens the streams that are missing.
-    pub(crate) fn read(&self, client: &Client, regions: &[&Watched], filter: &AuditFilter) -> Records {
+    pub(crate) fn read(
+        &self,
+        client: &Client,
+        mirror: Option<&Path>,
+        regions: &[&Watched],
+        filter: &AuditFilter,
+    ) -> Records {
         let (mut feeds, mut read) = (self.0.lock(), Records::default());
         if !feeds.iter().any(|feed| feed.filter == *filter) {
             if feeds.len() >= FEEDS_MAX {
                 feeds.retain(|feed| feed.used.elapsed() < IN_USE);
             }
             if feeds.len() < FEEDS_MAX {
-                feeds.push(Feed { filter: filter.clone(), used: Instant::now(), streams: BTreeMap::new() });
+                feeds.push(Feed {
+                    filter: filter.clone(),
+                    used: Instant::now(),
+                    streams: BTreeMap::new(),
+                    mirrored: BTreeMap::new(),
+                });
             }
         }
         let Some(feed) = feeds.iter_mut().find(|feed| feed.filter == *filter) else {
@@ -74,11 +91,19 @@ impl Feeds {
             if region.detail.is_some() && !is_open {
                 feed.streams.insert(region.name.clone(), Stream::open(client.clone(), region, filter.clone()));
             }
-            let Some(received) = feed.streams.get(&region.name).map(|stream| stream.received.lock()) else { continue };
-            read.records.extend(received.lines.iter().filter_map(|line| Some((Event::parse(line)?, line.clone()))));
-            read.failures.extend(received.failure.clone().filter(|_| region.answer.is_ok()));
+            let breaks = region.detail.as_ref().map_or(0, |detail| detail.audit_breaks.len());
+            let is_read = |stream: &Stream| (stream.since_ms, stream.breaks) == (region.since_ms, breaks);
+            if let Some(mirror) = mirror.filter(|_| !feed.mirrored.get(&region.name).is_some_and(is_read)) {
+                feed.mirrored.insert(region.name.clone(), Stream::of_mirror(mirror, region, breaks, filter.clone()));
+            }
+            for stream in [&feed.streams, &feed.mirrored].into_iter().filter_map(|streams| streams.get(&region.name)) {
+                let received = stream.received.lock();
+                read.records.extend(received.lines.iter().filter_map(|line| Some((Event::parse(line)?, line.clone()))));
+                read.failures.extend(received.failure.clone().filter(|_| region.answer.is_ok()));
+            }
         }
-        read.records.sort_by_key(|(event, _)| std::cmp::Reverse((event.time, event.head.sequence)));
+        read.records.sort_by_key(|(event, _)| std::cmp::Reverse((event.time, event.head)));
+        read.records.dedup_by_key(|(event, _)| event.head);
         read.records.truncate(RECORDS_MAX as usize);
         read
     }
@@ -90,6 +115,20 @@ impl Feeds {
 }
 
 impl Stream {
+    fn of_mirror(mirror: &Path, region: &Watched, breaks: usize, filter: AuditFilter) -> Self {
+        let (received, name) = (Arc::new(Mutex::new(Received::default())), region.name.clone());
+        let (shared, mirror) = (Arc::clone(&received), mirror.to_owned());
+        // A Region that answers and has never lost a log has all records of the newest copy.
+        let skipped = usize::from(region.answer.is_ok() && breaks == 0);
+        let read = move || match mirrored::last(&mirror, &name, skipped, &filter, RECORDS_MAX as usize) {
+            Ok(lines) => shared.lock().lines = lines.into(),
+            Err(error) => shared.lock().failure = Some(format!("The mirror of {name} was not read: {error}")),
+        };
+        let (task, handle) = tokio::task::spawn_blocking(read).map(drop).boxed().remote_handle();
+        drop(tokio::spawn(task));
+        Self { since_ms: region.since_ms, breaks, received, _task: handle }
+    }
+
     fn open(client: Client, region: &Watched, filter: AuditFilter) -> Self {
         let (received, name) = (Arc::new(Mutex::new(Received::default())), region.name.clone());
         let shared = Arc::clone(&received);
@@ -105,6 +144,6 @@ impl Stream {
         };
         let (task, handle) = follow.boxed().remote_handle();
         drop(tokio::spawn(task));
-        Self { since_ms: region.since_ms, received, _task: handle }
+        Self { since_ms: region.since_ms, breaks: 0, received, _task: handle }
     }
 }

@@ -1,6 +1,7 @@
 //! What the console needs from the program that runs it.
 
 use futures::future::BoxFuture;
+use kms_client::advice::Advice;
 use kms_client::{Client, Cluster};
 use kms_types::RegionName;
 use std::path::PathBuf;
@@ -15,25 +16,29 @@ pub struct Options {
     pub allow_changes: bool,
     /// Whether the cluster is a development cluster, in which it may cause faults if it may make changes.
     pub is_development: bool,
-    /// The arguments that name the cluster in the command lines that it shows.
-    pub cluster_arguments: Vec<String>,
+    /// Names the cluster in the command lines that it shows.
+    pub advice: Advice,
     /// The directory whose subdirectories have the reports of drills.
     pub reports: PathBuf,
+    /// The directory of an audit mirror, which has the records that a Region has lost.
+    pub mirror: Option<PathBuf>,
 }
 
 /// A fault in a development cluster, or its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// Kills a Region's process.
     Kill,
     /// Blocks a Region's links to the others.
     Isolate,
-    /// Opens all links.
+    /// Opens all links, ends all faults for clients, and lets the Region continue if it is paused.
     Heal,
     /// Starts a Region's process again.
     Restart,
     /// Deletes a Region's data directory, and starts its process again.
     DestroyDisk,
+    /// Disturbs the calls of clients to a Region, as these arguments of `meridian chaos` do.
+    Calls(Vec<String>),
 }
 
 /// The report of a drill whose signature is valid.
@@ -43,6 +48,8 @@ pub struct CheckedDrill {
     pub drill: String,
     /// Whether it passed.
     pub passed: bool,
+    /// The number of promises that it did not try.
+    pub not_tried: usize,
     /// The Region that signed the report.
     pub signed_by: String,
     /// When, in milliseconds since 1970.

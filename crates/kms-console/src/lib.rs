@@ -11,6 +11,7 @@ mod feeds;
 mod host;
 mod json;
 mod memo;
+mod mirrored;
 mod pages;
 mod parts;
 mod routes;

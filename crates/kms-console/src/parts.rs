@@ -2,6 +2,7 @@
 
 use askama::Template;
 use askama::filters::HtmlSafe;
+use kms_client::advice::quoted;
 use kms_client::keys::matrix::Cell;
 use kms_client::text::time;
 use kms_client::watch::{Snapshot, Watched, now_ms};
@@ -62,6 +63,8 @@ pub(crate) struct Select {
 #[template(path = "faults.html")]
 pub(crate) struct Faults {
     pub(crate) region: String,
+    /// The option that names the cluster in a command, with its quoted value.
+    pub(crate) cluster: String,
 }
 
 /// A large number with its meaning.
@@ -166,12 +169,7 @@ impl Prose {
 
 impl Command {
     pub(crate) fn of<'a>(arguments: impl Iterator<Item = &'a str>) -> Self {
-        let quoted = |word: &str| {
-            let is_plain =
-                !word.is_empty() && word.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:=@,+".contains(c));
-            if is_plain { format!(" {word}") } else { format!(" '{}'", word.replace('\'', r"'\''")) }
-        };
-        Self { line: format!("meridian{}", arguments.map(quoted).collect::<String>()) }
+        Self { line: arguments.fold("meridian".to_owned(), |line, word| format!("{line} {}", quoted(word))) }
     }
 }
 
@@ -207,7 +205,8 @@ impl RegionLink {
             }
             Ok(status) if status.awaits_trust => Badge::warn("awaits trust"),
             Ok(status) if status.joining => Badge::warn("joining"),
-            Ok(status) if status.audit.refusal.is_some() => Badge::bad("refusing"),
+            Ok(status) if status.verdict().iter().any(|it| it.refuses_requests) => Badge::bad("refusing"),
+            Ok(status) if !status.verdict().is_empty() => Badge::warn("not healthy"),
             Ok(_) => Badge::good("up"),
         };
         Self { name, state }

@@ -3,13 +3,14 @@
 use crate::activity::Activity;
 use crate::app::{App, Connection};
 use crate::memo::{Reading, Refresh};
-use crate::parts::{Badge, Command, Prose, RegionLink, clock};
+use crate::parts::{Badge, Command, Faults, Prose, RegionLink, clock};
 use askama::Template;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{Html, IntoResponse as _, Response};
 use kms_client::Client;
+use kms_client::advice::quoted;
 use kms_client::watch::{Snapshot, now_ms};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -117,10 +118,21 @@ impl Visit {
         self.app.options.is_development && self.app.options.allow_changes
     }
 
+    /// Returns the buttons for the faults of a Region, if this console may cause faults.
+    pub(crate) fn faults(&self, region: &str) -> Option<Faults> {
+        let cluster = self.app.options.advice.arguments().map(quoted).join(" ");
+        self.may_cause_faults().then(|| Faults { region: region.to_owned(), cluster })
+    }
+
     /// Returns the command line with these arguments for this cluster.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let cluster = self.app.options.cluster_arguments.iter().filter(|_| !arguments.contains(&"--help"));
-        Command::of(arguments.iter().copied().chain(cluster.map(String::as_str)))
+        let cluster = self.app.options.advice.arguments().into_iter().filter(|_| !arguments.contains(&"--help"));
+        Command::of(arguments.iter().copied().chain(cluster))
+    }
+
+    /// Returns sentences whose commands name this cluster, and whose key IDs are links.
+    pub(crate) fn prose(&self, text: &str) -> Prose {
+        Prose::with_keys(&self.app.options.advice.complete(text), &self.snapshot)
     }
 
     /// Renders a page that the browser keeps up to date. `section` is the path of its entry in the navigation.
@@ -134,7 +146,11 @@ impl Visit {
     }
 
     pub(crate) fn problem(&self, status: StatusCode, text: &str) -> Response {
-        (status, self.still_page("Not possible", "", &Problem { text: Prose::of(text) })).into_response()
+        (
+            status,
+            self.still_page("Not possible", "", &Problem { text: Prose::of(&self.app.options.advice.complete(text)) }),
+        )
+            .into_response()
     }
 
     fn framed(&self, title: &str, section: &str, is_live: bool, body: askama::Result<String>) -> Response {

@@ -106,7 +106,7 @@ impl ControlConfig {
 
     /// Returns the leader's lease, during which no member votes for another candidate. openraft elects after the lease
     /// and a random time of at most another lease, so the longest silence before an election is two leases. They end a
-    /// little less than a heartbeat after the shortest election time, which leaves time for openraft's next tick. That
+    /// little less than a heartbeat after the shortest election time, which
     /// is enough to keep most candidates apart; of two that start together, the one with the higher number wins.
     pub(crate) fn lease_ms(&self) -> u64 {
         let lease = self.election_min_ms.saturating_add(self.heartbeat_ms.saturating_mul(4) / 5) / 2;
@@ -165,9 +165,7 @@ impl ControlConfig {
             snapshot_policy: openraft::SnapshotPolicy::LogsSinceLast(self.snapshot_log_entries),
             max_in_snapshot_log_to_keep: (self.snapshot_log_entries / 4).min(1_000),
             purge_batch_size: (self.snapshot_log_entries / 16).min(256),
-            // A peer further behind gets a snapshot. Must be greater than the number of entries between snapshots.
-            replication_lag_threshold: self.snapshot_log_entries.saturating_mul(2),
-            backoff: "50ms 100ms 200ms ...500ms".into(),
+            backoff: Some("50ms 100ms 200ms ...500ms".into()),
             api_channel_size: Some(CHANNEL_SIZE),
             notification_channel_size: Some(CHANNEL_SIZE),
             ..openraft::Config::default()

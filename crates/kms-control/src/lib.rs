@@ -11,6 +11,7 @@
 
 mod config;
 mod error;
+mod founding_id;
 mod links;
 mod log_store;
 mod marker;

@@ -1,6 +1,7 @@
 //! Calls to the other Regions. Every call has a deadline of its own, because TCP takes minutes to notice a dead peer.
 
 use crate::config::Member;
+use crate::founding_id::FoundingId;
 use crate::members::Members;
 use crate::ports::{OpenTunnel, PeerDialer};
 use crate::tunnel;
@@ -25,6 +26,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 18 * 1024 * 1024;
 pub(crate) struct Links {
     members: Arc<Members>,
     dialer: Arc<dyn PeerDialer>,
+    founding: Arc<FoundingId>,
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
     /// Relayed links that are used in place of broken direct ones.
     preferred: watch::Sender<BTreeMap<u64, Link>>,
@@ -35,6 +37,7 @@ pub(crate) struct Link {
     pub(crate) member: Member,
     client: PeerClient,
     snapshots: PeerClient,
+    founding: Arc<FoundingId>,
     /// [`PeerDialer::generation`] when the link was created.
     generation: u64,
     /// Cancelled when the link is no longer used, so that open streams move to the one that replaces it.
@@ -70,8 +73,9 @@ pub(crate) enum CallError {
 }
 
 impl Links {
-    pub(crate) fn new(members: &Arc<Members>, dialer: &Arc<dyn PeerDialer>) -> Self {
+    pub(crate) fn new(members: &Arc<Members>, dialer: &Arc<dyn PeerDialer>, founding: &Arc<FoundingId>) -> Self {
         Self {
+            founding: Arc::clone(founding),
             members: Arc::clone(members),
             dialer: Arc::clone(dialer),
             links: Arc::default(),
@@ -141,7 +145,7 @@ impl Links {
         if let Some(link) = links.get(&member.node_id).filter(is_current) {
             return link.clone();
         }
-        let link = Link::dial(member, &*self.dialer);
+        let link = Link::dial(member, &*self.dialer, &self.founding);
         // After a change of the address alone, the former connection may be the only one that works.
         if let Some(former) = links.insert(member.node_id, link.clone()).filter(|it| it.generation != link.generation) {
             former.replaced.cancel();
@@ -155,8 +159,9 @@ fn client(channel: Channel) -> PeerClient {
 }
 
 impl Link {
-    fn dial(member: &Member, dialer: &dyn PeerDialer) -> Self {
+    fn dial(member: &Member, dialer: &dyn PeerDialer, founding: &Arc<FoundingId>) -> Self {
         Self {
+            founding: Arc::clone(founding),
             member: member.clone(),
             generation: dialer.generation(),
             client: client(dialer.channel(&member.region, &member.address)),
@@ -171,7 +176,9 @@ impl Link {
         let region = RegionName::parse("eu-west-1").unwrap();
         let role = kms_core::control::RegionRole::Full;
         let channel = tonic::transport::Endpoint::from_shared(address.to_owned()).unwrap().connect_lazy();
+        let store: Arc<dyn kms_store::Store> = Arc::new(kms_store::MemoryStore::default());
         Self {
+            founding: Arc::new(FoundingId::open(&store, true).unwrap()),
             member: Member { node_id: 2, region, address: address.to_owned(), role },
             generation: 0,
             client: PeerClient::new(channel.clone()),
@@ -182,12 +189,12 @@ impl Link {
 
     /// Returns a client for short messages.
     pub(crate) fn client(&self) -> PeerClient {
-        self.client.clone()
+        self.founding.introduce(self.client.clone())
     }
 
     /// Returns a client for snapshots, which has a connection of its own.
     pub(crate) fn snapshot_client(&self) -> PeerClient {
-        self.snapshots.clone()
+        self.founding.introduce(self.snapshots.clone())
     }
 
     pub(crate) async fn probe(

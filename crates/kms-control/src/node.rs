@@ -35,6 +35,7 @@ mod withdrawals;
 
 use crate::ControlError;
 use crate::config::{ControlConfig, Member};
+use crate::founding_id::FoundingId;
 use crate::links::Links;
 use crate::log_store::{LogStore, Position};
 use crate::members::Members;
@@ -49,11 +50,12 @@ use agreement::Agreement;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlState, ProposalId};
+use kms_proto::peer::v1::peer_client::PeerClient;
 use kms_proto::rpc;
 use kms_service::Clock;
 use kms_store::Store;
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::Fatal;
+use openraft::errors::{Fatal, RaftError};
 use runs::{Run, Runs};
 use sightings::Sightings;
 use standing::{Joining, Standing};
@@ -126,6 +128,7 @@ pub(crate) struct Inner {
     pub(crate) ports: ControlPorts,
     pub(crate) joining: Joining,
     founding: founding::Founding,
+    pub(crate) founding_id: Arc<FoundingId>,
     pub(crate) heard: handover::Heard,
     confirmed: handover::Confirmed,
     pub(crate) filled: catch_up::Filled,
@@ -182,7 +185,8 @@ impl ControlNode {
             && shared.voters().iter().all(|node_id| *node_id == config.node_id)
             && remembered.iter().all(|member| member.node_id == config.node_id);
         let standing = joining::standing_at_start(is_alone, &ports, &log)?;
-        let links = Links::new(&members, &ports.dialer);
+        let founding_id = Arc::new(FoundingId::open(&ports.store, log.is_pristine()?)?);
+        let links = Links::new(&members, &ports.dialer, &founding_id);
         let given_up = GivenUp::default();
         let network = Network::new(&config, links.clone(), given_up.clone(), log.clone());
         let position_at_start = log.position()?;
@@ -194,6 +198,7 @@ impl ControlNode {
             probes: probes::ProbeBoard::default(),
             joining: Joining::new(standing),
             founding: founding::Founding::default(),
+            founding_id,
             position_at_start,
             former: watch::Sender::default(),
             sightings: Sightings::load(&log)?,
@@ -243,6 +248,12 @@ impl ControlNode {
     pub fn peer_server(&self) -> rpc::Service {
         self.inner.founding.listens.notify_one();
         PeerService::server(&self.inner)
+    }
+
+    /// Lets a client call the peer service as a member of this node's founding.
+    #[must_use]
+    pub fn introduce(&self, client: PeerClient) -> PeerClient {
+        self.inner.founding_id.introduce(client)
     }
 
     /// Returns the reason when a fault has stopped the control log, or when this node is no longer a member
@@ -365,9 +376,13 @@ async fn start_raft(
 ) -> Result<Run, ControlError> {
     let (shared, tasks) = (machine.shared(), TaskTracker::new());
     let (settings, machine) = (Arc::new(config.raft()?), machine.tracked(&tasks));
-    let raft = openraft::Raft::build(config.node_id, settings, network, log.clone(), machine)
-        .await
-        .map_err(|fatal| stop_reason(&shared, &fatal))?;
+    let raft =
+        openraft::Raft::build(config.node_id, settings, network, log.clone(), machine).await.map_err(|error| {
+            match error {
+                RaftError::Fatal(fatal) => stop_reason(&shared, &fatal),
+                RaftError::APIError(setting) => ControlError::Raft(setting.to_string()),
+            }
+        })?;
     raft.runtime_config().elect(may_stand);
     raft.run();
     // Raft's metrics name no members until its task has started. A recovery would take that for their removal.

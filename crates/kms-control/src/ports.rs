@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use kms_core::control::{ControlChange, ControlEffect, ControlState, RestoreMaterial};
-use kms_core::copies::StoredKey;
+use kms_core::recovery::copies::StoredKey;
 use kms_service::ReplicaReport;
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
@@ -80,6 +80,12 @@ pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {
     /// not. See [`ControlState::confirmation`].
     fn confirmation(&self, _from: &RegionName, _request: RestoreMaterial) -> Option<RestoreMaterial> {
         None
+    }
+
+    /// Returns whether this Region has seen signs of an earlier cluster of this installation outside its store, or has yet to
+    /// look for them. No cluster is founded then. Called for every probe, so it must be quick.
+    fn prevents_founding(&self) -> bool {
+        false
     }
 
     /// Closes this Region's store for new key material, or opens it again. Ends when no such change is in progress.

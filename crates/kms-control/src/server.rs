@@ -65,10 +65,18 @@ impl PeerService {
 
     /// Returns the calling Region, unless its node was given up after the loss of a majority.
     fn kept_region<'a, T>(&self, request: &'a Request<T>) -> Result<&'a RegionName, Status> {
-        let region = certified(request)?;
+        let region = self.certified(request)?;
         if self.inner.is_given_up(region) {
             return Err(Status::permission_denied("this member was given up after the loss of a majority"));
         }
+        Ok(region)
+    }
+
+    /// Returns the Region in the caller's certificate, unless it belongs to another founding.
+    fn certified<'a, T>(&self, request: &'a Request<T>) -> Result<&'a RegionName, Status> {
+        let region = request.extensions().get::<PeerRegion>().map(|PeerRegion(region)| region);
+        let region = region.ok_or_else(|| Status::permission_denied("no Region's certificate"))?;
+        self.inner.founding_id.check(region, request)?;
         Ok(region)
     }
 
@@ -94,6 +102,7 @@ impl Peer for PeerService {
         request: Request<Streaming<pb::AppendEntriesRequest>>,
     ) -> Result<Response<Messages<pb::AppendEntriesResponse>>, Status> {
         let region = self.raft_caller(&request)?;
+        self.inner.founding_id.join(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let answers = append::answers(Arc::clone(&self.inner), region, request.into_inner(), permit);
         Ok(Response::new(answers))
@@ -104,12 +113,15 @@ impl Peer for PeerService {
         self.check_ballot(&request, &vote, request.get_ref().to_node_id)?;
         let _permit = permit(&self.raft_calls)?;
         let pre_vote = request.get_ref().pre_vote;
-        let ballot = wire::vote_request_from_pb(request.into_inner()).map_err(malformed)?;
+        let ballot = wire::vote_request_from_pb(*request.get_ref()).map_err(malformed)?;
         // A node that may have lost votes and entries does not vote.
         self.inner
             .may_vote(&ballot)
             .await
             .map_err(|doubt| Status::unavailable(format!("this node gives no vote: {doubt}")))?;
+        if !pre_vote {
+            self.inner.founding_id.join(&request)?;
+        }
         let response =
             if pre_vote { self.inner.raft.pre_vote(ballot).await } else { self.inner.raft.vote(ballot).await };
         Ok(Response::new(wire::vote_response_to_pb(&response.map_err(raft_failed)?)))
@@ -137,6 +149,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::InstallSnapshotResponse>, Status> {
         let region = self.raft_caller(&request)?;
         let _permit = permit(&self.raft_calls)?;
+        self.inner.founding_id.join(&request)?;
         let vote = snapshots::receive(&self.inner, &region, request.into_inner()).await?;
         Ok(Response::new(pb::InstallSnapshotResponse { vote: Some(wire::vote_to_pb(&vote)) }))
     }
@@ -256,7 +269,7 @@ impl Peer for PeerService {
     }
 
     async fn probe(&self, request: Request<pb::ProbeRequest>) -> Result<Response<pb::ProbeResponse>, Status> {
-        let region = certified(&request)?;
+        let region = self.certified(&request)?;
         let node_id = match request.get_ref().node_id {
             0 => self.caller(&request)?.node_id,
             node_id => node_id,
@@ -308,12 +321,6 @@ fn confirms_itself(command: &ControlCommand) -> bool {
         &command.body,
         ControlBody::Recovery(RecoveryBody::TrustKeys { region, .. }) if *region == command.region
     )
-}
-
-/// Returns the Region in the caller's certificate.
-fn certified<T>(request: &Request<T>) -> Result<&RegionName, Status> {
-    let region = request.extensions().get::<PeerRegion>().map(|PeerRegion(region)| region);
-    region.ok_or_else(|| Status::permission_denied("no Region's certificate"))
 }
 
 fn no_member() -> Status {

@@ -1,26 +1,25 @@
-//! The control state as openraft's state machine. Entries are applied and stored in one batch; observers and callers
-//! hear of them afterwards.
+//! The control state as openraft's state machine. Observers and callers hear of entries once they are applied. `rows`
+//! decides when the store gets their changes.
 
 mod digests;
 mod install;
 mod load;
 mod replace;
+mod rows;
 mod snapshots;
 
 use crate::ControlError;
 use crate::ports::ControlObserver;
 use crate::snapshot::{self, SnapshotStore};
 use crate::types::{Entry, LogId, OutcomeBytes, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::wire;
 use futures::{Stream, StreamExt};
 use kms_core::LogPosition;
 use kms_core::control::{Applied, ControlChange, ControlState};
-use kms_core::restore::LostChanges;
+use kms_core::recovery::restore::LostChanges;
 use kms_proto::control_codec::{change_to_row, decode_committed, encode_outcome};
-use kms_store::{Keyspace, Store, WriteBatch};
+use kms_store::{Keyspace, Store};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
-use prost::Message;
 use std::collections::BTreeSet;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -34,6 +33,7 @@ pub(crate) use digests::StateDigest;
 use install::Prepared;
 pub(crate) use load::state_in;
 pub(crate) use replace::Replacement;
+use rows::Rows;
 pub use snapshots::{SnapshotBuilder, SnapshotData};
 
 /// Rows of [`Keyspace::Control`] that do not belong to the state; their keys are below 0x10.
@@ -42,7 +42,7 @@ const MEMBERSHIP: &[u8] = &[0x02];
 /// First byte of the state's own rows.
 const FIRST_STATE_KEY: u8 = 0x10;
 
-/// Entries stored with one batch.
+/// Entries that are applied together.
 const BATCH_ENTRIES: usize = 256;
 
 /// The applied state, shared with its readers.
@@ -50,6 +50,8 @@ const BATCH_ENTRIES: usize = 256;
 pub(crate) struct Shared {
     current: Mutex<Current>,
     digests: Mutex<Digests>,
+    rows: Mutex<Rows>,
+    store: Arc<dyn Store>,
     /// Held while entries are applied, or the whole state is replaced.
     applying: Arc<tokio::sync::Mutex<()>>,
     /// Held while a snapshot is built, or the whole state is replaced.
@@ -68,11 +70,13 @@ struct Current {
 }
 
 impl Shared {
-    fn new(current: Current, digests: Digests) -> Self {
+    fn new(store: Arc<dyn Store>, current: Current, digests: Digests, rows: Rows) -> Self {
         let applied_index = watch::Sender::new(current.last.map(|id| id.index));
         Self {
             current: Mutex::new(current),
             digests: Mutex::new(digests),
+            rows: Mutex::new(rows),
+            store,
             applying: Arc::default(),
             building: tokio::sync::Mutex::default(),
             prepared: Mutex::default(),
@@ -98,6 +102,18 @@ impl Shared {
 
     fn digests(&self) -> MutexGuard<'_, Digests> {
         self.digests.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn rows(&self) -> MutexGuard<'_, Rows> {
+        self.rows.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes the rows that wait. No entry may be applied meanwhile.
+    pub(crate) fn write_rows(&self) -> Result<(), ControlError> {
+        let current = self.lock();
+        let batch = self.rows().take(&current);
+        drop(current);
+        Ok(self.store.write(Keyspace::Control, batch)?)
     }
 
     /// Returns the state after the last applied entry.
@@ -162,13 +178,14 @@ impl StateMachine {
     /// [`ControlError`] when the store fails or a row cannot be read.
     pub fn open(store: Arc<dyn Store>, observer: Arc<dyn ControlObserver>) -> Result<Self, ControlError> {
         let mut snapshots = Arc::new(SnapshotStore::open(Arc::clone(&store))?);
+        let mut rows = Rows::default();
         let (current, digests) = match snapshots.interrupted_install()? {
             Some(snapshot) => {
                 let read = load::read(&snapshot)?;
                 load::replace_rows(&*store, &snapshots, &snapshot)?;
                 read
             }
-            None => load::load(&*store)?,
+            None => load::load(&*store, &mut rows)?,
         };
         // openraft would install a snapshot that had just arrived when the node stopped, without the check for divergence.
         if let Some(later) = snapshots.current().filter(|snapshot| snapshot.meta.last_log_id > current.last)
@@ -179,7 +196,7 @@ impl StateMachine {
         }
         snapshots.forget_taken_after(current.last);
         observer.replaced(current.last.map_or(0, |id| id.index), &current.state);
-        let shared = Arc::new(Shared::new(current, digests));
+        let shared = Arc::new(Shared::new(Arc::clone(&store), current, digests, rows));
         Ok(Self { store, snapshots, observer, shared, alive: None })
     }
 
@@ -204,24 +221,22 @@ impl StateMachine {
         applied.map_err(|error| self.shared.halt(error))
     }
 
-    /// Applies entries, stores their changes together with the last index, and then calls the observer and answers the
-    /// callers. Entries before one that cannot be read are applied.
+    /// Applies entries, writes the rows if they are due, and then calls the observer and answers the callers. Entries
+    /// before one that cannot be read are applied.
     fn apply_batch(&self, entries: Vec<EntryResponder<TypeConfig>>) -> Result<(), ControlError> {
         let mut done = Vec::with_capacity(entries.len());
-        let mut batch = WriteBatch::new();
         let mut failure = None;
         {
             let mut guard = self.shared.lock();
             let current = &mut *guard;
-            let mut digests = self.shared.digests();
+            let (mut digests, mut rows) = (self.shared.digests(), self.shared.rows());
             // After the state was replaced, it may be ahead of openraft.
             let news = entries.into_iter().skip_while(|(entry, _)| Some(entry.log_id) <= current.last);
             for (entry, responder) in news.collect::<Vec<_>>() {
                 let log_id = entry.log_id;
                 match apply_entry(current, entry) {
                     Ok(applied) => {
-                        persist(&applied, &mut batch, &mut digests);
-                        digests.applied(log_id.index);
+                        note(log_id.index, applied.as_ref(), &mut rows, &mut digests);
                         done.push(Done { log_id, applied, responder });
                     }
                     Err(error) => {
@@ -230,10 +245,9 @@ impl StateMachine {
                     }
                 }
             }
-            if !done.is_empty() {
-                put_position(&mut batch, current);
-                self.store.write(Keyspace::Control, batch)?;
-            }
+        }
+        if self.shared.rows().is_due() {
+            self.shared.write_rows()?;
         }
         // A Region that restarts without a majority cannot learn a revocation again.
         let mut changes = done.iter().flat_map(|done| &done.applied).flat_map(|applied| &applied.changes);
@@ -286,23 +300,15 @@ fn apply_entry(current: &mut Current, entry: Entry) -> Result<Option<Applied>, C
     Ok(applied)
 }
 
-/// Adds the rows that an entry changed to the batch and the checksum.
-fn persist(applied: &Option<Applied>, batch: &mut WriteBatch, digests: &mut Digests) {
+/// Adds what an entry has changed to the rows that wait, and to the checksum.
+fn note(index: u64, applied: Option<&Applied>, rows: &mut Rows, digests: &mut Digests) {
     for change in applied.iter().flat_map(|applied| &applied.changes) {
         let row = change_to_row(change);
         digests.row(&row.key, row.value.as_deref());
-        match row.value {
-            Some(value) => batch.put(row.key, value),
-            None => batch.remove(row.key),
-        }
+        rows.changed(change, row);
     }
-}
-
-fn put_position(batch: &mut WriteBatch, current: &Current) {
-    if let Some(last) = &current.last {
-        batch.put(APPLIED, wire::log_id_to_pb(last).encode_to_vec());
-    }
-    batch.put(MEMBERSHIP, wire::stored_membership_to_pb(&current.membership).encode_to_vec());
+    digests.applied(index);
+    rows.applied(applied.is_some());
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {

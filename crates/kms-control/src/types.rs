@@ -34,7 +34,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<CommandBytes, u64, MemberNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, MemberNode>;
+    type Payload = openraft::EntryPayload<CommandBytes, Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     type Responder<T: openraft::OptionalSend + 'static> = Reply<T>;
     type Batch<T: openraft::OptionalSend + 'static> = openraft::impls::InlineBatch<T>;

@@ -10,7 +10,7 @@ use kms_proto::peer::v1 as pb;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,24 +112,22 @@ pub(crate) fn append_from_pb(
     })
 }
 
-pub(crate) fn appended_to_pb(result: StreamAppendResult<TypeConfig>) -> pb::AppendEntriesResponse {
+pub(crate) fn appended_to_pb(result: AppendResult<TypeConfig>) -> pb::AppendEntriesResponse {
     use pb::append_entries_response::Result as Outcome;
     let result = match result {
         Ok(last) => Outcome::Success(pb::Appended { last: last.as_ref().map(log_id_to_pb) }),
-        Err(StreamAppendError::Conflict(missing)) => Outcome::Conflict(log_id_to_pb(&missing)),
-        Err(StreamAppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to_pb(&vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Outcome::Conflict(log_id_to_pb(&log_id)),
+        Err(AppendError::HigherVote(vote)) => Outcome::HigherVote(vote_to_pb(&vote)),
     };
     pb::AppendEntriesResponse { result: Some(result) }
 }
 
-pub(crate) fn appended_from_pb(
-    response: pb::AppendEntriesResponse,
-) -> Result<StreamAppendResult<TypeConfig>, FormatError> {
+pub(crate) fn appended_from_pb(response: pb::AppendEntriesResponse) -> Result<AppendResult<TypeConfig>, FormatError> {
     use pb::append_entries_response::Result as Outcome;
     Ok(match response.result.ok_or(missing("result of appending entries"))? {
         Outcome::Success(appended) => Ok(appended.last.map(log_id_from_pb)),
-        Outcome::Conflict(missing) => Err(StreamAppendError::Conflict(log_id_from_pb(missing))),
-        Outcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from_pb(Some(vote))?)),
+        Outcome::Conflict(missing) => Err(AppendError::Conflict { log_id: log_id_from_pb(missing), hint: None }),
+        Outcome::HigherVote(vote) => Err(AppendError::HigherVote(vote_from_pb(Some(vote))?)),
     })
 }
 
@@ -141,7 +139,8 @@ pub(crate) fn vote_request_to_pb(
     pb::VoteRequest {
         vote: Some(vote_to_pb(&request.vote)),
         last_log_id: request.last_log_id.as_ref().map(log_id_to_pb),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
+        transfer_from: request.leadership_transfer_from.as_ref().map(vote_to_pb),
         pre_vote,
         to_node_id,
     }
@@ -149,7 +148,8 @@ pub(crate) fn vote_request_to_pb(
 
 pub(crate) fn vote_request_from_pb(request: pb::VoteRequest) -> Result<VoteRequest<TypeConfig>, FormatError> {
     let mut converted = VoteRequest::new(vote_from_pb(request.vote)?, request.last_log_id.map(log_id_from_pb));
-    converted.leadership_transfer = request.leadership_transfer;
+    // A candidate of 0.3 or earlier does not name the leader, so it waits for the end of the lease.
+    converted.leadership_transfer_from = request.transfer_from.map(|vote| vote_from_pb(Some(vote))).transpose()?;
     Ok(converted)
 }
 

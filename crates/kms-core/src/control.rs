@@ -14,6 +14,7 @@ mod key_set;
 mod membership;
 mod operators;
 mod outcome;
+mod positions;
 mod recent;
 mod recovery;
 mod residency;
@@ -23,7 +24,7 @@ mod state;
 pub use audit_break::{AUDIT_BREAKS_MAX, AuditBreak, AuditBreakReason, AuditHead, DeclareAuditBreak};
 pub use checkpoint::{AuditCheckpoint, AuditSignature, CHECKPOINTS_MAX, CountersignCheckpoint};
 pub use command::{
-    ActivateMaterial, AddReplica, ControlBody, ControlCommand, CreateKeySet, InitialProperties, MOVES_MAX,
+    ActivateMaterial, AddReplica, ControlBody, ControlCommand, CreateKeySet, InitialProperties, KEYS_PER_COMMAND_MAX,
     MovePrimaries, OfferImportedMaterial, ProposalId, PutResidencyRules, RegisterRegion, ReportImport, SetRotation,
     StageMaterial, UpdatePrimary,
 };
@@ -38,8 +39,9 @@ pub use membership::{
 };
 pub use operators::{OPERATORS_MAX, OperatorBody, OperatorEntry, Operators, REVOKED_SERIALS_MAX};
 pub use outcome::{Applied, ControlChange, ControlEffect, ControlOutcome, Refusal};
+pub use positions::{Position, Positions, ReportPositions};
 pub use recent::{RECENT_PROPOSALS, RecentProposals};
 pub use recovery::{KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, UnconfirmedKeys};
-pub use residency::{ACCEPTED_MAX, ResidencyRule, ResidencyRules, Subject};
+pub use residency::{ACCEPTED_MAX, Placement, ResidencyException, ResidencyRule, ResidencyRules, Subject};
 pub use restore::{KeyEnd, RestoreKeySet, RestoreMaterial};
 pub use state::{ControlState, FORMER_SIGNING_KEYS_MAX, RegionEntry, RegionRole};

@@ -4,8 +4,8 @@
 //! Region. Both have the form `apply(&mut state, position, &command) -> Applied { outcome, changes, effects }`, without
 //! I/O, clock, randomness or panics. Times, IDs and sealed or wrapped bytes are part of the command. A refusal is an
 //! ordinary outcome, the same on every node. [`reconcile`] compares the two states and returns what this Region still
-//! has to do; [`schedule`] returns what is due; [`copies`] returns where key material is, and what a loss would cost;
-//! [`merge`] combines the store with backups and copies.
+//! has to do; [`schedule`] returns what is due; [`recovery::copies`] returns where key material is, and what a loss would cost;
+//! [`recovery::merge`] combines the store with backups and copies; [`verdict`] returns what is wrong with a Region.
 //!
 //! **Who decides.** Each property belongs to one log, and only that log's `apply` decides about it. A value read from a
 //! published state may cause a proposal but never replaces the decision, because another change may be acknowledged at
@@ -18,7 +18,7 @@
 //!   set).
 //! * An irreversible step that follows from something *absent* in the control state waits for a linearisable read.
 //! * After a start, a Region destroys, creates and reports nothing until it has compared its store with the control log
-//!   ([`behind`]).
+//!   ([`recovery::behind`]).
 //!
 //! Everything else follows from comparing the states again: a step that was based on an old state is refused or
 //! corrected.
@@ -28,24 +28,16 @@
 //! nothing. This crate handles no plaintext material, no storage and no network.
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 
-pub mod backup;
-pub mod backup_folder;
-pub mod behind;
 pub mod control;
-pub mod copies;
 pub mod lease;
-mod lost_versions;
-pub mod merge;
 pub mod orders;
 pub mod reconcile;
+pub mod recovery;
 pub mod regional;
-pub mod restore;
 pub mod schedule;
-pub mod set_aside;
 pub mod state_matrix;
 pub mod steady_clock;
-pub mod survivors;
-pub mod unstamped;
+pub mod verdict;
 
 pub use state_matrix::StateFault;
 

@@ -7,8 +7,8 @@ mod task;
 pub use task::{Install, Place, Task};
 
 use crate::control::{
-    ControlBody, ControlState, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet, MaterialVersion,
-    RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
+    ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
+    MaterialVersion, RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One step for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The key set no longer names this resource: destroy all its rows, or [set it aside](crate::set_aside).
+    /// The key set no longer names this resource: destroy all its rows, or [set it aside](crate::recovery::set_aside).
     Destroy,
     /// Create the key resource, in state `Creating`.
     CreateResource,
@@ -99,7 +99,7 @@ pub fn forbidden_step<'a>(
     forbidding(control, control.key_set(key_id)?, record, region)
 }
 
-/// Returns the rule that forbids a key in a Region. The control log may not have the tags of the own record yet.
+/// Returns the rule that keeps a key's material from a Region. The control log may not have the tags of the own record yet.
 fn forbidding<'a>(
     control: &'a ControlState,
     set: &KeySet,
@@ -107,7 +107,8 @@ fn forbidding<'a>(
     region: &RegionName,
 ) -> Option<&'a ResidencyRule> {
     let tags = record.map(|record| &record.tags);
-    control.forbidding(&Subject { tags: tags.as_slice(), ..Subject::of(set) }, region)
+    let subject = Subject { tags: tags.as_slice(), ..Subject::of(set) };
+    control.forbidding(&subject, region).filter(|_| !control.has_last_copy(set, &subject, region))
 }
 
 /// Returns the next step for one multi-Region key in this Region, or `None` if the states agree. Call it again after
@@ -190,8 +191,8 @@ fn reseal_step(set: &KeySet, record: &KeyRecord, may_hold: &dyn Fn(&RegionName) 
     })
 }
 
-/// Returns the command with which a Region withdraws its report of boxes that `opens` with the key in its entry. A
-/// repeated report can arrive after a new box, and no other holder may be left to seal the material again.
+/// Returns the command with which a Region withdraws its report of boxes that `opens` with the key in its entry. A report
+/// without a checksum can arrive after a new box, and no other holder may be left to seal the material again.
 #[must_use]
 pub fn withdrawn_report(
     entry: &RegionEntry,
@@ -215,6 +216,7 @@ pub fn withdrawn_report(
 pub fn outdated_boxes(
     entry: &RegionEntry,
     (set, record): (&KeySet, &KeyRecord),
+    level: FormatLevel,
     opens: impl Fn(&KeyMaterialId, &SealedBox) -> bool,
 ) -> Option<ControlBody> {
     let holder = set.holders.get(&entry.region).filter(|holder| holder.added_at == record.created_at)?;
@@ -224,12 +226,8 @@ pub fn outdated_boxes(
         let sealed = set.material(id).and_then(|version| version.boxes.get(&entry.region));
         !holder.unopened.contains(id) && sealed.is_some_and(|sealed| !opens(id, sealed))
     };
-    let (added_at, materials): (_, BTreeSet<_>) = (holder.added_at, earlier.filter(is_outdated).collect());
-    (!materials.is_empty()).then_some(ControlBody::Recovery(RecoveryBody::ReportUnopened {
-        key_id: set.key_id,
-        added_at,
-        materials,
-    }))
+    let materials: BTreeSet<_> = earlier.filter(is_outdated).collect();
+    if materials.is_empty() { None } else { set.report_unopened(&entry.region, materials, level) }
 }
 
 fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {

@@ -4,10 +4,10 @@
 //! `now` must be a time that has certainly passed: most of what is due can't be undone. The answer is a proposal, no
 //! decision: the states may have changed by the time it is carried out, so the log that owns the property decides again.
 
-use crate::behind::Knowledge;
 use crate::control::{ControlState, KeySet};
+use crate::recovery::behind::Knowledge;
+use crate::recovery::set_aside::is_set_aside;
 use crate::regional::{KeyRecord, Lifecycle, RegionalState};
-use crate::set_aside::is_set_aside;
 use kms_types::{KeyId, KeyMaterialId, KeyState, RegionName, Timestamp};
 
 /// Something whose time has come.

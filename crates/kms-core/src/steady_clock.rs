@@ -61,16 +61,26 @@ pub struct SteadyClock {
     origin: i128,
     /// Since when the wall clock has differed from the steady clock without a further jump.
     apart_since: Option<Duration>,
+    /// Whether the store began empty. Its first time needs a majority of wall clocks, but no settling.
+    is_new: bool,
     /// Milliseconds by which the wall clock has jumped since the last call of `take_leap`.
     leap: i128,
 }
 
 impl SteadyClock {
-    /// Creates a steady clock for a new store, which contains nothing to destroy yet. Starts with the wall clock's
-    /// time.
+    /// Creates a steady clock that starts with the wall clock's time.
     #[must_use]
     pub fn new(members: usize, settling: Duration, now: Reading) -> Self {
         Self { time: Some(since_epoch(now.wall)), apart_since: None, ..Self::without_time(members, settling, now) }
+    }
+
+    /// Creates a steady clock for an empty store, which a restore may soon fill with keys and schedules. It has no time
+    /// until the wall clocks of a majority agree with its own. In a new cluster no member has a steady clock to confirm it.
+    #[must_use]
+    pub fn of_empty_store(members: usize, settling: Duration, now: Reading) -> Self {
+        let mut clock = Self { is_new: true, ..Self::without_time(members, settling, now) };
+        clock.compare(now, &[]);
+        clock
     }
 
     /// Creates a steady clock for a store without a mark. It has no time until the wall clock is confirmed.
@@ -83,6 +93,7 @@ impl SteadyClock {
             running: now.running,
             origin: origin(now),
             apart_since: Some(now.running),
+            is_new: false,
             leap: 0,
         }
     }
@@ -140,7 +151,8 @@ impl SteadyClock {
         // The steady clock of a member that was off stands at an earlier time, which its wall clock contradicts.
         let confirms = |member: &&MemberClocks| agrees(&member.wall) && member.steady.as_ref().is_some_and(agrees);
         let confirmed = self.members > 1 && is_majority(others.iter().filter(confirms).count());
-        let settled = self.apart_since.is_some_and(|since| self.running.saturating_sub(since) >= self.settling)
+        let has_lasted = self.apart_since.is_some_and(|since| self.running.saturating_sub(since) >= self.settling);
+        let settled = (has_lasted || self.is_new && self.time.is_none())
             && is_majority(others.iter().filter(|member| agrees(&member.wall)).count());
         if confirmed || settled {
             self.time = Some(wall);

@@ -174,7 +174,10 @@ impl fmt::Debug for SealingKey {
 
 /// A Region's HPKE public key with its version and KEM ID. Validated when it is read.
 #[derive(Clone, PartialEq, Eq)]
-pub struct SealingPublicKey(Vec<u8>);
+pub struct SealingPublicKey {
+    bytes: Vec<u8>,
+    key: Box<PublicKey>,
+}
 
 impl SealingPublicKey {
     const HEADER: [u8; 4] = {
@@ -187,15 +190,14 @@ impl SealingPublicKey {
     /// # Errors
     /// [`CryptoError::Malformed`] when the bytes are not a public key of a known version and KEM.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CryptoError> {
-        let key = Self(bytes.to_vec());
-        key.parse().ok_or(CryptoError::Malformed("sealing public key"))?;
-        Ok(key)
+        let key = bytes.strip_prefix(&Self::HEADER).and_then(|key| PublicKey::from_bytes(key).ok());
+        Ok(Self { bytes: bytes.to_vec(), key: Box::new(key.ok_or(CryptoError::Malformed("sealing public key"))?) })
     }
 
     /// Returns the bytes in the encoding that [`Self::from_bytes`] reads.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 
     /// Seals a secret other than key material.
@@ -209,13 +211,11 @@ impl SealingPublicKey {
     }
 
     fn seal_box(&self, kind: u8, info: &[u8], secret: &[u8], entropy: &dyn Entropy) -> Result<Vec<u8>, CryptoError> {
-        let recipient = self.parse().ok_or(CryptoError::Malformed("sealing public key"))?;
         let header = box_header(kind);
         let mut rng = EntropyRng::new(entropy);
         let mode = OpModeS::Base;
-        let sealed = hpke::single_shot_seal_with_rng::<AesGcm256, Kdf, XWing>(
-            &mode, &recipient, info, secret, &header, &mut rng,
-        );
+        let sealed =
+            hpke::single_shot_seal_with_rng::<AesGcm256, Kdf, XWing>(&mode, &self.key, info, secret, &header, &mut rng);
         // Check the random source before using anything derived from its output.
         rng.finish()?;
         let (encapped, ciphertext) = sealed.map_err(|_failed| CryptoError::Library("HPKE"))?;
@@ -231,18 +231,13 @@ impl SealingPublicKey {
         let mut bytes = Vec::with_capacity(Self::HEADER.len().saturating_add(PUBLIC_BYTES));
         bytes.extend_from_slice(&Self::HEADER);
         bytes.extend_from_slice(&key.to_bytes());
-        Self(bytes)
-    }
-
-    fn parse(&self) -> Option<PublicKey> {
-        let key = self.0.strip_prefix(&Self::HEADER)?;
-        PublicKey::from_bytes(key).ok()
+        Self { bytes, key: Box::new(key.clone()) }
     }
 }
 
 impl fmt::Debug for SealingPublicKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "SealingPublicKey(X-Wing, {} bytes)", self.0.len())
+        write!(f, "SealingPublicKey(X-Wing, {} bytes)", self.bytes.len())
     }
 }
 

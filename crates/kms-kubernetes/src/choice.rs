@@ -68,9 +68,7 @@ impl Choice {
 
     /// Returns the usable Regions in order of preference, and then the others, which may have recovered.
     pub(crate) fn order(&self) -> Vec<usize> {
-        let mut order: Vec<usize> = (0..self.probed.len()).collect();
-        order.sort_by_key(|region| !self.is_usable(*region));
-        order
+        kms_failover::order(self.probed.len(), 0, |region| self.is_usable(region))
     }
 }
 

@@ -4,25 +4,15 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use std::time::Duration;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
 
 /// A call to one Region. The message of its error names the Region.
 pub(crate) type Attempt<'a, T> = BoxFuture<'a, Result<T, Status>>;
 
-/// Returns the first success. The next attempt starts when one fails, or after `head_start` without an answer. Earlier
-/// attempts continue, so a slow Region still answers if it is the only one.
+/// Returns the first success of [`kms_failover::first_success`], or one error with the reasons of all Regions.
 pub(crate) async fn first_success<T>(attempts: Vec<Attempt<'_, T>>, head_start: Duration) -> Result<T, Status> {
-    let (mut waiting, mut running, mut errors) = (attempts.into_iter(), FuturesUnordered::new(), Vec::new());
-    loop {
-        running.extend(waiting.next());
-        match timeout(head_start, running.next()).await {
-            Ok(Some(Ok(answer))) => return Ok(answer),
-            Ok(Some(Err(error))) => errors.push(error),
-            Ok(None) => return Err(combined(errors)),
-            Err(_elapsed) => {}
-        }
-    }
+    kms_failover::first_success(attempts, head_start).await.map_err(combined)
 }
 
 /// Runs all attempts at once, and returns a success if there is one. After a success it waits for the others until

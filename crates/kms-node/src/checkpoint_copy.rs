@@ -117,7 +117,10 @@ impl CheckpointCopy {
     }
 
     /// Returns the content of the file.
-    pub(crate) fn to_text(&self) -> serde_json::Result<String> {
+    ///
+    /// # Errors
+    /// Fails when a line cannot be serialised.
+    pub fn to_text(&self) -> serde_json::Result<String> {
         let version = if self.breaks.is_empty() { VERSION_WITHOUT_BREAKS } else { VERSION };
         let mut text = serde_json::to_string(&Head { version, cluster: self.cluster_id.to_string() })?;
         text.push('\n');

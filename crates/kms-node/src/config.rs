@@ -19,13 +19,13 @@ mod written;
 
 pub use attestation_roots::load_attestation_roots;
 pub use backup_recipient::read_recipient;
-pub use environment::runtime_directory;
+pub use environment::{runtime_directory, system_authorities};
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
     LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint,
     parse_duration, parse_quota,
 };
-pub use principals::{Principal, load_principals, parse_principals, principals_fingerprint};
+pub use principals::{NO_PRINCIPALS, Principal, load_principals, parse_principals, principals_fingerprint};
 pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
 pub use root_key::{RootKeyError, create_root_key, root_key_file_fingerprint};

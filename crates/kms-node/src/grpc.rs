@@ -4,6 +4,7 @@
 //! the peer and forwarding services. A certificate that TLS verified but that is of another kind gets `PERMISSION_DENIED`.
 
 mod access;
+mod aliases;
 mod audit;
 mod backup;
 mod backup_folder;
@@ -106,7 +107,8 @@ impl Server {
         let peers = self.handles.control.peer_server();
         let forwarding = self.forwarding.server();
         let admit_regions = move |request| identity::admit_regions(request, &partitions);
-        let data_plane = data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers));
+        let data_plane =
+            data_plane::DataPlane::new(Arc::clone(&self.handles), Arc::clone(&self.callers), Arc::clone(&self.api));
         let mut routes = Routes::default()
             .with(kms_server::SERVICE_NAME, kms_server::serve(Arc::new(data_plane)))
             .with(forwarding.name(), InterceptedService::new(forwarding, admit_regions.clone()))

@@ -4,6 +4,7 @@ pub(crate) mod api;
 pub(crate) mod audit;
 mod background;
 pub(crate) mod backups;
+mod cautions;
 mod check;
 mod configured_files;
 mod export;
@@ -16,12 +17,12 @@ pub(crate) mod metrics;
 mod ops;
 pub(crate) mod peers;
 mod process;
-mod readiness;
 pub mod reload;
 mod storage;
 pub(crate) mod traces;
+mod verdict;
 
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, XksConfig};
 use crate::error::{FaultKind, NodeError};
 use crate::grpc;
 use crate::listen::{Proxies, turn_away};
@@ -34,6 +35,7 @@ use backups::Backups;
 use backups::backup_folder::BackupFolder;
 use backups::backup_folder::following::RecordedLog;
 use backups::history::BackupHistory;
+use backups::positions::Reached;
 pub use check::{Checked, check};
 use configured_files::ConfiguredFiles;
 pub use export::export;
@@ -49,7 +51,7 @@ use keys::unacknowledged::Unacknowledged;
 use keys::workers::WorkerThreads;
 use keys::{Keys, last_uses, local_replicas, missing_material};
 use kms_control::{ControlConfig, ControlNode, Member};
-use kms_core::control::{ProposalId, RegionRole};
+use kms_core::control::{FormatLevel, ProposalId, RegionRole};
 use kms_service::{AttestationVerifier, CallLog, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
 use kms_store::Store;
 use kms_types::Partition;
@@ -60,6 +62,7 @@ use membership::{Membership, review};
 use peers::peer_addresses::PeerAddresses;
 use peers::peer_partitions::PeerPartitions;
 use peers::{Peers, forwarding, peer_dialer};
+use process::disk_watch::DiskWatch;
 use process::stop::Running;
 pub use process::system;
 use process::tasks::{Deaths, Tasks};
@@ -77,7 +80,7 @@ use tokio_util::sync::CancellationToken;
 use traces::{TracedLog, Traces};
 
 /// Runs a node until `shutdown` is cancelled or a part fails permanently. The node reports `commit` as that of its
-/// program; it is empty if unknown.
+/// program; it is empty if unknown. `end_at_once` must end the process: it is called when the disk hangs.
 ///
 /// # Errors
 /// Fails when a part cannot start, or when storage or control log have stopped: the process must end then, so that
@@ -87,12 +90,13 @@ pub async fn run(
     commit: &'static str,
     reload: Reload,
     shutdown: CancellationToken,
+    end_at_once: fn() -> !,
 ) -> Result<(), NodeError> {
     if !removal::wait_out(&config, &shutdown).await.map_err(NodeError::of)? {
         return Ok(());
     }
     removal::refuse_removed(&config).map_err(NodeError::of)?;
-    let outcome = serve(&config, commit, reload, shutdown.clone()).await;
+    let outcome = serve(&config, commit, reload, shutdown.clone(), end_at_once).await;
     removal::after_end(outcome, config, &shutdown).await.map_err(NodeError::of)
 }
 
@@ -101,24 +105,27 @@ async fn serve(
     commit: &'static str,
     reload: Reload,
     shutdown: CancellationToken,
+    end_at_once: fn() -> !,
 ) -> anyhow::Result<()> {
     let started = Instant::now();
     // Listeners first: an address in use is reported before anything is written.
-    let api_listener = match kept_socket::take(config.api_listen).await {
+    let xks = config.xks.as_ref().filter(|_| !config.is_witness());
+    let mut inherited = kept_socket::Inherited::take(&[Some(config.api_listen), xks.map(|xks| xks.listen)]);
+    let api_listener = match inherited.listener(config.api_listen).await {
         Some(listener) => listener,
         None => bind("api_listen", config.api_listen).await?,
     };
-    let api_socket = kept_socket::KeptSocket::of(&api_listener);
+    let api_socket = kept_socket::KeptSocket::of(kept_socket::API, &api_listener);
     let grpc_listener = bind("grpc_listen", config.grpc_listen).await?;
     let ops_listener = bind("ops_listen", config.ops_listen).await?;
-    let xks_listener = match &config.xks {
-        Some(xks) => Some((bind("xks.listen", xks.listen).await?, Proxies::new(xks.proxies.clone()))),
-        None => None,
-    };
+    let xks_listener = bind_xks(xks, &mut inherited).await?;
+    let xks_socket = xks_listener.as_ref().and_then(|(it, _)| kept_socket::KeptSocket::of(kept_socket::XKS, it));
     let (failed, deaths) = (CancellationToken::new(), Deaths::default());
     deaths.watch_libraries();
-    let parts = build(config, commit, started, &failed, Purpose::Serve).await?;
+    let watch = DiskWatch::begin(&config.data_dir, config.limits.disk_watch, end_at_once)?;
+    let parts = build(config, commit, started, &failed, Purpose::Serve, watch.as_ref()).await?;
     let handles = Arc::new(parts.handles);
+    parts.api.attach(&handles);
 
     let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
     let stop = tasks.stop_token();
@@ -144,6 +151,7 @@ async fn serve(
     let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
     grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
     tracing::info!(region = %config.region, commit, elapsed_ms = millis(started.elapsed()), "node started");
+    kept_socket::report_start();
 
     let outcome = tokio::select! {
         // A task may end because the store or the control log has, whose error is more useful.
@@ -156,13 +164,15 @@ async fn serve(
         }
         error = deaths.first() => Err(error.into()),
     };
-    // Version 0.2 could not listen while systemd keeps the socket, and a Region may return to it below this level.
-    let is_kept = outcome.is_ok() && handles.control.state().format_level() >= kms_core::control::FormatLevel::STAMPS;
-    api_socket.filter(|_| is_kept).into_iter().for_each(kept_socket::KeptSocket::hand_over);
+    // An earlier version could not listen while systemd keeps a socket, and a Region may return to it below these levels.
+    for (socket, level) in [(api_socket, FormatLevel::STAMPS), (xks_socket, FormatLevel::EVIDENCE)] {
+        let is_kept = outcome.is_ok() && handles.control.state().format_level() >= level;
+        socket.filter(|_| is_kept).into_iter().for_each(kept_socket::KeptSocket::hand_over);
+    }
     // While records can still be written: this fault may be why the node ends.
     handles.store_trouble.record(&handles.audit).await;
     tracing::info!(region = %config.region, "node stops");
-    Running { api, background: tasks, grpc }
+    Running { folder: handles.backups.folder.clone(), api, background: tasks, grpc }
         .stop(&handles.control, &handles.requests.stopping, &config.limits, outcome.is_err())
         .await;
     // After the last request.
@@ -172,6 +182,9 @@ async fn serve(
     }
     handles.control.shutdown().await;
     Arc::clone(&handles.audit).close().await;
+    if let Some(watch) = watch.filter(|_| outcome.is_ok()) {
+        watch.release().await;
+    }
     if let Some(traces) = handles.requests.traces.clone() {
         spawn_blocking(move || traces.stop()).await?;
     }
@@ -245,6 +258,7 @@ async fn build(
     started: Instant,
     failed: &CancellationToken,
     purpose: Purpose,
+    watch: Option<&DiskWatch>,
 ) -> anyhow::Result<Parts> {
     let entropy: Arc<dyn kms_crypto::Entropy> = Arc::new(SystemEntropy);
     let ConfiguredFiles { tls, principals, attestation_roots, backup_recipient } =
@@ -259,7 +273,8 @@ async fn build(
     let published = Arc::new(PublishedState::new(config.partition, config.region.clone()));
     let pending = Arc::new(PendingKeys::default());
     let recipient = backup_recipient.clone().filter(|_| role == RegionRole::Full);
-    let backup_folder = BackupFolder::configured(config, recipient, (&store, &published), clock.now())?;
+    let reached = Arc::new(Reached::open(&store)?);
+    let backup_folder = BackupFolder::configured(config, recipient, (&reached, &published), clock.now())?;
     let system = SystemParts { store: Arc::clone(&store), clock: Arc::clone(&clock), entropy: Arc::clone(&entropy) };
     let RegionalParts { regional, keyring, keks } =
         start_regional(config, region_keys, system, &published, &pending, backup_folder.clone(), failed)?;
@@ -283,10 +298,13 @@ async fn build(
         folder: backup_folder.clone(),
         tls: Arc::clone(&tls),
     };
-    let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring);
+    let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, backup_folder.clone());
     let fence = Arc::clone(&local.fence);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));
+    if let Some(watch) = watch {
+        watch.take_over().await?;
+    }
     let control =
         start_control(config, &store, dialer.clone(), Arc::new(local), Arc::new(observer), &clock, purpose).await?;
     pending.add(reconciler::all_multi_region_keys(&published));
@@ -307,7 +325,7 @@ async fn build(
     let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let handles = Handles {
-        backups: Backups { made: Arc::new(made), folder: backup_folder },
+        backups: Backups { made: Arc::new(made), reached, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),
         identity: Identity { known: identity, lease, issuers },
@@ -355,8 +373,7 @@ fn ports(
 }
 
 fn own_role(config: &NodeConfig) -> RegionRole {
-    let own = config.peers.iter().find(|peer| peer.node_id == config.node_id);
-    own.map_or(RegionRole::Full, |peer| peer.role)
+    if config.is_witness() { RegionRole::Witness } else { RegionRole::Full }
 }
 
 fn start_traces(config: &NodeConfig) -> anyhow::Result<Option<Arc<Traces>>> {
@@ -407,6 +424,7 @@ fn settings(
     settings.partition = config.partition;
     settings.day_length = config.day_length;
     settings.quotas = config.quotas;
+    settings.chosen_key_ids = config.is_development;
     settings.key_series = config.key_series;
     settings.unknown_principals = config.unknown_principals;
     settings.uses_tracked_since = last_uses::tracked_since(store, clock)?;
@@ -530,6 +548,18 @@ fn make_api(
     let (principals, clock) = (Arc::clone(&identity.principals), Arc::clone(clock));
     let (audit, figures) = (Arc::<RegionAudit>::clone(audit), Arc::new(counted));
     kms_aws::Api::new(Arc::clone(service), principals, clock, request_ids, audit, history, figures)
+}
+
+async fn bind_xks(
+    config: Option<&XksConfig>,
+    inherited: &mut kept_socket::Inherited,
+) -> anyhow::Result<Option<(TcpListener, Proxies)>> {
+    let Some(config) = config else { return Ok(None) };
+    let listener = match inherited.listener(config.listen).await {
+        Some(listener) => listener,
+        None => bind("xks.listen", config.listen).await?,
+    };
+    Ok(Some((listener, Proxies::new(config.proxies.clone()))))
 }
 
 async fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {

@@ -3,8 +3,8 @@
 
 use arc_swap::ArcSwap;
 use kms_audit::{Signature, Signer, SignerError, SigningKeyId, Verifier};
-use kms_core::backup::KeyBackup;
 use kms_core::control::ControlState;
+use kms_core::recovery::backup::KeyBackup;
 use kms_crypto::{CryptoError, SigningKey, SigningPublicKey};
 use kms_types::RegionName;
 use std::collections::BTreeMap;

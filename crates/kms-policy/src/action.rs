@@ -81,6 +81,7 @@ pub enum Action {
     GetMetricData,
     GetMetricStatistics,
     ListMetrics,
+    GetResources,
     // The actions of the IAM API come last: see `OF_IAM_API`.
     AddRoleToInstanceProfile,
     AttachRolePolicy,
@@ -160,7 +161,7 @@ pub enum Action {
 }
 
 /// Every action with its full name, in the order of the enum.
-const NAMES: [(Action, &str); 143] = {
+const NAMES: [(Action, &str); 144] = {
     use Action as A;
     [
         (A::CancelKeyDeletion, "kms:CancelKeyDeletion"),
@@ -231,6 +232,7 @@ const NAMES: [(Action, &str); 143] = {
         (A::GetMetricData, "cloudwatch:GetMetricData"),
         (A::GetMetricStatistics, "cloudwatch:GetMetricStatistics"),
         (A::ListMetrics, "cloudwatch:ListMetrics"),
+        (A::GetResources, "tag:GetResources"),
         (A::AddRoleToInstanceProfile, "iam:AddRoleToInstanceProfile"),
         (A::AttachRolePolicy, "iam:AttachRolePolicy"),
         (A::AttachUserPolicy, "iam:AttachUserPolicy"),
@@ -440,6 +442,7 @@ pub(crate) const ON_KEYS: ActionSet = OF_IAM_API
         Action::GetCallerIdentity,
         Action::GetMetricData,
         Action::GetMetricStatistics,
+        Action::GetResources,
         Action::ListAliases,
         Action::ListKeys,
         Action::ListMetrics,
@@ -535,6 +538,11 @@ impl ActionSet {
     pub(crate) const fn union(self, other: Self) -> Self {
         let ([a, b, c], [x, y, z]) = (self.0, other.0);
         Self([a | x, b | y, c | z])
+    }
+
+    /// Returns the actions that are in each of the sets.
+    pub(crate) const fn common(self, other: Self) -> Self {
+        self.complement().union(other.complement()).complement()
     }
 
     /// Returns every action that is not in this set.

@@ -49,6 +49,14 @@ const ROLE_TAG: &str = "iam:resourcetag/";
 const RECIPIENT_ATTESTATION: &str = "kms:recipientattestation:";
 /// The actions as which the calls of an external key store are authorised.
 const WITH_XKS: ActionSet = ActionSet::of(&[Action::Decrypt, Action::DescribeKey, Action::Encrypt]);
+/// Operations of AWS KMS that reach an external key store as another action, by that action.
+const ARRIVING_AS: [(Action, ActionSet); 2] = [
+    (
+        Action::Encrypt,
+        ActionSet::of(&[Action::GenerateDataKey, Action::GenerateDataKeyWithoutPlaintext, Action::ReEncryptTo]),
+    ),
+    (Action::Decrypt, ActionSet::of(&[Action::ReEncryptFrom])),
+];
 
 /// The members of `requestMetadata` in the calls of an external key store. Each is a condition key after `xks:`.
 pub const XKS_METADATA: [&str; 7] =
@@ -128,6 +136,19 @@ impl ConditionKey {
             }
             _ => false,
         }
+    }
+
+    /// Returns those of the actions whose requests can have the key. A key of a feature that does not exist here is
+    /// truthfully absent from every request, and rules out no action.
+    pub(crate) fn among(&self, actions: ActionSet) -> ActionSet {
+        let own = self.name().strip_prefix("sts:").and_then(table::actions_with_key_of_sts).unwrap_or(self.actions());
+        if own.is_empty() { actions } else { actions.common(own) }
+    }
+
+    /// Returns whether this is a key of `xks:`, and the actions miss the calls that they seem to cover.
+    pub(crate) fn misses_xks_calls(&self, actions: ActionSet) -> bool {
+        let is_missed = |(real, seeming): &(Action, ActionSet)| actions.meets(*seeming) && !actions.contains(*real);
+        matches!(self, Self::Elsewhere(name) if is_of_xks(name)) && ARRIVING_AS.iter().any(is_missed)
     }
 
     /// Returns whether versions before format level 7 take the key for absent in requests that they accept.

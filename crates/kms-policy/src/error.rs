@@ -73,7 +73,13 @@ pub enum PolicyError {
          no request. Sessions keep only the claims sub, aud and amr; test other claims in the role's trust policy."
     )]
     UnsuppliedClaim(String),
-    /// A guard with a key of `sts:` or `iam:` that does not exist, or not for the statement's actions.
+    /// A guard with a key of `xks:`, for operations that reach an external key store as other actions.
+    #[error(
+        "Requests for some actions of this statement never have the condition key {0}. AWS's GenerateDataKey and \
+         ReEncrypt arrive as kms:Encrypt and kms:Decrypt; name those actions, and test xks:kmsOperation."
+    )]
+    UnsuppliedXksKey(String),
+    /// A guard with a key that does not exist, or not for the statement's actions.
     #[error("Requests for the actions of this statement never have the condition key {0}.")]
     UnsuppliedKey(String),
     /// A condition key that has no effect in a key policy.

@@ -115,15 +115,37 @@ impl Statement {
     /// Refuses a guard with a key that the statement's requests never have. Any other use of such a key allows less
     /// than it seems to, and gets a warning.
     fn check_supply(&self, kind: DocumentKind, reading: &mut Reading) -> Result<(), PolicyError> {
+        if let Some(key) = self.guarding_keys().find(|key| key.misses_xks_calls(self.actions)) {
+            return reading.refuse(PolicyError::UnsuppliedXksKey(key.name().into()));
+        }
         let is_unsupplied = |key: &&ConditionKey| key.is_unsupplied(kind, self.actions);
-        match self.guarding_keys().find(is_unsupplied) {
+        match self.guarding_keys().find(is_unsupplied).or_else(|| self.idle_guard()) {
             Some(key @ ConditionKey::Claim(_)) => reading.refuse(PolicyError::UnsuppliedClaim(key.name().into())),
             Some(key) => reading.refuse(PolicyError::UnsuppliedKey(key.name().into())),
             None => {
-                reading.doubt(|| self.keys().find(is_unsupplied).map(|key| Doubt::UnsuppliedKey(key.name().into())));
+                let doubtful = || self.keys().find(|key| is_unsupplied(key) || self.never_meets(key));
+                reading.doubt(|| doubtful().map(|key| Doubt::UnsuppliedKey(key.name().into())));
                 Ok(())
             }
         }
+    }
+
+    fn never_meets(&self, key: &ConditionKey) -> bool {
+        !self.actions.is_empty() && key.among(self.actions).is_empty()
+    }
+
+    /// Returns a key because of which a guard excludes no request. A Deny applies only to actions that have all the keys
+    /// that its conditions need. One whose condition holds without the key does apply.
+    fn idle_guard(&self) -> Option<&ConditionKey> {
+        if self.effect == Effect::Allow || self.actions.is_empty() {
+            return self.guarding_keys().find(|key| self.never_meets(key));
+        }
+        let needing = self.conditions.iter().filter(|condition| condition.key_that_may_be_absent().is_none());
+        let mut left = self.actions;
+        needing.flat_map(Condition::keys).chain(self.resources.patterns().flat_map(Pattern::keys)).find(|key| {
+            left = key.among(left);
+            left.is_empty()
+        })
     }
 
     /// Returns the keys that exclude requests only if they are supplied: those of a Deny, and those of an Allow whose

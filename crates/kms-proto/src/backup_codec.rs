@@ -4,8 +4,8 @@
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, control_codec, regional_codec, state::v1 as pb};
-use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::{ControlChange, KeySet};
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::regional::{RegionalChange, Removal, Stamp};
 use kms_types::{ClusterId, RegionName, Timestamp};
 use prost::Message;
@@ -47,6 +47,12 @@ pub struct BackupHeader {
     /// The generations in its folder that it lacked, each with its ID and the bytes of its files. Unless the Region was
     /// waiting, an operator had given them up.
     pub lacking: Vec<(u64, u64)>,
+    /// Short hashes of the authorities that the node trusted. By them an empty node recognises the folder of its own
+    /// installation. Empty outside a folder, and below format level 9.
+    pub authorities: Vec<u64>,
+    /// The ID of the newest generation that the folder had when the node began this one. Zero if it had none, outside a
+    /// folder, and below format level 9.
+    pub follows: u64,
 }
 
 /// A record between the header and the end of a backup file.
@@ -56,7 +62,8 @@ pub enum BackupItem {
     Shared(Box<SharedBackup>),
     /// Tombstones.
     Removals(Vec<(Removal, Stamp)>),
-    /// The names and lengths of other files in the folder whose whole contents this one has.
+    /// The names and lengths of other files in the folder whose whole contents this one has, and the positions that it
+    /// has reached in the same form.
     Coverage(Vec<(String, u64)>),
     /// A key, or a part of one.
     Key(KeyBackup),
@@ -96,6 +103,8 @@ pub fn encode_header(header: &BackupHeader) -> Vec<u8> {
         region_data_key: header.region_data_key.clone(),
         is_partial: header.is_partial,
         lacking: header.lacking.iter().map(|&(id, bytes)| pb::LackingGeneration { id, bytes }).collect(),
+        authorities: header.authorities.clone(),
+        follows: header.follows,
     }
     .encode_to_vec()
 }
@@ -122,6 +131,8 @@ pub fn decode_header(bytes: &[u8]) -> Result<BackupHeader, FormatError> {
         region_data_key: m.region_data_key,
         is_partial: m.is_partial,
         lacking: m.lacking.iter().map(|it| (it.id, it.bytes)).collect(),
+        authorities: m.authorities,
+        follows: m.follows,
     };
     HEADER.canonical(bytes, &encode_header(&header))?;
     Ok(header)

@@ -1,38 +1,9 @@
 //! Encodes commands and outcomes of the control log, and the rows of the control state.
 //!
-//! Decoding accepts exactly the bytes that encoding writes. Keys of rows:
-//!
-//! | first byte | then | row |
-//! | --- | --- | --- |
-//! | 0x10 | Region name | entry of the list of Regions |
-//! | 0x11 | key ID | key set |
-//! | 0x12 | slot, 8 bytes | recent outcome |
-//! | 0x18 | Region name | checkpoints of its audit log |
-//! | 0x19 | Region name, index, 8 bytes | declared break of its audit log |
-//! | 0x1a | node number, 8 bytes | member |
-//! | 0x1b | | epoch of the group |
-//! | 0x1c | time, 8 bytes, key ID | destroyed single-Region key |
-//! | 0x20 | account, type, name | principal |
-//! | 0x21 | access key ID | access key |
-//! | 0x22 | account, name | role |
-//! | 0x23 | epoch, 8 bytes | session token key |
-//! | 0x24 | index, 8 bytes | deleted principal |
-//! | 0x25 | | time of the backup from which the directory has returned |
-//! | 0x26 | account, name | managed policy |
-//! | 0x27 | | switch of the IAM API |
-//! | 0x28 | index, 8 bytes | journal entry |
-//! | 0x2d | | residency rules |
-//! | 0x2e | key ID | history of a key |
-//! | 0x2f | | format level |
-//! | 0x30 | | operators and revoked certificates |
-//! | 0x31 | key ID | Regions that a key has left |
-//! | 0x40 | | revision of the directory |
-//! | 0x50 | account, name | instance profile |
-//! | 0x51 | kind, ID | the last request that has opened or closed access |
-//!
-//! Numbers are big endian.
+//! Decoding accepts exactly the bytes that encoding writes. `kms-store/ROWS.md` has the keys of the rows.
 
 mod audit_break;
+mod boxes;
 mod checkpoint;
 mod command;
 mod drill;
@@ -48,6 +19,7 @@ mod recovery;
 mod residency;
 
 pub use crate::format::Row;
+pub use boxes::{BOXES_PREFIX, are_boxes_of, joined_key_set, split_rows};
 pub use command::{decode_command, decode_committed, encode_command, encode_readable};
 pub use drill::{DRILL_LABEL, DRILLS, DrillStatement, decode_drill_statement, encode_drill_statement};
 pub use outcome::{decode_outcome, encode_outcome};

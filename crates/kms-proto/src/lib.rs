@@ -10,6 +10,7 @@ mod format;
 mod generated;
 pub mod regional_codec;
 pub mod rpc;
+mod verdict;
 
 pub use generated::{FILE_DESCRIPTOR_SET, cluster, kms, kubernetes, peer, state};
 

@@ -1,22 +1,8 @@
 //! Encodes the rows of the regional state.
 //!
-//! Decoding accepts exactly the bytes that encoding writes. Keys of rows:
+//! Decoding accepts exactly the bytes that encoding writes. `kms-store/ROWS.md` has the keys of the rows.
 //!
-//! | first byte | then | row |
-//! | --- | --- | --- |
-//! | 0x10 | key ID | key |
-//! | 0x11 | account, alias name | alias |
-//! | 0x12 | key ID, material ID | wrapped material |
-//! | 0x13 | key ID, grant ID | grant |
-//! | 0x14 | key ID | last use of a key |
-//! | 0x15 | key ID | key that 0.1 or 0.2 has restored; read only when the store gets its stamps |
-//! | 0x16 | key ID | destroyed key that the control log does not have on record yet |
-//! | 0x17 | key ID, date if any, material ID if any | held date; 0.1 does not read these rows |
-//! | 0x40 | key ID | stamps of a key; 0.2 reads neither these rows nor the following ones |
-//! | 0x41 | kind, name | tombstone |
-//! | 0x42 | | stamp of what an earlier version has written |
-//!
-//! A node loads all rows at start except wrapped material, which it reads from the store when needed.
+//! A node loads all rows at start except wrapped material and the tombstones of grants, which it reads when needed.
 
 mod grant;
 mod held_date;
@@ -25,6 +11,7 @@ mod record;
 pub(crate) mod stamps;
 
 pub use crate::format::Row;
+pub use stamps::removal_key;
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, state::v1 as pb};
@@ -53,6 +40,8 @@ pub const HELD_DATE_PREFIX: u8 = 0x17;
 pub const STAMPS_PREFIX: u8 = 0x40;
 /// First byte of the row of a tombstone.
 pub const REMOVAL_PREFIX: u8 = 0x41;
+/// First bytes of the rows with the tombstones of grants.
+pub const REVOKED_GRANTS: [u8; 2] = [REMOVAL_PREFIX, 1];
 /// The row with the stamp of what an earlier version has written.
 pub const UNSTAMPED_PREFIX: u8 = 0x42;
 /// The rows that form the state in memory: all except wrapped material.

@@ -61,13 +61,17 @@ impl Identity {
 
 impl Collected {
     /// Returns `additionalEventData` as CloudTrail shows it: the key materials that were used, the retired grant, and
-    /// the recipient's measurements from a verified attestation document.
+    /// the recipient's measurements from a verified attestation document. Meridian adds the Region of a failover.
     #[must_use]
     pub fn additional(&self) -> Elements<'static> {
         let materials = self.materials.iter();
         let shown = materials.fold(Elements::new(), |shown, (member, id)| shown.text(*member, id.to_string()));
         let shown = match &self.retired_grant {
             Some(grant) => shown.text(Member::GRANT_ID, grant.to_string()),
+            None => shown,
+        };
+        let shown = match &self.failover_from {
+            Some(region) => shown.text(Member::FAILOVER_FROM, region.to_string()),
             None => shown,
         };
         let Some(attestation) = &self.attestation else { return shown };

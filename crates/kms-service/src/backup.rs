@@ -1,9 +1,9 @@
 //! Reads for a backup what this Region has of its keys. Requests continue meanwhile.
 
 use crate::{KeyringError, KmsError, Service};
-use kms_core::backup::KeyBackup;
 use kms_core::control::identity::{IdentityChange, RecipientBoxes};
 use kms_core::control::{ControlChange, RegionEntry};
+use kms_core::recovery::backup::KeyBackup;
 use kms_core::regional::{KeyRecord, LocalMaterial, RegionalBody};
 use kms_crypto::{BackupRecipient, KeyMaterial};
 use kms_types::{KeyId, KeyMaterialId};

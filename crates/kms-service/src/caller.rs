@@ -8,7 +8,7 @@ use kms_core::control::{ControlOutcome, Refusal};
 use kms_policy::{
     Decision, DocumentKind, FormerName, NamedPolicy, PolicyDocument, Principal, PrincipalKind, TokenFacts,
 };
-use kms_types::{AccountId, GrantId, KeyMaterialId, NameEpoch, Partition, Timestamp};
+use kms_types::{AccountId, GrantId, KeyMaterialId, NameEpoch, Partition, RegionName, Timestamp};
 use kms_web_identity::WebIdentity;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,6 +131,8 @@ pub struct Collected {
     pub materials: Vec<(Member, KeyMaterialId)>,
     /// The grant that the request retired.
     pub retired_grant: Option<GrantId>,
+    /// The Region that the caller says it has failed over from.
+    pub failover_from: Option<RegionName>,
 }
 
 impl Caller {
@@ -313,6 +315,11 @@ impl AuditDetails {
     /// Records the index of a change in the control log.
     pub fn committed_at(&self, index: u64) {
         self.0.lock().control_log_index = Some(index);
+    }
+
+    /// Records the Region that the caller says it has failed over from. No decision depends on it.
+    pub fn failed_over_from(&self, region: RegionName) {
+        self.0.lock().failover_from = Some(region);
     }
 
     /// Records a verified attestation document.

@@ -6,9 +6,10 @@ use kms_types::RegionName;
 
 impl Service {
     /// Asks the holders in turn to propose a command that needs their confirmation. Returns `None` if it needs none.
+    ///
+    /// The journal lists the change under the holder, so this Region's audit record must not refer to it.
     pub(crate) async fn propose_through_holder(
         &self,
-        details: &AuditDetails,
         body: &ControlBody,
     ) -> Result<Option<Result<(), Refusal>>, KmsError> {
         let ControlBody::Recovery(RecoveryBody::RestoreMaterial(request)) = body else { return Ok(None) };
@@ -27,7 +28,7 @@ impl Service {
             match self.peers().confirm_restore(holder, request).await {
                 Ok(committed) if committed.outcome != ControlOutcome::Refused(Refusal::NotConfirmed) => {
                     self.control().read_barrier(self.config().catch_up_deadline).await?;
-                    return Ok(Some(details.settled(committed)));
+                    return Ok(Some(AuditDetails::default().settled(committed)));
                 }
                 Ok(_) => tracing::warn!(%holder, key_id = %request.key_id, "a holder did not confirm a restore"),
                 Err(error) => tracing::warn!(%error, key_id = %request.key_id, "a restore was not confirmed"),

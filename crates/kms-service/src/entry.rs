@@ -1,8 +1,8 @@
 //! A key for requests. Regional record and key set are joined once per change, not once per request.
 
 use kms_core::control::KeySet;
+use kms_core::recovery::set_aside;
 use kms_core::regional::KeyRecord;
-use kms_core::set_aside;
 use kms_core::{RotationSchedule, state_matrix};
 use kms_policy::{DocumentKind, KeyFacts, MultiRegionKeyType, PolicyDocument};
 use kms_types::{

@@ -102,12 +102,6 @@ impl Service {
         Ok(plaintext)
     }
 
-    /// Returns whether this Region can decide about a user's calls, and knows all its keys.
-    #[must_use]
-    pub fn is_complete(&self) -> bool {
-        !self.published().has_diverged() && self.published().check_complete().is_ok()
-    }
-
     /// Finds a key of the caller's account, and authorises the action.
     async fn external_key(&self, call: ExternalCall<'_>, action: Action) -> Result<Arc<KeyEntry>, KmsError> {
         let missing = || KmsError::InvalidKeyId("The account has no key with this ID in this Region.".to_owned());

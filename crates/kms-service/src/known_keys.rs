@@ -4,64 +4,16 @@
 //! Clients do not retry a `NotFoundException`, which would be wrong a moment later. The Region therefore catches up
 //! with the control log first. If that fails, it returns an error that clients retry.
 
-use crate::{ControlLog, ControlLogError, KeyEntry, KmsError, Service};
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, Shared};
+use crate::{ControlLogError, KeyEntry, KmsError, Service};
 use kms_types::{KeyId, KeyState};
-use parking_lot::Mutex;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
-/// Read barriers shared by all requests that need one. One is in progress, and at most one waits for its end. Requests
-/// for unknown keys therefore cost the leader at most one barrier per round trip.
-#[derive(Debug, Default)]
-pub(crate) struct SharedBarrier(Mutex<Option<Round>>);
-
-type Answer = Result<u64, ControlLogError>;
-
-#[derive(Debug)]
-struct Round {
-    /// Whether the barrier has begun. It then does not cover later commits.
-    begun: Arc<AtomicBool>,
-    answer: Shared<BoxFuture<'static, Answer>>,
-}
-
-impl SharedBarrier {
-    /// Returns once this Region has applied everything that was committed when this was called.
-    pub(crate) async fn wait(&self, control: &Arc<dyn ControlLog>, deadline: Duration) -> Answer {
-        let answer = self.join(control, deadline);
-        answer.await
-    }
-
-    fn join(&self, control: &Arc<dyn ControlLog>, deadline: Duration) -> Shared<BoxFuture<'static, Answer>> {
-        let mut last = self.0.lock();
-        if let Some(round) = &*last
-            && !round.begun.load(Ordering::Acquire)
-        {
-            return round.answer.clone();
-        }
-        let before = last.take().map(|round| round.answer);
-        let begun = Arc::new(AtomicBool::new(false));
-        let (control, begins) = (Arc::clone(control), Arc::clone(&begun));
-        let answer = async move {
-            if let Some(before) = before {
-                // Its result is for earlier callers.
-                let _earlier = before.await;
-            }
-            begins.store(true, Ordering::Release);
-            control.read_barrier(deadline).await
-        };
-        let answer = answer.boxed().shared();
-        *last = Some(Round { begun, answer: answer.clone() });
-        answer
-    }
-}
 
 impl Service {
-    /// Returns once this Region has applied everything that was committed when this was called.
+    /// Returns once this Region has applied everything that was committed when this was called. Callers share read
+    /// barriers, so requests for unknown keys cost the leader at most one barrier per round trip.
     pub(crate) async fn catch_up(&self) -> Result<(), ControlLogError> {
-        self.barrier().wait(self.control_log(), self.config().catch_up_deadline).await.map(drop)
+        let (control, deadline) = (Arc::clone(self.control_log()), self.config().catch_up_deadline);
+        self.barriers().join((), move |_| async move { control.read_barrier(deadline).await.map(drop) }).await
     }
 
     /// Returns the error for something that this Region lacks: `error`, unless it may still return from the backup folder.

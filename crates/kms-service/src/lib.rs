@@ -41,6 +41,7 @@ mod request_id;
 mod residency;
 mod resolve;
 mod restore;
+mod rounds;
 mod service;
 mod sessions;
 mod unopened;

@@ -32,6 +32,7 @@ pub mod get_key_policy;
 pub mod get_key_rotation_status;
 pub mod get_parameters_for_import;
 pub mod get_public_key;
+pub mod get_resources;
 pub mod grants;
 pub mod import_key_material;
 pub mod key_figures;

@@ -2,7 +2,7 @@
 
 use crate::KmsError;
 use kms_core::control::{ControlBody, ControlOutcome, ProposalId, RestoreMaterial};
-use kms_core::regional::{RegionalBody, RegionalOutcome};
+use kms_core::regional::{RegionalBody, RegionalOutcome, Removal, Stamp};
 use kms_types::{AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -91,6 +91,18 @@ pub trait RegionalLog: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// [`RegionalLogError::Storage`] if the store fails.
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError>;
+
+    /// Reads the stamp of a grant's tombstone. Only the store has these.
+    ///
+    /// # Errors
+    /// [`RegionalLogError::Storage`] if the store fails.
+    fn revoked_grant(&self, grant: &Removal) -> Result<Option<Stamp>, RegionalLogError>;
+
+    /// Reads up to 1,000 tombstones of grants, from the one after `after`. None are left if the result is empty.
+    ///
+    /// # Errors
+    /// [`RegionalLogError::Storage`] if the store fails.
+    fn revoked_grants(&self, after: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, RegionalLogError>;
 
     /// Waits until the Region has the key resource, as in [`Self::await_key`], with the material installed.
     fn await_material<'a>(

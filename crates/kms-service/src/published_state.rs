@@ -7,8 +7,8 @@ use crate::compiled_policies::CompiledPolicies;
 use crate::entry::{Home, Live};
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry, KmsError};
-use kms_core::behind::Knowledge;
 use kms_core::control::{ControlChange, ControlState};
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
 use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName, Timestamp};
 use parking_lot::RwLock;
@@ -236,6 +236,7 @@ impl PublishedState {
                 }
             }
         }
+        states.regional.forget_revoked_grants();
     }
 
     /// Publishes control rows.

@@ -4,7 +4,7 @@
 //! request is checked before anything is sealed. A disconnected Region applies the rules that it received last.
 
 use crate::{KeyEntry, KmsError, Service};
-use kms_core::control::{ResidencyRules, Subject};
+use kms_core::control::{ControlState, Placement, ResidencyRule, ResidencyRules, Subject};
 use kms_types::{AccountId, KeyId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -41,16 +41,18 @@ impl Service {
                 let subject = Subject { account, key_id: Some(&key_id), tags: tags.as_slice() };
                 let holders = set.iter().filter(|_| all_holders).flat_map(|set| set.holders.keys());
                 let regions: BTreeSet<_> = holders.chain(record.map(|_| self.region())).collect();
-                let violation = |region: &RegionName| {
-                    let rule = control.violated(rules, &subject, region)?.name.clone();
-                    Some(ResidencyViolation {
-                        key_id,
-                        region: region.clone(),
-                        rule,
-                        accepted: rules.accept(&subject, region),
-                    })
-                };
-                Some((key_id, Vec::from_iter(regions.into_iter().filter_map(violation)))).filter(|it| !it.1.is_empty())
+                let mut found = Vec::new();
+                for region in regions {
+                    found.extend(control.violated(rules, &subject, region).into_iter().map(|rule| {
+                        ResidencyViolation {
+                            key_id,
+                            region: region.clone(),
+                            rule: rule.name.clone(),
+                            accepted: rules.excuse(&subject, region, rule),
+                        }
+                    }));
+                }
+                Some((key_id, found)).filter(|it| !it.1.is_empty())
             };
             let here = regional.keys_after(after).filter_map(|record| of_key(record.key_id)).take(limit);
             let shared = control.key_sets_after(after).filter_map(|set| of_key(set.key_id)).take(limit);
@@ -61,52 +63,65 @@ impl Service {
 
     /// Refuses a new key that the rules forbid in this Region.
     pub(crate) fn check_new_key(&self, account: &AccountId, tags: &BTreeMap<String, String>) -> Result<(), KmsError> {
-        let subject = Subject { account, key_id: None, tags: &[tags] };
-        self.published().read(|_, control| match control.forbidding(&subject, self.region()) {
-            Some(rule) => Err(residency_denied(&"A key with these properties", self.region(), &rule.name)),
-            None => Ok(()),
+        let before = Placement::nowhere(account, None);
+        self.published().read(|_, control| {
+            let added = control.added_violation(&before, &before.with(self.region(), tags), false);
+            refuse(&"A key with these properties", added)
         })
     }
 
     /// Refuses tags under which a rule forbids the key in a Region that holds it. The other Regions' tags do not count,
-    /// so that a caller can correct them one Region at a time.
+    /// because the control log may still have one that was removed.
     pub(crate) fn check_new_tags(&self, entry: &KeyEntry, new: &BTreeMap<String, String>) -> Result<(), KmsError> {
-        let mut tags = entry.record.tags.clone();
-        tags.extend(new.iter().map(|(key, value)| (key.clone(), value.clone())));
-        let subject = Subject { account: &entry.record.account, key_id: Some(&entry.record.key_id), tags: &[&tags] };
         self.published().read(|_, control| {
-            let holders = control.key_set(&entry.record.key_id).into_iter().flat_map(|set| set.holders.keys());
-            holders.chain([self.region()]).try_for_each(|region| {
-                let Some(rule) = control.residency().and_then(|it| it.forbidding(&subject, region)) else {
-                    return Ok(());
-                };
-                Err(residency_denied(&format_args!("{} with these tags", entry.arn()), region, &rule.name))
-            })
+            let before = Placement { tags: vec![&entry.record.tags], ..self.placement(entry, control) };
+            let added = control.added_violation(&before, &before.with(self.region(), new), false);
+            refuse(&format_args!("{} with these tags", entry.arn()), added)
         })
     }
 
-    /// Refuses a request that gives material or the primary role to a Region where a rule forbids the key. `tags` are
-    /// those of a new replica.
-    pub(crate) async fn check_destinations(
+    /// Refuses a replica that a rule forbids, or whose tags make a rule forbid a present holder.
+    pub(crate) async fn check_new_replica(
         &self,
         entry: &KeyEntry,
+        replica: &RegionName,
         tags: &BTreeMap<String, String>,
-        regions: &[&RegionName],
     ) -> Result<(), KmsError> {
+        self.check_by_newest_rules(|control| {
+            let before = self.placement(entry, control);
+            refuse(&entry.arn(), control.added_violation(&before, &before.with(replica, tags), false))
+        })
+        .await
+    }
+
+    /// Refuses a request that gives material or the primary role to a holder where a rule forbids the key.
+    pub(crate) async fn check_destinations(&self, entry: &KeyEntry, regions: &[&RegionName]) -> Result<(), KmsError> {
         let record = &entry.record;
-        let subject = Subject { account: &record.account, key_id: Some(&record.key_id), tags: &[&record.tags, tags] };
-        let check = || {
-            self.published().read(|_, control| {
-                regions.iter().try_for_each(|region| match control.forbidding(&subject, region) {
-                    Some(rule) => Err(residency_denied(&entry.arn(), region, &rule.name)),
-                    None => Ok(()),
-                })
-            })
-        };
+        let subject = Subject { account: &record.account, key_id: Some(&record.key_id), tags: &[&record.tags] };
+        self.check_by_newest_rules(|control| {
+            refuse(
+                &entry.arn(),
+                regions.iter().find_map(|region| Some((*region, control.forbidding(&subject, region)?))),
+            )
+        })
+        .await
+    }
+
+    /// Repeats a check that fails after catching up: the caller may just have changed the rules or a tag in another Region.
+    async fn check_by_newest_rules(
+        &self,
+        check: impl Fn(&ControlState) -> Result<(), KmsError>,
+    ) -> Result<(), KmsError> {
+        let check = || self.published().read(|_, control| check(control));
         let verdict = check();
-        // The caller may just have changed the rules or a tag in another Region.
         let is_newer = verdict.is_err() && self.control().read_barrier(self.config().catch_up_deadline).await.is_ok();
         if is_newer { check() } else { verdict }
+    }
+
+    fn placement<'a>(&'a self, entry: &'a KeyEntry, control: &'a ControlState) -> Placement<'a> {
+        let record = &entry.record;
+        let shared = control.key_set(&record.key_id).map(|set| Placement::of(set));
+        shared.unwrap_or(Placement::nowhere(&record.account, Some(&record.key_id))).with(self.region(), &record.tags)
     }
 
     /// Copies changed tags to the control log before the caller gets its answer, if a rule selects keys by one of them.
@@ -128,6 +143,10 @@ impl Service {
         let newest = look.then(|| self.published().key(&entry.record.key_id)).flatten();
         newest.map(|entry| entry.record.tags.clone()).unwrap_or_default()
     }
+}
+
+fn refuse(what: &dyn Display, violation: Option<(&RegionName, &ResidencyRule)>) -> Result<(), KmsError> {
+    violation.map_or(Ok(()), |(region, rule)| Err(residency_denied(what, region, &rule.name)))
 }
 
 /// Creates the error for a violated residency rule. AWS has no such rules. Like an explicit deny in a service control

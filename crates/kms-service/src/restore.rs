@@ -1,4 +1,4 @@
-//! Takes the steps that [`kms_core::restore`] plans for the keys of a backup.
+//! Takes the steps that [`kms_core::recovery::restore`] plans for the keys of a backup.
 //!
 //! The operator's command opens the backup and seals each material to this Region, as another Region would. A Region
 //! that restores itself has opened the material already.
@@ -8,12 +8,14 @@ mod shared;
 pub use shared::RestoredItem;
 
 use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
-use kms_core::backup::KeyBackup;
 use kms_core::control::{Refusal, SealedBox};
-use kms_core::merge::stamp_time;
-use kms_core::regional::{RegionalRefusal, Removal, Stamp};
-use kms_core::restore::{Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms};
-use kms_core::unstamped::Amendment;
+use kms_core::recovery::backup::KeyBackup;
+use kms_core::recovery::merge::stamp_time;
+use kms_core::recovery::restore::{
+    Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms,
+};
+use kms_core::recovery::unstamped::Amendment;
+use kms_core::regional::{RegionalBody, RegionalRefusal, Removal, Stamp};
 use kms_crypto::{KeyMaterial, SigningPublicKey};
 use kms_types::{GrantId, KeyId, KeyMaterialId};
 use std::collections::BTreeMap;
@@ -80,6 +82,7 @@ impl Restore<'_> {
         let offer = Offer { key: &offered.key, grants_after: offered.grants_after, consent: offered.consent };
         let (published, now) = (self.service.published(), self.service.now());
         let in_principals_file = &|arn: &str| published.file_names().has(arn);
+        let is_revoked = &|grant: &Removal| self.stored_tombstone(grant).is_some();
         published.read(|regional, control| {
             let now = stamp_time(now, self.service.region(), control);
             let has_signed = &|bytes: &[u8], signature: &[u8]| {
@@ -87,14 +90,27 @@ impl Restore<'_> {
                 let mut keys = entry.flat_map(|it| it.former_signing_keys.iter().chain([&it.signing_public_key]));
                 keys.any(|key| SigningPublicKey::from_bytes(key).is_ok_and(|key| key.verify(bytes, signature)))
             };
-            self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file, has_signed })
+            self.restorer.plan(&offer, &Present { regional, control, now, in_principals_file, has_signed, is_revoked })
         })
     }
 
     /// Returns what tombstones would change.
     #[must_use]
     pub fn plan_removals(&self, removals: &[(Removal, Stamp)]) -> Vec<KeyReport> {
-        self.service.published().read(|regional, _| self.restorer.plan_removals(removals, regional).0)
+        self.plan_new_removals(removals).0
+    }
+
+    fn plan_new_removals(&self, removals: &[(Removal, Stamp)]) -> (Vec<KeyReport>, Option<RegionalBody>) {
+        let is_new = |(removal, stamp): &&(Removal, Stamp)| {
+            !matches!(removal, Removal::Grant(..)) || self.stored_tombstone(removal) < Some(*stamp)
+        };
+        let new: Vec<_> = removals.iter().filter(is_new).cloned().collect();
+        self.service.published().read(|regional, _| self.restorer.plan_removals(&new, regional))
+    }
+
+    /// A plan can ignore a failure of the store: the regional log reads the tombstone again, and refuses the merge then.
+    fn stored_tombstone(&self, grant: &Removal) -> Option<Stamp> {
+        self.service.regional().revoked_grant(grant).ok().flatten()
     }
 
     /// Merges tombstones, and returns what they have changed.
@@ -102,7 +118,7 @@ impl Restore<'_> {
     /// # Errors
     /// Returns a [`KmsError`] if the regional log fails. It is always correct to call again.
     pub async fn restore_removals(&self, removals: &[(Removal, Stamp)]) -> Result<Vec<KeyReport>, KmsError> {
-        let plan = || self.service.published().read(|regional, _| self.restorer.plan_removals(removals, regional));
+        let plan = || self.plan_new_removals(removals);
         let (reports, mut body) = plan();
         while let Some(next) = body {
             self.service.submit(next).await?.map_err(|refusal| KmsError::service(refusal.to_string()))?;

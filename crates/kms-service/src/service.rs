@@ -3,15 +3,15 @@
 use crate::acknowledgements::Acknowledgements;
 use crate::iam::Turns;
 use crate::key_uses::UseBoard;
-use crate::known_keys::SharedBarrier;
+use crate::rounds::Rounds;
 use crate::unopened::UnopenedBoxes;
 use crate::unresolved::Unresolved;
 use crate::{
-    AuditDetails, Clock, ControlLog, Keyring, KmsError, Peers, PublishedState, RegionalLog, RegionalLogError,
-    UnknownPrincipals, WorkKind, Workers,
+    AuditDetails, Clock, Committed, ControlLog, ControlLogError, Keyring, KmsError, Peers, PublishedState, RegionalLog,
+    RegionalLogError, UnknownPrincipals, WorkKind, Workers,
 };
 use kms_attestation::{AttestationVerifier, TrustRoots};
-use kms_core::control::{ControlBody, ControlChange, ControlState, Refusal};
+use kms_core::control::{ControlBody, ControlChange, ControlState, KEYS_PER_COMMAND_MAX, Refusal, SharedChange};
 use kms_core::regional::{RegionalBody, RegionalChange, RegionalOutcome, RegionalRefusal};
 use kms_crypto::Entropy;
 use kms_types::{AccountId, AliasArn, AliasName, DayLength, KeyArn, KeyId, Partition, RegionName, Timestamp, limits};
@@ -41,6 +41,8 @@ pub struct ServiceConfig {
     pub attestation: Arc<AttestationVerifier>,
     /// Whether names without a principal are accepted in policies and grants. Default yes.
     pub unknown_principals: UnknownPrincipals,
+    /// Whether a tag of `CreateKey` can choose the key's ID. Only for development clusters. Default no.
+    pub chosen_key_ids: bool,
 }
 
 impl ServiceConfig {
@@ -58,6 +60,7 @@ impl ServiceConfig {
             peer_deadline: Duration::from_secs(1),
             attestation: Arc::new(AttestationVerifier::new(TrustRoots::default())),
             unknown_principals: UnknownPrincipals::default(),
+            chosen_key_ids: false,
         }
     }
 }
@@ -105,6 +108,10 @@ impl std::fmt::Debug for Ports {
     }
 }
 
+type Barriers = Rounds<(), Result<(), ControlLogError>>;
+/// Each item is a key, and the time at which this Region was added to it.
+type ReadyReports = Rounds<(KeyId, Timestamp), Result<Committed, ControlLogError>>;
+
 /// One Region's KMS. Every operation is a method in its own file under `operations/`.
 #[derive(Debug)]
 pub struct Service {
@@ -116,7 +123,8 @@ pub struct Service {
     uses: UseBoard,
     unopened: UnopenedBoxes,
     unresolved: Unresolved,
-    barrier: SharedBarrier,
+    barriers: Barriers,
+    ready_reports: ReadyReports,
     turns: Turns,
 }
 
@@ -134,7 +142,8 @@ impl Service {
             uses,
             unopened: UnopenedBoxes::default(),
             unresolved: Unresolved::default(),
-            barrier: SharedBarrier::default(),
+            barriers: Rounds::new(usize::MAX),
+            ready_reports: Rounds::new(KEYS_PER_COMMAND_MAX),
             turns: Turns::default(),
         }
     }
@@ -215,8 +224,12 @@ impl Service {
         &self.keyring
     }
 
-    pub(crate) fn barrier(&self) -> &SharedBarrier {
-        &self.barrier
+    pub(crate) fn barriers(&self) -> &Barriers {
+        &self.barriers
+    }
+
+    pub(crate) fn ready_reports(&self) -> &ReadyReports {
+        &self.ready_reports
     }
 
     pub(crate) fn turns(&self) -> &Turns {
@@ -304,10 +317,13 @@ impl Service {
         body: ControlBody,
     ) -> Result<Result<(), Refusal>, KmsError> {
         self.admit(&body).await?;
-        if let Some(outcome) = self.propose_through_holder(details, &body).await? {
+        if let Some(outcome) = self.propose_through_holder(&body).await? {
             return Ok(outcome);
         }
-        Ok(details.settled(self.control().propose(body).await?))
+        // `audit reconcile` looks the index up in the journal.
+        let is_journalled = SharedChange::of(&body).is_some();
+        let committed = self.control().propose(body).await?;
+        Ok(details.settled(Committed { index: committed.index.filter(|_| is_journalled), ..committed }))
     }
 
     /// Fails for a command with new key material while the regional log refuses new material.

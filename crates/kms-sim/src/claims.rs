@@ -65,8 +65,9 @@ pub fn no_region_holds_a_forbidden_key(state: &ControlState) -> Result<(), Strin
                 let owner = rule.accounts.is_empty() || rule.accounts.contains(&set.account);
                 owner && (rule.keys.is_empty() || rule.keys.contains(&set.key_id)) && rule.tag.is_none()
             };
-            let left_there = rules.accepted.contains(&(set.key_id, region.clone()));
-            left_there || rules.rules.iter().filter(about).all(|rule| rule.allow.contains(region))
+            let exceptions = || rules.accepted.iter().filter(|it| it.key_id == set.key_id && it.region == *region);
+            let is_excused = |name: &String| exceptions().any(|it| it.rule.as_ref().is_none_or(|rule| rule == name));
+            rules.rules.iter().filter(about).all(|rule| rule.allow.contains(region) || is_excused(&rule.name))
         })
     })
 }

@@ -378,6 +378,7 @@ fn set_key(body: &mut ControlBody, other: KeyId) {
         | ControlBody::Membership(_)
         | ControlBody::RestoreKeySet(_)
         | ControlBody::MovePrimaries(_)
+        | ControlBody::ReplicasReady(_)
         | ControlBody::Operators(_)
         | ControlBody::ReportDestroyed(_)
         | ControlBody::Recovery(_)

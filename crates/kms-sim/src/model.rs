@@ -141,7 +141,7 @@ impl Model {
             | ControlBody::ReportImport(_)
             | ControlBody::WithdrawImportedMaterial { .. } => self.follow_import(me, &command.body)?,
             ControlBody::PutResidencyRules(b) => self.follow_rules(b)?,
-            // These affect no property of a key, and are never drawn.
+            // These are never drawn.
             ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)
             | ControlBody::DeclareAuditBreak(_)
@@ -149,6 +149,7 @@ impl Model {
             | ControlBody::Membership(_)
             | ControlBody::RestoreKeySet(_)
             | ControlBody::MovePrimaries(_)
+            | ControlBody::ReplicasReady(_)
             | ControlBody::Operators(_)
             | ControlBody::ReportDestroyed(_)
             | ControlBody::Recovery(_) => return None,

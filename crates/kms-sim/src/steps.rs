@@ -1,10 +1,10 @@
 //! The tasks of `kms_core::reconcile` with simulated cryptography ([`Boxes`]).
 
-use kms_core::behind::Knowledge;
 use kms_core::control::{
     ActivateMaterial, ControlBody, ControlState, KeySet, RecoveryBody, RegionEntry, ResealMaterial, SealedBox,
 };
 use kms_core::reconcile::{self, Install};
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{KeyRecord, NewMaterial, RegionalBody, RegionalState};
 use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp, limits};
 use std::collections::BTreeSet;
@@ -46,7 +46,7 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
-    /// Submit this command only after the days of `kms_core::set_aside`.
+    /// Submit this command only after the days of `kms_core::recovery::set_aside`.
     SetAside(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
@@ -65,7 +65,8 @@ impl<B: Boxes> Place<'_, B> {
         let may_act = has_sealing_key && knowledge == Knowledge::Current;
         let opens = |id: &KeyMaterialId, sealed: &SealedBox| boxes.open(sealed).as_ref() == Some(id);
         let corrected = |(entry, set): (&Arc<RegionEntry>, &Arc<KeySet>)| {
-            let outdated = || reconcile::outdated_boxes(entry, (set, regional.key(key_id)?), opens);
+            let outdated =
+                || reconcile::outdated_boxes(entry, (set, regional.key(key_id)?), control.format_level(), opens);
             reconcile::withdrawn_report(entry, set, opens).or_else(outdated)
         };
         if let Some(body) = control.region(region).zip(control.key_set(key_id)).filter(|_| may_act).and_then(corrected)
@@ -117,8 +118,8 @@ impl<B: Boxes> Place<'_, B> {
         let (opened, materials): (Vec<_>, Vec<_>) = install.materials.iter().partition(|id| opens(id));
         let wrap = |material_id: KeyMaterialId| NewMaterial { material_id, wrapped: material_id.as_bytes().to_vec() };
         install.command(opened.into_iter().map(wrap).collect()).map(Task::Submit).or_else(|| {
-            let (added_at, materials) = (set.holders.get(self.region)?.added_at, materials.into_iter().collect());
-            recover(RecoveryBody::ReportUnopened { key_id: set.key_id, added_at, materials })
+            set.report_unopened(self.region, materials.into_iter().collect(), self.control.format_level())
+                .map(Task::Propose)
         })
     }
 }

@@ -5,6 +5,7 @@
 //! when a Region learns what was committed. `OVERVIEW.md` lists what this leaves out.
 
 mod access;
+mod any_order;
 mod backup;
 mod check;
 mod client;
@@ -16,6 +17,7 @@ mod excuse;
 mod failover;
 mod faults;
 mod folder;
+mod health;
 mod ledger;
 mod line;
 mod logs;
@@ -50,10 +52,10 @@ use crate::rows::Rows;
 use crate::steps::Boxes;
 use backup::Backup;
 use folder::{Folder, Share};
-use kms_core::behind::Baseline;
-use kms_core::control::{ControlCommand, ControlState, MemberStanding, ProposalId, RegionEntry, SealedBox};
+use kms_core::control::{ControlCommand, ControlState, MemberStanding, Positions, ProposalId, RegionEntry, SealedBox};
+use kms_core::recovery::behind::Baseline;
+use kms_core::recovery::survivors::can_elect;
 use kms_core::regional::RegionalState;
-use kms_core::survivors::can_elect;
 use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use ledger::Ledger;
 use std::cell::RefCell;
@@ -91,6 +93,8 @@ pub struct World {
     pub(crate) backups: Vec<Arc<Backup>>,
     /// How often a Region has begun to merge its folder without an operator.
     pub(crate) self_restores: usize,
+    /// See [`Self::unattended`].
+    is_unattended: bool,
     ledger: Arc<Ledger>,
     /// The checks only read the cluster, and count their excuses here.
     pub(crate) excused: RefCell<Excused>,
@@ -183,6 +187,10 @@ pub(crate) struct Disk {
     set_aside: BTreeMap<KeyId, Timestamp>,
     /// What the store has of the files in its backup folder.
     files: BTreeMap<u64, Share>,
+    /// The positions of the store's own latest changes.
+    own: Positions,
+    /// How far it has come in each generation, by writing or merging it.
+    reached: health::Reached,
     /// The changes that bind the store.
     told: told::Told,
 }

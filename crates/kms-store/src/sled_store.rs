@@ -368,7 +368,7 @@ impl Tree {
 
     fn write(&self, batch: WriteBatch) -> Result<Written, StoreError> {
         let mut next_generation = self.next_generation.write().unwrap_or_else(PoisonError::into_inner);
-        let (mut changes, mut written) = (sled::Batch::default(), Written::default());
+        let (mut changes, mut written) = (Vec::new(), Written::default());
         for (key, value) in batch.changes {
             let key = rows::row_key(&key);
             written.changes += 1;
@@ -376,7 +376,7 @@ impl Tree {
                 written.grown -= rows::row_bytes(&key, &replaced)?.cast_signed();
                 if let Stored::Chunked { generation, length } = rows::parse(&replaced)? {
                     for index in 0..rows::chunk_count(length)? {
-                        changes.remove(rows::chunk_key(generation, index));
+                        changes.push((rows::chunk_key(generation, index).into(), None));
                         written.changes += 1;
                         written.removed_chunks += 1;
                     }
@@ -384,7 +384,7 @@ impl Tree {
             }
             let stored = match value {
                 None => {
-                    changes.remove(key);
+                    changes.push((key.into(), None));
                     continue;
                 }
                 Some(value) if value.len() <= rows::CHUNK_BYTES => rows::inline(&value),
@@ -392,17 +392,34 @@ impl Tree {
                     let generation = *next_generation;
                     *next_generation = generation.saturating_add(1);
                     for (index, chunk) in (0..).zip(value.chunks(rows::CHUNK_BYTES)) {
-                        changes.insert(rows::chunk_key(generation, index), chunk);
+                        changes.push((rows::chunk_key(generation, index).into(), Some(chunk.into())));
                         written.changes += 1;
                     }
                     rows::chunked(generation, value.len() as u64)
                 }
             };
             written.grown += rows::row_bytes(&key, &stored)?.cast_signed();
-            changes.insert(key, stored);
+            changes.push((key.into(), Some(stored.into())));
         }
-        self.rows.apply_batch(changes).map_err(|error| StoreError::from_sled("write to the database", error))?;
+        self.apply(changes).map_err(|error| StoreError::from_sled("write to the database", error))?;
         Ok(written)
+    }
+
+    /// Applies changes atomically. A single one needs no batch of sled, which costs two writes to the file.
+    fn apply(&self, changes: Vec<(sled::IVec, Option<sled::IVec>)>) -> sled::Result<()> {
+        match changes.as_slice() {
+            [(key, Some(value))] => return self.rows.insert(key, value).map(drop),
+            [(key, None)] => return self.rows.remove(key).map(drop),
+            _ => {}
+        }
+        let mut batch = sled::Batch::default();
+        for (key, value) in changes {
+            match value {
+                Some(value) => batch.insert(key, value),
+                None => batch.remove(key),
+            }
+        }
+        self.rows.apply_batch(batch)
     }
 
     fn between(&self, start: &[u8], end: Option<&[u8]>) -> sled::Iter {

@@ -1,5 +1,6 @@
 //! The command line: what can be asked for, and how its outcome becomes an exit code.
 
+mod agent;
 mod audit;
 mod backup;
 mod bench;
@@ -9,7 +10,6 @@ mod cluster;
 mod completions;
 mod confirm;
 mod console;
-mod demo;
 mod describe;
 mod dev;
 mod drill;
@@ -38,7 +38,7 @@ mod upgrade;
 #[cfg(test)]
 mod tests;
 
-use crate::exit::{Exit, Reported, exit_of};
+use crate::exit::{Exit, ExitOfProgram, Reported, exit_of};
 use crate::output;
 use clap::{Parser, Subcommand};
 use kms_types::with_causes;
@@ -92,6 +92,7 @@ enum Command {
     Node(node::NodeArgs),
     Health(health::HealthArgs),
     KubernetesPlugin(kubernetes_plugin::PluginArgs),
+    Agent(agent::AgentArgs),
 }
 
 /// Runs the command line of this process.
@@ -106,18 +107,21 @@ pub(crate) fn main() -> ExitCode {
         }
     };
     output::set_wide(arguments.wide);
-    let code = run(arguments.command, started).map_or_else(|error| report(&error).into(), |()| ExitCode::SUCCESS);
+    let code = run(arguments.command, started).map_or_else(|error| report(&error), |()| ExitCode::SUCCESS);
     runtime::shut_down();
     code
 }
 
 /// Prints an error unless the command has done so, and returns its exit code.
-fn report(error: &anyhow::Error) -> Exit {
+fn report(error: &anyhow::Error) -> ExitCode {
+    if let Some(ExitOfProgram(code)) = error.downcast_ref() {
+        return ExitCode::from(*code);
+    }
     if let Some(Reported(exit)) = error.downcast_ref() {
-        return *exit;
+        return (*exit).into();
     }
     output::note(format_args!("meridian: {}", with_causes(error.as_ref())));
-    exit_of(error)
+    exit_of(error).into()
 }
 
 fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
@@ -147,5 +151,6 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
         Command::Node(args) => node::run(args),
         Command::Health(args) => health::run(&args),
         Command::KubernetesPlugin(args) => kubernetes_plugin::run(args),
+        Command::Agent(args) => agent::run(args),
     }
 }

@@ -118,6 +118,11 @@ impl std::error::Error for Failure {}
 #[error("the log has the cause")]
 pub(crate) struct Reported(pub(crate) Exit);
 
+/// The exit code of a user's program, which the command passes on.
+#[derive(Debug, thiserror::Error)]
+#[error("the program has ended with exit code {0}")]
+pub(crate) struct ExitOfProgram(pub(crate) u8);
+
 /// Returns the exit code for an error.
 pub(crate) fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {

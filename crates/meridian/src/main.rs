@@ -1,10 +1,8 @@
 //! The `meridian` binary: runs Regions, development clusters, and the commands with which people operate them.
 
 mod cli;
-mod dev;
 mod exit;
 mod output;
-mod partition;
 
 use std::process::ExitCode;
 

@@ -1,9 +1,11 @@
 //! Prints for the command line: answers to standard output, messages for people to standard error.
 
 mod colour;
+mod subject;
 mod tables;
 
 pub(crate) use colour::alarm;
+pub(crate) use subject::{cluster_id, cluster_variable, set_cluster};
 pub(crate) use tables::{Fit, Layout, table};
 
 use clap::ValueEnum;
@@ -45,12 +47,12 @@ pub(crate) enum Format {
 
 /// Prints a line of the answer. A reader that closes the pipe early, as `head` does, causes no failure.
 pub(crate) fn line(text: impl Display) {
-    drop(writeln!(std::io::stdout().lock(), "{text}"));
+    drop(writeln!(std::io::stdout().lock(), "{}", subject::completed(text.to_string())));
 }
 
 /// Prints a message or an error for people; never part of the answer.
 pub(crate) fn note(text: impl Display) {
-    drop(writeln!(std::io::stderr().lock(), "{}", colour::message(text.to_string())));
+    drop(writeln!(std::io::stderr().lock(), "{}", colour::message(subject::completed(text.to_string()))));
 }
 
 /// Replaces the last line at the terminal, for progress. The next message has to replace it too.
@@ -92,12 +94,44 @@ pub(crate) fn sorted_json(value: &impl Serialize) -> anyhow::Result<()> {
     json(&serde_json::to_value(value)?)
 }
 
+/// Prints a document as [`sorted_json`] does, and completes the commands in it. It must have no texts of users.
+///
+/// # Errors
+/// Fails when the value has no JSON form, which is a defect.
+pub(crate) fn advice_json(value: &impl Serialize) -> anyhow::Result<()> {
+    let mut value = serde_json::to_value(value)?;
+    subject::complete_all(&mut value);
+    json(&value)
+}
+
+/// Returns the JSON form of a plan, with the name of its cluster.
+///
+/// # Errors
+/// Fails when the plan has no JSON form, which is a defect.
+pub(crate) fn plan_value(plan: &impl Serialize) -> anyhow::Result<serde_json::Value> {
+    let mut plan = serde_json::to_value(plan)?;
+    if let Some((members, cluster_id)) = plan.as_object_mut().zip(cluster_id()) {
+        members.insert("cluster_id".to_owned(), cluster_id.into());
+    }
+    Ok(plan)
+}
+
+/// Returns the first line of a plan, with the cluster's name after `width` columns and a space.
+pub(crate) fn plan_heading(width: usize) -> String {
+    facts(width, &[("Cluster", cluster_id().unwrap_or_default().to_owned())])
+}
+
+/// Lays a plan out as [`facts`] does, below the name of its cluster.
+pub(crate) fn plan(width: usize, lines: &[(&str, String)]) -> String {
+    format!("{}\n{}", plan_heading(width), facts(width, lines))
+}
+
 /// Prints a plan that is not carried out, as the only member of a JSON document.
 ///
 /// # Errors
 /// Fails when the plan has no JSON form, which is a defect.
 pub(crate) fn plan_json(plan: &impl Serialize) -> anyhow::Result<()> {
-    sorted_json(&BTreeMap::from([("plan", plan)]))
+    advice_json(&BTreeMap::from([("plan", plan_value(plan)?)]))
 }
 
 /// Prints a JSON array item by item, in the form of [`json`].

@@ -51,6 +51,18 @@ api:
     # Also accepted, as in a Service: nodePort, loadBalancerClass, loadBalancerIP, allocateLoadBalancerNodePorts,
     # healthCheckNodePort, clusterIP, externalIPs, ipFamilies and ipFamilyPolicy.
 
+# The external key store for AWS KMS (docs/aws-services.md).
+xks:
+  enabled: false
+  # A Secret with tls.crt and tls.key from a public authority. Default: the API's certificate.
+  existingSecret: ""
+  service:
+    # AWS must reach it, usually through a LoadBalancer. The further fields are as in api.service.
+    type: ClusterIP
+    port: 443
+    annotations: {}
+    labels: {}
+
 # The gRPC services, which other Regions and operators must reach under this Region's address in node.toml.
 peer:
   service:
@@ -74,6 +86,14 @@ backups:
   # Choose storage that does not fail together with the data.
   storageClass: ""
 
+# A verified copy of the audit logs of all Regions, in a pod on another Kubernetes node than this Region's.
+auditMirror:
+  # The Secret with the directory of `meridian operator create audit-mirror --rights read`. Without it no mirror runs.
+  existingSecret: ""
+  size: 50Gi
+  # Choose storage that does not fail together with the data.
+  storageClass: ""
+
 # A Region is one pod, so an eviction stops the Region. With 0, a drain waits until you delete the pod.
 disruptionBudget:
   enabled: true
@@ -84,6 +104,7 @@ networkPolicy:
   # Who may connect to each port, as `from` of a NetworkPolicy. An empty list admits every source.
   apiFrom: [{podSelector: {}}]
   peerFrom: []
+  xksFrom: []
   # Metrics have no authentication. Add the namespace of Prometheus.
   metricsFrom: [{podSelector: {}}]
   # Rules for outgoing connections. Without any, all are allowed.

@@ -262,6 +262,9 @@ def many_keys_come_in_pages() -> None:
 @claim
 def a_region_that_is_killed_by_keyboard_is_marked_within_five_seconds() -> None:
     visit("", f"#region-{US}.good")
+    tooltips = browser.script(f"return Array.from(document.querySelectorAll('#faults-{US} button'), e => e.title)")
+    faults = [f"kill {US}", f"restart {US}", f"isolate {US}", "heal", f"destroy-disk {US}"]
+    equal(tooltips, [f"meridian chaos {fault} --port {it.cluster.base}" for fault in faults], "the tooltips")
     label = "return document.activeElement.getAttribute('aria-label')"
     eventually("Tab reaches the button", lambda: browser.press(TAB) or browser.script(label) == f"Kill {US}")
     browser.press(ENTER)
@@ -349,6 +352,19 @@ def an_isolated_region_is_cut_off_until_it_is_healed() -> None:
     fault("heal", AP)
     eventually("six directions work", lambda: len(browser.texts(".link.good")) == 6)
     equal(browser.log(), [], "the browser's log")
+
+
+@claim
+def calls_are_disturbed_from_a_regions_page_and_healing_ends_a_pause_too() -> None:
+    visit(f"region?name={AP}", "#call-faults", "Faults between clients")
+    browser.type("#call-faults [name=operations]", "GenerateRandom")
+    browser.click("#call-faults [value=throttle]")
+    browser.shows("body", f"All GenerateRandom calls to {AP} are throttled. This ends after 30 s.")
+    it.cluster.run("chaos", "pause", AP)
+    fault("heal", AP)
+    browser.shows("body", f"Region {AP} runs again (SIGCONT). All links work.")
+    state = json.loads(it.cluster.run("chaos", "status", "--output", "json"))
+    equal((state["faults"], {region["state"] for region in state["regions"]}), ([], {"running"}))
 
 
 @claim

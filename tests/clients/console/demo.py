@@ -141,7 +141,10 @@ def a_region_restores_itself_after_its_disk_is_destroyed() -> None:
     equal(keys(), it.keys)
     serves(US, US, "Sign")
     browser.open(f"{it.console.base}region?name={US}")
-    browser.shows("body", "keys returned: ")
+    browser.shows("body", "keys restored: ")
+    # Only the mirror still has the creation of the keys.
+    browser.open(f"{it.console.base}audit?region={US}&operation=CreateKey")
+    browser.shows("#records summary", "CreateKey")
     equal(browser.log(), [], "the browser's log")
     equal(it.cluster.run("chaos", "destroy-disk", AP, "--yes"), f"Region {AP} has lost its disk and restored itself.\n")
     equal(keys(), it.keys)

@@ -98,7 +98,19 @@ def die_with_parent():
 def _free_base():
     bases = list(range(10_000, 30_000, 40))
     random.shuffle(bases)
-    return next(base for base in bases if all(_is_free(base + offset) for offset in OFFSETS))
+    return next(base for base in bases if _reserve(base) and all(_is_free(base + offset) for offset in OFFSETS))
+
+
+def _reserve(base):
+    """Keeps other scripts from a block of ports until this one ends. The ports are unbound while a node is down."""
+    reservation = socket.socket(socket.AF_UNIX)
+    try:
+        reservation.bind(f"\0meridian-ports-{base}")
+    except OSError:
+        reservation.close()
+        return False
+    reservation.detach()
+    return True
 
 
 def _is_free(port):

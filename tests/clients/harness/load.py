@@ -1,5 +1,6 @@
 """Load on a cluster from `meridian init`, and the figures of its nodes."""
 
+import os
 import re
 import ssl
 import threading
@@ -7,10 +8,21 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any, Self
 
 from .installed import API_PORT, OPERATIONS_PORT, Installed
 from .signed import Connection
+
+# Without a setting, the machine's OpenSSL chooses the group. P-384 nearly doubles the cost of a new connection.
+TLS_GROUP = "X25519"
+
+
+def wrk_environment(directory: Path) -> dict[str, str]:
+    """Returns an environment in which wrk offers only `TLS_GROUP`."""
+    file = directory / "openssl.cnf"
+    file.write_text(f"openssl_conf = a\n[a]\nssl_conf = b\n[b]\nsystem_default = c\n[c]\nGroups = {TLS_GROUP}\n")
+    return {**os.environ, "OPENSSL_CONF": str(file)}
 
 
 def connect(cluster: Installed, region: str) -> Connection:

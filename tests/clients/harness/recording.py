@@ -7,6 +7,7 @@ The conformance tests check them against the API model. Recording is on if the e
 import json
 import os
 import threading
+import uuid
 from pathlib import Path
 
 _lock = threading.Lock()
@@ -21,8 +22,8 @@ def suite(name):
     directory = os.environ.get("MERIDIAN_RECORDINGS")
     if directory is not None:
         Path(directory).mkdir(parents=True, exist_ok=True)
-        # Stays open until the script ends.
-        _file = open(Path(directory) / f"python-{os.getpid()}.jsonl", "a", encoding="utf-8")  # noqa: SIM115
+        # Stays open until the script ends. Scripts in namespaces of their own all have the same process ID.
+        _file = open(Path(directory) / f"python-{uuid.uuid4()}.jsonl", "a", encoding="utf-8")  # noqa: SIM115
 
 
 def attach(kms):

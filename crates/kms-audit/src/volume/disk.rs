@@ -5,20 +5,34 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
 /// An existing directory. Its creator must give it mode 0700.
 #[derive(Clone, Debug)]
 pub struct DiskVolume {
     directory: PathBuf,
+    /// Mode of new files.
+    mode: u32,
 }
 
 impl DiskVolume {
-    /// Returns the volume of a directory.
+    /// Returns the volume of a directory, whose new files only their owner can read.
     #[must_use]
     pub const fn new(directory: PathBuf) -> Self {
-        Self { directory }
+        Self { directory, mode: 0o600 }
+    }
+
+    /// Returns the volume of a directory, whose new files their group can read too.
+    pub(crate) const fn for_group(directory: PathBuf) -> Self {
+        Self { directory, mode: 0o640 }
+    }
+
+    fn open_with(&self, options: &OpenOptions, name: &str) -> io::Result<Box<dyn VolumeFile>> {
+        let path = self.directory.join(name);
+        let file = options.open(&path)?;
+        let inode = file.metadata()?.ino();
+        Ok(Box::new(DiskFile(file, Name { path, inode })))
     }
 }
 
@@ -35,13 +49,11 @@ impl Volume for DiskVolume {
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
-        Ok(Box::new(DiskFile(File::open(self.directory.join(name))?)))
+        self.open_with(OpenOptions::new().read(true), name)
     }
 
     fn open_or_create(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false).mode(0o600);
-        Ok(Box::new(DiskFile(options.open(self.directory.join(name))?)))
+        self.open_with(OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(self.mode), name)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -66,7 +78,14 @@ impl Volume for DiskVolume {
 }
 
 #[derive(Debug)]
-struct DiskFile(File);
+struct DiskFile(File, Name);
+
+/// The path of a file, and its inode when it was opened.
+#[derive(Debug)]
+struct Name {
+    path: PathBuf,
+    inode: u64,
+}
 
 /// Written repeatedly if the file system cannot allocate space.
 static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -127,6 +146,14 @@ impl VolumeFile for DiskFile {
             Ok(()) => Ok(true),
             Err(TryLockError::WouldBlock) => Ok(false),
             Err(TryLockError::Error(error)) => Err(error),
+        }
+    }
+
+    fn has_its_name(&self) -> io::Result<bool> {
+        match std::fs::metadata(&self.1.path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            // Some FUSE file systems renumber their inodes, so a new number counts only if the open file lacks it.
+            found => found.and_then(|found| Ok(found.ino() == self.1.inode || found.ino() == self.0.metadata()?.ino())),
         }
     }
 }

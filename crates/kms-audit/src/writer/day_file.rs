@@ -1,6 +1,7 @@
 //! The file of the present day. An append is either durable or has no effect.
 
 use super::journal::Journal;
+use super::taken::{self, Remains};
 use crate::log_files::day_file;
 use crate::{Day, LogName, Volume, VolumeFile};
 use std::io;
@@ -24,7 +25,14 @@ pub(super) struct DayFile {
     journaled: Vec<u8>,
     /// Whether the file may contain anything else after `synced`, or has not been synced since it was opened.
     dirty: bool,
+    /// Whether the file is known to end with an end of line. A damaged log may not.
+    ends_line: bool,
 }
+
+/// The error of an append to a file that another program has deleted, renamed or truncated.
+#[derive(Debug, thiserror::Error)]
+#[error("another program has taken the file of the day")]
+pub(super) struct Taken;
 
 impl DayFile {
     /// Opens the file of a day. Keeps its first `synced` bytes and continues with those from the journal.
@@ -42,7 +50,7 @@ impl DayFile {
         let dirty = !journaled.is_empty() || file.length()? > 0 || synced > 0;
         // The file's name must be durable before its content counts as durable.
         volume.sync_names()?;
-        Ok(Self { day, file, second, syncing: None, synced, journaled, dirty })
+        Ok(Self { day, file, second, syncing: None, synced, journaled, dirty, ends_line: false })
     }
 
     pub(super) const fn day(&self) -> Day {
@@ -61,6 +69,10 @@ impl DayFile {
         }
         self.dirty = true;
         self.file.write_at(bytes, self.end())?;
+        // After the write, so that no truncation before it can go unnoticed.
+        if self.is_taken()? {
+            return Err(io::Error::other(Taken));
+        }
         if journal.append(bytes, self.syncing.is_some())? {
             self.journaled.extend_from_slice(bytes);
         } else {
@@ -70,8 +82,31 @@ impl DayFile {
             self.journaled.clear();
             journal.rewind();
         }
-        self.dirty = false;
+        (self.dirty, self.ends_line) = (false, true);
         Ok(())
+    }
+
+    /// Returns whether another program has deleted, renamed or truncated the file.
+    pub(super) fn is_taken(&self) -> io::Result<bool> {
+        if !self.file.has_its_name()? {
+            return Ok(true);
+        }
+        let (Some(offset), true) = (self.end().checked_sub(1), self.ends_line) else { return Ok(false) };
+        let mut last = [0];
+        self.file.read_at(&mut last, offset)?;
+        Ok(last != [b'\n'])
+    }
+
+    /// Continues in a new file with the records that can still be read. Returns whether those are all. `mark` is the last
+    /// sequence number.
+    pub(super) fn replace(&mut self, volume: &dyn Volume, log: &LogName, mark: u64) -> io::Result<bool> {
+        // Nothing depends on that sync any more, but its thread must not store a position in the former file later.
+        self.await_sync().unwrap_or_default();
+        let remains = Remains { file: &*self.file, synced: self.synced, journaled: &self.journaled };
+        let length = taken::replace(volume, &day_file(log.region(), self.day), &remains, mark)?;
+        let is_whole = length == self.end();
+        *self = Self { ends_line: true, ..Self::open(volume, log, self.day, length, Vec::new())? };
+        Ok(is_whole)
     }
 
     /// Returns whether another thread syncs the file, or has a result that [`Self::await_sync`] has not taken.

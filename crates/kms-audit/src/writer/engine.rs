@@ -3,7 +3,7 @@
 //! A record is acknowledged only after the sync that covers it. After a failure the writer refuses records, removes
 //! unsynced bytes, and tries again until it can write a record of the failure.
 
-use super::day_file::DayFile;
+use super::day_file::{DayFile, Taken};
 use super::head_note::{HeadFile, HeadNote, Unrecorded};
 use super::journal::Journal;
 use super::opening::Opened;
@@ -40,6 +40,8 @@ pub(super) struct Engine {
     unrecorded: Option<Unrecorded>,
     /// The content of the first record, until it is written.
     started: Option<Started>,
+    /// The report of a file that was taken, until it is written.
+    fault: Option<String>,
     shared: Arc<Shared>,
     buffer: Vec<u8>,
 }
@@ -65,6 +67,7 @@ impl Engine {
             trouble: None,
             unrecorded: opened.unrecorded,
             started: Some(opened.started),
+            fault: None,
             shared,
             buffer: Vec::new(),
         };
@@ -151,6 +154,10 @@ impl Engine {
                 tracing::warn!("the disk is full; the audit log continues without its journal, which is slower");
                 file.append(&self.buffer, &mut self.journal)?;
             }
+            Err(error) if error.get_ref().is_some_and(|cause| cause.is::<Taken>()) => {
+                self.replace_if_taken()?;
+                self.file.as_mut().ok_or(io::ErrorKind::NotFound)?.append(&self.buffer, &mut self.journal)?;
+            }
             appended => appended?,
         }
         self.head = head;
@@ -168,6 +175,7 @@ impl Engine {
         if self.file.as_ref().is_some_and(|file| file.day() == day) {
             return Ok(());
         }
+        self.replace_if_taken()?;
         if let Some(before) = &mut self.file {
             // Only the last file can have an incomplete end.
             before.settle(&mut self.journal)?;
@@ -176,6 +184,30 @@ impl Engine {
         self.journal.reconsider();
         self.day = day;
         Ok(())
+    }
+
+    /// Continues in a new file if another program has deleted, renamed or truncated the present one.
+    fn replace_if_taken(&mut self) -> io::Result<()> {
+        let Some(file) = &mut self.file else { return Ok(()) };
+        if !file.is_taken()? {
+            return Ok(());
+        }
+        let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.day());
+        self.head_file.lock().unwrap_or_else(PoisonError::into_inner).keep_name(volume)?;
+        let is_whole = file.replace(volume, self.chain.log(), last)?;
+        // The journal may have been removed too, and the new file has its records.
+        self.journal.release();
+        self.journal.reconsider();
+        let outcome = if is_whole {
+            "All its records were written again.".to_owned()
+        } else {
+            format!("The new file lacks records before number {}.", last.saturating_add(1))
+        };
+        let text = format!("Another program has deleted, renamed or truncated the audit file of {day}. {outcome}");
+        tracing::error!("{text}");
+        self.shared.count_taken((self.ports.clock)(), !is_whole);
+        (self.fault, self.noted) = (Some(text), None);
+        self.note(false)
     }
 
     fn admits(&self, priority: Priority) -> Result<(), AuditError> {
@@ -233,6 +265,8 @@ impl Engine {
     pub(super) fn tick(&mut self) {
         if self.trouble.is_some() {
             self.recover();
+        } else if let Err(error) = self.replace_if_taken() {
+            self.fail(&error);
         } else {
             self.own_up();
             self.note_soon();
@@ -287,6 +321,7 @@ impl Engine {
 
     /// Writes the outstanding records of the log itself: its opening, a gap, its recovery.
     fn catch_up(&mut self) -> io::Result<()> {
+        self.replace_if_taken()?;
         if let Some(file) = &mut self.file {
             file.settle(&mut self.journal)?;
         }
@@ -306,8 +341,14 @@ impl Engine {
         self.note(false)
     }
 
-    /// Writes a gap record for requests that continued while the queue was full.
+    /// Records a file that was taken, and a gap for requests that continued while the queue was full.
     fn own_up(&mut self) {
+        if let Some(text) = self.fault.take()
+            && let Err(error) = self.append_own(ServiceEvent::ReportFault { component: "AuditLog", text: &text })
+        {
+            self.fault = Some(text);
+            return self.fail(&error);
+        }
         if let Some(more) = self.shared.take_unrecorded() {
             self.unrecorded = Some(Unrecorded::merged(self.unrecorded, more));
         }

@@ -109,16 +109,25 @@ impl HeadFile {
             file.sync()?;
             volume.sync_names()?;
         }
-        let mut newest: Option<(u64, HeadNote)> = None;
-        for slot in 0..SLOTS {
-            let mut bytes = [0; SLOT];
-            file.read_at(&mut bytes, offset(slot))?;
-            if let Some(read) = decode(&bytes, log).filter(|read| newest.is_none_or(|newest| newest.0 < read.0)) {
-                newest = Some(read);
-            }
-        }
+        let newest = newest(&*file, log)?;
         let generation = newest.as_ref().map_or(0, |(generation, _)| *generation);
         Ok(Some((Self { file, log: log.clone(), generation }, newest.map(|(_, note)| note))))
+    }
+
+    /// Reads the newest slot without the lock; `None` if there is no valid one.
+    pub(crate) fn peek(volume: &dyn Volume, log: &LogName) -> io::Result<Option<HeadNote>> {
+        match volume.open(&head_file(log.region())) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            file => Ok(newest(&*file?, log)?.map(|(_, note)| note)),
+        }
+    }
+
+    /// Creates the file again if another program has removed it.
+    pub(crate) fn keep_name(&mut self, volume: &dyn Volume) -> io::Result<()> {
+        if !self.file.has_its_name()? {
+            *self = Self::open(volume, &self.log)?.ok_or(io::ErrorKind::ResourceBusy)?.0;
+        }
+        Ok(())
     }
 
     /// Writes the older slot and syncs it.
@@ -129,6 +138,19 @@ impl HeadFile {
         self.generation = generation;
         Ok(())
     }
+}
+
+/// Returns the valid slot with the highest generation.
+fn newest(file: &dyn VolumeFile, log: &LogName) -> io::Result<Option<(u64, HeadNote)>> {
+    let mut newest: Option<(u64, HeadNote)> = None;
+    for slot in 0..SLOTS {
+        let mut bytes = [0; SLOT];
+        file.read_at(&mut bytes, offset(slot))?;
+        if let Some(read) = decode(&bytes, log).filter(|read| newest.is_none_or(|newest| newest.0 < read.0)) {
+            newest = Some(read);
+        }
+    }
+    Ok(newest)
 }
 
 fn offset(slot: u64) -> u64 {

@@ -5,7 +5,7 @@ use super::closed_days::Closing;
 use super::gathering::Gathering;
 use super::head_note::Unrecorded;
 use super::trouble::{Trouble, TroubleKind};
-use super::{AuditError, Priority};
+use super::{AuditError, Priority, TakenFiles};
 use crate::Head;
 use kms_types::Timestamp;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
@@ -31,6 +31,8 @@ pub struct WriterStatus {
     pub records_total: u64,
     /// Groups of records written since the log was opened; each is one sync.
     pub groups_total: u64,
+    /// Files of the present day that other programs have taken since the log was opened.
+    pub taken: Option<TakenFiles>,
 }
 
 /// Whether records can be written.
@@ -97,6 +99,7 @@ impl Shared {
             waiting: 0,
             records_total: 0,
             groups_total: 0,
+            taken: None,
         };
         Self {
             state: AtomicU8::new(0),
@@ -160,6 +163,12 @@ impl Shared {
 
     pub(super) fn allows_halves(&self) -> bool {
         self.halves_allowed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn count_taken(&self, last: Timestamp, has_lost_records: bool) {
+        let taken = &mut self.lock().status.taken;
+        let (count, had_lost) = taken.map_or((0, false), |before| (before.count, before.has_lost_records));
+        *taken = Some(TakenFiles { count: count + 1, last, has_lost_records: has_lost_records || had_lost });
     }
 
     pub(super) fn count_group(&self) {

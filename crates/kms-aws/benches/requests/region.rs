@@ -6,7 +6,9 @@ use kms_audit::{
 };
 use kms_aws::{Api, EventHistory, FiguresFault, HistoryFault, KeyFigures, KnownMetrics, Principal, Principals};
 use kms_core::control::{ControlBody, ProposalId};
-use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
+use kms_core::regional::{
+    RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState, Removal, Stamp,
+};
 use kms_crypto::{Entropy, EntropyError, KekEpoch, RegionKek, SealingKey};
 use kms_figures::{Metric, Points, Window};
 use kms_service::{
@@ -168,6 +170,14 @@ impl RegionalLog for Memory {
 
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError> {
         Ok(self.rows.lock().unwrap().1.get(&(*key_id, *material)).cloned())
+    }
+
+    fn revoked_grant(&self, grant: &Removal) -> Result<Option<Stamp>, RegionalLogError> {
+        Ok(self.rows.lock().unwrap().0.removal(grant))
+    }
+
+    fn revoked_grants(&self, _: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, RegionalLogError> {
+        Ok(Vec::new())
     }
 
     fn await_material<'a>(&'a self, _: &'a KeyId, _: &'a KeyMaterialId, _: Duration) -> PortFuture<'a, bool> {

@@ -49,8 +49,10 @@ impl CloudWatchProtocol {
     pub(crate) fn serves(parts: &Parts) -> bool {
         match Self::of(parts) {
             Self::Cbor => parts.method == Method::POST,
-            Self::Json => parts.method == Method::POST && parts.uri.path() == "/",
-            Self::Query => [Method::GET, Method::POST].contains(&parts.method) && parts.uri.path() == "/",
+            Self::Json => parts.method == Method::POST && crate::path::normal(parts.uri.path()) == "/",
+            Self::Query => {
+                [Method::GET, Method::POST].contains(&parts.method) && crate::path::normal(parts.uri.path()) == "/"
+            }
         }
     }
 
@@ -122,7 +124,7 @@ pub(crate) fn named_in(target: &str) -> Option<&str> {
 /// Returns the operation in the path of an RPC v2 request to CloudWatch.
 pub(crate) fn rpc_operation(parts: &Parts) -> Option<&str> {
     // Every request is checked, and nearly all end here.
-    let path = parts.uri.path().strip_prefix("/service/")?.strip_prefix(TARGET_NAME)?;
+    let path = parts.uri.path().trim_start_matches('/').strip_prefix("service/")?.strip_prefix(TARGET_NAME)?;
     let protocol = parts.headers.get("smithy-protocol").and_then(|value| value.to_str().ok());
     let name = path.strip_prefix("/operation/").filter(|_| protocol == Some("rpc-v2-cbor"))?;
     name.bytes().all(|byte| byte.is_ascii_alphanumeric()).then_some(name)

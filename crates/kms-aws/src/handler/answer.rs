@@ -32,7 +32,7 @@ impl Failure {
             // The response repeats the caller's text, but the record must not: a text that is no key identifier can be
             // a misplaced secret.
             Fault::Kms(KmsError::InvalidKeyId(_)) => "Invalid keyId".to_owned(),
-            Fault::Kms(_) | Fault::Wire(_) | Fault::CloudTrail(_) => fault.to_string(),
+            Fault::Kms(_) | Fault::Wire(_) | Fault::CloudTrail(_) | Fault::Tagging(_) => fault.to_string(),
         };
         Self { code: fault.row().code, status: fault.row().status, body: fault.body(), query_error: None, recorded }
     }

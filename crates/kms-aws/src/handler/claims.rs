@@ -7,8 +7,11 @@ use http::header::{AUTHORIZATION, HOST, HeaderName, REFERER, USER_AGENT};
 use http::request::Parts;
 use kms_audit::{Elements, Member, Operation};
 use kms_service::CallRecord;
-use kms_types::{KeyRef, KmsOperation};
+use kms_types::{KeyRef, KmsOperation, RegionName};
 use std::sync::Arc;
+
+/// The header in which `meridian agent` names the Region that a request was first signed for.
+pub const FAILOVER_FROM: HeaderName = HeaderName::from_static("x-meridian-failover-from");
 
 /// Longest recorded name of an unknown operation or access key, in bytes.
 const NAME_BYTES_MAX: usize = 128;
@@ -19,11 +22,14 @@ pub(super) fn operation(service: AwsService, parts: &Parts) -> Operation<'static
     service.audited(plain(service.named_in(target).unwrap_or(target)))
 }
 
-/// Stores user agent, referer and host of a request.
+/// Stores user agent, referer and host of a request, and the Region that it has failed over from.
 pub(crate) fn note_client(record: &mut CallRecord, parts: &Parts) {
     let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     record.origin.user_agent = user_agent.map(Arc::from);
     record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
+    if let Some(Ok(region)) = parts.headers.get(FAILOVER_FROM).and_then(|it| it.to_str().ok()).map(RegionName::parse) {
+        record.details().failed_over_from(region);
+    }
     if record.origin.tls.is_some() {
         // HTTP/2 has the host in the pseudo-header `:authority`.
         let authority = parts.uri.authority().map(http::uri::Authority::as_str);

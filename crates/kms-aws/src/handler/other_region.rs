@@ -35,7 +35,7 @@ impl RequestKind {
                 Ok(Ok(operation)) if !operation.returns_secret() => Content::Management,
                 Ok(_) | Err(_) => Content::Secrets,
             },
-            AwsService::CloudTrail | AwsService::CloudWatch => Content::Management,
+            AwsService::CloudTrail | AwsService::CloudWatch | AwsService::Tagging => Content::Management,
         }
     }
 }

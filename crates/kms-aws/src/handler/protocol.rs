@@ -4,8 +4,8 @@ use crate::WireError;
 use crate::cloudtrail::CloudTrailOperation;
 use crate::cloudwatch::{self, CloudWatchOperation, CloudWatchProtocol};
 use crate::iam::IamOperation;
-use crate::sigv4;
 use crate::sts::{Encoding, StsOperation, is_query_request};
+use crate::{sigv4, tagging};
 use http::Method;
 use http::header::HeaderName;
 use http::request::Parts;
@@ -27,11 +27,13 @@ pub(crate) enum AwsService {
     CloudTrail,
     CloudWatch,
     Iam,
+    Tagging,
 }
 
 impl AwsService {
     /// Every service, in the order of the enum.
-    pub(super) const ALL: [Self; 5] = [Self::Kms, Self::Sts, Self::CloudTrail, Self::CloudWatch, Self::Iam];
+    pub(super) const ALL: [Self; 6] =
+        [Self::Kms, Self::Sts, Self::CloudTrail, Self::CloudWatch, Self::Iam, Self::Tagging];
 
     /// Returns the service that a request names in `X-Amz-Target` or its path, or else the one for which it is signed.
     pub(super) fn of(parts: &Parts) -> Self {
@@ -41,7 +43,7 @@ impl AwsService {
         let named = parts.headers.get(TARGET).and_then(|value| value.to_str().ok());
         let named = named.and_then(|target| Self::ALL.into_iter().find(|service| service.named_in(target).is_some()));
         let signed_for = || {
-            [Self::CloudTrail, Self::CloudWatch, Self::Iam]
+            [Self::CloudTrail, Self::CloudWatch, Self::Iam, Self::Tagging]
                 .into_iter()
                 .find(|it| sigv4::is_signed_for(parts, it.signing_name()))
         };
@@ -52,6 +54,19 @@ impl AwsService {
         }
     }
 
+    /// Returns the service for which a request is signed, if Meridian lacks it and the request names none that it has.
+    pub(super) fn lacking(parts: &Parts) -> Option<String> {
+        let target = parts.headers.get(TARGET).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        if Self::ALL.iter().any(|service| service.named_in(target).is_some()) {
+            return None;
+        }
+        let name = sigv4::signed_service(parts)?;
+        let is_name =
+            (1..=64).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_alphanumeric() || b"-.".contains(&c));
+        let is_own = name == sigv4::XKS || Self::ALL.iter().any(|service| service.signing_name() == name);
+        (is_name && !is_own).then_some(name)
+    }
+
     /// Returns the service's name in credential scopes.
     pub(super) const fn signing_name(self) -> &'static str {
         match self {
@@ -60,13 +75,14 @@ impl AwsService {
             Self::CloudTrail => "cloudtrail",
             Self::CloudWatch => "monitoring",
             Self::Iam => "iam",
+            Self::Tagging => "tagging",
         }
     }
 
     /// Returns the protocol in which the service answers a request.
     pub(super) fn protocol(self, parts: &Parts) -> Protocol {
         match self {
-            Self::Kms | Self::CloudTrail => Protocol::Json,
+            Self::Kms | Self::CloudTrail | Self::Tagging => Protocol::Json,
             Self::Sts if Encoding::accepted_by(parts) == Encoding::Json => Protocol::QueryJson,
             Self::Sts | Self::Iam => Protocol::Query,
             Self::CloudWatch => Protocol::CloudWatch(CloudWatchProtocol::of(parts)),
@@ -76,11 +92,11 @@ impl AwsService {
     /// Returns whether the service has an address with this method and path.
     pub(super) fn serves(self, parts: &Parts) -> bool {
         let has_method = match self {
-            Self::Kms | Self::CloudTrail => parts.method == Method::POST,
+            Self::Kms | Self::CloudTrail | Self::Tagging => parts.method == Method::POST,
             Self::Sts | Self::Iam => parts.method == Method::POST || parts.method == Method::GET,
             Self::CloudWatch => return CloudWatchProtocol::serves(parts),
         };
-        has_method && parts.uri.path() == "/"
+        has_method && crate::path::normal(parts.uri.path()) == "/"
     }
 
     /// Returns the operation in a value of `X-Amz-Target` if it names this service.
@@ -95,6 +111,7 @@ impl AwsService {
                 name.strip_prefix("CloudTrail_20131101.")
             }
             Self::CloudWatch => cloudwatch::named_in(target),
+            Self::Tagging => target.strip_prefix("ResourceGroupsTaggingAPI_20170126."),
         }
     }
 
@@ -121,6 +138,7 @@ impl AwsService {
             Self::Iam => (EventSource::Iam, IamOperation::parse(name).is_some_and(IamOperation::is_read_only)),
             Self::CloudTrail => (EventSource::CloudTrail, CloudTrailOperation::parse(name).is_some()),
             Self::CloudWatch => (EventSource::CloudWatch, CloudWatchOperation::ALL.iter().any(|it| it.name() == name)),
+            Self::Tagging => (EventSource::Tagging, name == tagging::GET_RESOURCES),
         };
         Operation { source, name: Cow::Owned(name.to_owned()), read_only }
     }
@@ -129,7 +147,7 @@ impl AwsService {
 /// The protocols of the services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// AWS JSON 1.1, of KMS and CloudTrail.
+    /// AWS JSON 1.1, of KMS, CloudTrail and the tagging API.
     Json,
     /// AWS Query, of STS and IAM.
     Query,
@@ -182,7 +200,7 @@ impl RequestKind {
         let operation = is_kms.then(|| service.requested(parts).ok().and_then(KmsOperation::parse)).flatten();
         let is_immediate = match service {
             AwsService::Kms => operation.is_none_or(KmsOperation::is_read_only),
-            AwsService::Sts => true,
+            AwsService::Sts | AwsService::Tagging => true,
             // They read files of the audit log.
             AwsService::CloudTrail | AwsService::CloudWatch => false,
             // The operation is in the body, and may be a change.
@@ -205,10 +223,12 @@ pub enum ApiOperation {
     CloudWatch(CloudWatchOperation),
     /// Of IAM.
     Iam(IamOperation),
+    /// The only one of the tagging API.
+    GetResources,
 }
 
 impl ApiOperation {
-    /// Returns every operation except those of IAM, which are too many and too rare for metrics before their first call.
+    /// Returns every operation except those of IAM and the tagging API, which are too rare for metrics before their first call.
     pub fn all() -> impl Iterator<Item = Self> {
         let kms = KmsOperation::ALL.into_iter().map(Self::Kms);
         let sts = StsOperation::ALL.into_iter().map(Self::Sts);
@@ -225,6 +245,7 @@ impl ApiOperation {
             Self::CloudTrail(operation) => operation.name(),
             Self::CloudWatch(operation) => operation.name(),
             Self::Iam(operation) => operation.name(),
+            Self::GetResources => tagging::GET_RESOURCES,
         }
     }
 }

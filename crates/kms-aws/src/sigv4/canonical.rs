@@ -16,8 +16,8 @@ const TYPICAL_BYTES: usize = 512;
 /// Returns `None` if the list of signed headers is not lower-case, sorted and without repetition, as SigV4 requires.
 pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, body: &[u8]) -> Option<[u8; 64]> {
     let mut request = Vec::with_capacity(TYPICAL_BYTES);
-    // The accepted paths have letters, digits and slashes only, so they are their own canonical form.
-    for line in [parts.method.as_str(), parts.uri.path(), &query.canonical("X-Amz-Signature")] {
+    // The accepted paths have letters, digits and slashes only, so they need no encoding.
+    for line in [parts.method.as_str(), &crate::path::normal(parts.uri.path()), &query.canonical("X-Amz-Signature")] {
         request.extend_from_slice(line.as_bytes());
         request.push(b'\n');
     }
@@ -32,7 +32,7 @@ pub(super) fn hash(parts: &Parts, query: &Query<'_>, presented: &Presented<'_>, 
         before = name;
         request.extend_from_slice(name.as_bytes());
         request.push(b':');
-        push_values(&mut request, parts, name);
+        push_values(&mut request, parts, if name == super::AUTHORITY { HOST.as_str() } else { name });
         request.push(b'\n');
     }
     request.push(b'\n');
@@ -52,7 +52,7 @@ fn push_values(request: &mut Vec<u8>, parts: &Parts, name: &str) {
         first = false;
         push_trimmed(request, value.as_bytes());
     }
-    // HTTP/2 names the host in `:authority`, which is signed as `host`.
+    // HTTP/2 names the host in `:authority`.
     if first
         && name == HOST.as_str()
         && let Some(authority) = parts.uri.authority()

@@ -109,7 +109,7 @@ impl Draft {
         self.headers.push((name.to_owned(), value.to_owned()));
     }
 
-    fn signature(&self, query: &str) -> String {
+    pub(crate) fn signature(&self, query: &str) -> String {
         let mac = |key: &[u8], text: &str| {
             let mut mac = Hmac::<Sha256>::new_from_slice(key).unwrap();
             mac.update(text.as_bytes());

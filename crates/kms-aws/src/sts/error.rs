@@ -89,7 +89,7 @@ const fn of_wire(error: &WireError) -> (&'static str, StatusCode) {
     match error {
         E::Signature(fault) => of_signature(fault),
         E::UndeterminedOperation => ("MissingAction", StatusCode::BAD_REQUEST),
-        E::UnknownOperation => ("InvalidAction", StatusCode::BAD_REQUEST),
+        E::UnknownOperation | E::UnknownService(_) => ("InvalidAction", StatusCode::BAD_REQUEST),
         E::Serialization(_) => ("MalformedQueryString", StatusCode::BAD_REQUEST),
         E::MalformedHttpRequest => ("MalformedHttpRequest", StatusCode::BAD_REQUEST),
         E::RequestEntityTooLarge(_) => ("RequestEntityTooLarge", StatusCode::PAYLOAD_TOO_LARGE),

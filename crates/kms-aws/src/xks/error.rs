@@ -75,7 +75,9 @@ impl From<WireError> for XksFault {
                     format!("The body has {bytes} bytes or more, and the limit is {limit}."),
                 );
             }
-            WireError::UndeterminedOperation | WireError::UnknownOperation => INVALID_URI_PATH,
+            WireError::UndeterminedOperation | WireError::UnknownOperation | WireError::UnknownService(_) => {
+                INVALID_URI_PATH
+            }
             WireError::Serialization(_) | WireError::MalformedHttpRequest | WireError::RequestTimeout => VALIDATION,
             WireError::Throttled => THROTTLING,
             WireError::ServiceUnavailable | WireError::RegionUnavailable(_) => DEPENDENCY_TIMEOUT,

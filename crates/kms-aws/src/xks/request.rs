@@ -51,20 +51,21 @@ impl XksOperation {
 }
 
 /// What the path of a request names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct XksCall<'a> {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct XksCall {
     /// The call.
     pub operation: XksOperation,
     /// The external key ID; empty for the health status.
-    pub key_id: &'a str,
+    pub key_id: String,
 }
 
-impl<'a> XksCall<'a> {
+impl XksCall {
     /// Returns the call at a path.
     ///
     /// # Errors
     /// [`XksFault`] for any other path, and for any method but POST.
-    pub fn at(method: &Method, path: &'a str) -> Result<Self, XksFault> {
+    pub fn at(method: &Method, path: &str) -> Result<Self, XksFault> {
+        let path = crate::path::normal(path);
         let rest = path.strip_prefix(XKS_PATH).unwrap_or_default();
         let (key_id, operation) = match rest.strip_prefix("/keys/").and_then(|rest| rest.rsplit_once('/')) {
             None if rest == "/health" => ("", XksOperation::GetHealthStatus),
@@ -81,7 +82,7 @@ impl<'a> XksCall<'a> {
         if method != Method::POST {
             return Err(XksFault::new(METHOD_NOT_ALLOWED, "Calls use POST."));
         }
-        Ok(Self { operation, key_id })
+        Ok(Self { operation, key_id: key_id.to_owned() })
     }
 }
 

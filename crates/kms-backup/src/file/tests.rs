@@ -1,7 +1,7 @@
 //! Claims about damaged backup files: each message names the damage and its place.
 
 use super::*;
-use kms_core::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::regional::{KeyRecord, Lifecycle, LocalMaterial};
 use kms_crypto::{BackupSealer, Entropy, EntropyError};
 use kms_proto::backup_codec::{encode_end, encode_header, encode_key};
@@ -31,6 +31,8 @@ pub(crate) fn header(identity: &BackupIdentity) -> BackupHeader {
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
+        authorities: Vec::new(),
+        follows: 0,
     }
 }
 

@@ -2,10 +2,10 @@
 
 use super::{Content, Opened};
 use crate::{Backup, FolderFile, ReadError, Signed};
-use kms_core::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::restore::{FolderMerge, Replay, keep_latest};
+use kms_core::recovery::unstamped;
 use kms_core::regional::{RegionalChange, RegionalState};
-use kms_core::restore::{FolderMerge, Replay, keep_latest};
-use kms_core::unstamped;
 use kms_crypto::KeyMaterial;
 use kms_proto::control_codec::{change_to_row, row_to_change};
 use kms_proto::folder_codec::FolderChange;

@@ -3,9 +3,9 @@
 use super::*;
 use crate::file::tests::{SystemEntropy, header, key};
 use crate::{Position, with_identity};
-use kms_core::backup::KeyBackup;
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, Revision};
+use kms_core::recovery::backup::KeyBackup;
 use kms_core::regional::{KeyStamps, Lifecycle, Property, RegionalChange, Removal, Stamp};
 use kms_crypto::{BackupIdentity, BackupSealer};
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item};
@@ -118,6 +118,21 @@ impl Site {
     }
 }
 
+/// Returns the names of the files that a source covers, without its positions.
+fn files(backup: &Backup) -> Vec<&str> {
+    backup.files.iter().map(|(name, _)| name.as_str()).filter(|name| !name.starts_with("position/")).collect()
+}
+
+#[test]
+fn intact_changes_reach_the_batch_at_their_beginning() {
+    let site = Site::new();
+    site.write_full((1, 1), REGION, &[1], false);
+    let changes = file(1, 1, Kind::Changes);
+    let batches = Position::read(&mut File::open(site.files.path(changes)).unwrap()).unwrap().batches;
+    let [name, _] = Reach::names(changes.generation.id);
+    assert!(site.read().backups[0].files.contains(&(name, batches)));
+}
+
 #[test]
 fn the_later_stamp_decides_and_not_the_later_file() {
     let site = Site::new();
@@ -137,7 +152,7 @@ fn the_later_stamp_decides_and_not_the_later_file() {
 
     let Folder { backups, damage, .. } = site.read();
     let [backup] = backups.try_into().unwrap();
-    assert_eq!((numbers(&backup), backup.materials.len(), backup.files.len(), damage), (vec![1, 2, 3], 3, 4, vec![]));
+    assert_eq!((numbers(&backup), backup.materials.len(), files(&backup).len(), damage), (vec![1, 2, 3], 3, 4, vec![]));
     assert_eq!(backup.source.keys[0], disabled);
     assert_eq!(
         backup.source.keys.iter().map(|key| backup.source.has_destroyed(key)).collect::<Vec<_>>(),
@@ -151,7 +166,10 @@ fn a_covered_file_is_skipped_unless_it_has_grown_or_the_caller_asks_for_it() {
     site.write_full((1, 1), REGION, &[1], false);
     site.write_full((2, 1), REGION, &[2], true);
     let folder = site.read();
-    assert_eq!((numbers(&folder.backups[0]), folder.signatures.len(), folder.backups[0].files.len()), (vec![2], 2, 4));
+    assert_eq!(
+        (numbers(&folder.backups[0]), folder.signatures.len(), files(&folder.backups[0]).len()),
+        (vec![2], 2, 4)
+    );
     assert_eq!(numbers(&site.read_with(&|_| None, true).backups[0]), [1, 2]);
     site.write_changes((1, 1), REGION, &[FolderChange::Key(site.key(3))]);
     assert_eq!(site.keys(), [[1, 2, 3]], "with the full backup before the changes");
@@ -214,7 +232,7 @@ fn a_missing_file_of_changes_is_named() {
 fn a_full_backup_does_not_count_as_merged_without_the_changes_after_it() {
     let site = Site::new();
     site.write_full((1, 1), REGION, &[1], false);
-    assert_eq!(site.read().backups[0].files.len(), 2);
+    assert_eq!(files(&site.read().backups[0]).len(), 2);
     std::fs::remove_file(site.files.path(file(1, 1, Kind::Changes))).unwrap();
     assert_eq!((site.keys(), &site.read().backups[0].files), (vec![vec![1]], &vec![]));
 }
@@ -238,7 +256,7 @@ fn changes_do_not_count_as_merged_without_any_state_before_them() {
     site.write_full((4, 1), REGION, &[], false);
     let Folder { backups, damage, .. } = site.read();
     let missing = format!("{} is missing", site.name(1, 1, Kind::Full));
-    assert_eq!((numbers(&backups[0]), backups[0].files.len(), damage), (vec![2], 2, vec![missing]));
+    assert_eq!((numbers(&backups[0]), files(&backups[0]).len(), damage), (vec![2], 2, vec![missing]));
     site.write_full((5, 1), REGION, &[1, 2], true);
     assert_eq!(site.read_with(&|_| None, true).damage, [""; 0], "a node may stop while it removes covered files");
 }

@@ -1,8 +1,23 @@
 //! Finds the key of an alias. Each Region has its own aliases, so one name can identify several keys.
 
 use super::describe_in;
-use crate::{Client, ClientError, ErrorKind, Result};
+use crate::{Client, ClientError, ErrorKind, Result, paging, text};
+use futures::TryStreamExt as _;
+use kms_proto::cluster::v1::ListAliasesRequest;
 use kms_types::RegionName;
+
+/// Lists the aliases of a Region, each as its key ID and its name.
+///
+/// # Errors
+/// Fails when the Region does not answer.
+pub async fn all_in(client: &Client, region: &RegionName) -> Result<Vec<(String, String)>> {
+    let pages = paging::pages(|after: Option<String>| async move {
+        let request = ListAliasesRequest { after_key_id: after.unwrap_or_default() };
+        let page = client.ask(region, client.inspection(region)?.list_aliases(request)).await?;
+        Ok((page.aliases, text::non_empty(page.next_after)))
+    });
+    Ok(pages.try_concat().await?.into_iter().map(|alias| (alias.key_id, alias.name)).collect())
+}
 
 /// Asks these Regions for the key to which an alias, or the ARN of one, points now.
 ///

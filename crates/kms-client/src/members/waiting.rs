@@ -104,7 +104,9 @@ fn missing(member: &Member, last_index: u64, receiving: Option<(u64, u64)>) -> O
     const KIB: u64 = 1024;
     let Member { region, applied_index, .. } = member;
     match (member.voter, member.reachable, receiving) {
-        (true, true, _) if member.joining => Some(format!("{region} answers, and waits until a leader has filled it")),
+        (true, true, _) if member.joining => {
+            Some(format!("{region} answers, and waits until a leader has brought it up to date"))
+        }
         (true, true, _) if member.registered => None,
         (true, true, _) => Some(format!("{region} votes, and enters the list of Regions")),
         (_, false, _) => Some(format!("{region} does not answer yet; its node must run and be reachable")),

@@ -170,9 +170,9 @@ impl Plan {
     pub fn action(&self) -> String {
         let (lost, refilled) = (self.lost_regions().join(", "), self.refilled.join(", "));
         match (lost.is_empty(), refilled.is_empty()) {
-            (true, _) => format!("leads and fills {refilled}"),
+            (true, _) => format!("leads and brings {refilled} up to date"),
             (false, true) => format!("leads a new group without {lost}"),
-            (false, false) => format!("leads a new group without {lost}, and fills {refilled}"),
+            (false, false) => format!("leads a new group without {lost}, and brings {refilled} up to date"),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Who is left after the loss of a majority, and which survivor leads the new group.
 
 use crate::{ClientError, Result};
-use kms_core::survivors::{self, Answer, EntryId, Unclear};
+use kms_core::recovery::survivors::{self, Answer, EntryId, Unclear};
 use kms_proto::cluster::v1::{AffectedKey, LogPosition, SurveyResponse, SurveyedMember};
 use sha2::{Digest as _, Sha256};
 

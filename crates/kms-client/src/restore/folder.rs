@@ -34,6 +34,8 @@ pub struct FolderFacts {
     pub(super) has_own_folder: bool,
     has_merged: bool,
     is_partial: bool,
+    /// Whether a key is skipped although nothing shows its destruction.
+    has_skipped_key: bool,
 }
 
 /// Returns the state of the Region's own folder, once the Region has finished its full backup or has failed to.
@@ -123,7 +125,7 @@ pub(super) async fn sources(
         let generations = if is_skipped { &mut facts.foreign } else { &mut facts.generations };
         generations.extend(files().map(|file| file.generation.to_string()));
         let is_current = files().any(is_present);
-        sources.extend((!is_skipped).then_some(Source { backup, is_foreign, is_current }));
+        sources.extend((!is_skipped).then_some(Source { backup, is_foreign, is_current, is_folder: true }));
     }
     Ok((sources, facts))
 }
@@ -135,6 +137,10 @@ impl FolderFacts {
             let destroyed =
                 source.keys.iter().filter(|key| source.has_destroyed(key)).map(|key| key.record.key_id.to_string());
             self.destroyed.extend(destroyed.filter(|key_id| !findings.mentions(key_id)));
+            let mut alive =
+                source.keys.iter().filter(|key| !source.has_destroyed(key)).map(|key| key.record.key_id.as_str());
+            self.has_skipped_key |=
+                alive.any(|it| findings.left.contains(it) || findings.without_material.contains(it));
         }
         match self.foreign.first().filter(|_| sources.is_empty() || !(self.has_merged || findings.has_work())) {
             Some(generation) => Err(ClientError::failed(format!(
@@ -157,10 +163,14 @@ pub(super) async fn confirm(
     let files: Vec<_> = files.map(|(name, bytes)| pb::MergedFile { name: name.clone(), bytes: *bytes }).collect();
     let mut service = client.backup_folder(region)?;
     for files in files.chunks(ITEMS_PER_CALL) {
-        let request =
-            pb::ConfirmRestoreRequest { files: files.to_vec(), is_partial: facts.is_partial, ..Default::default() };
+        let request = pb::ConfirmRestoreRequest {
+            files: files.to_vec(),
+            is_partial: facts.is_partial,
+            keeps_files: facts.has_skipped_key,
+            ..Default::default()
+        };
         client.change(region, service.confirm_restore(request)).await.map_err(|error| {
-            let text = "everything has returned, but the Region did not record that; repeat the command";
+            let text = "everything is restored, but the Region did not record that; repeat the command";
             ClientError::new(error.kind(), format!("{text}: {error}"))
         })?;
     }

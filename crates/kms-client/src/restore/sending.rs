@@ -2,10 +2,10 @@
 
 use super::{Findings, Options, Source};
 use crate::{Client, ClientError, Event, Result};
-use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
-use kms_core::restore::{Batch, SharedItem};
+use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::restore::{Batch, SharedItem};
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
@@ -150,6 +150,7 @@ impl Sending<'_> {
             new_cluster: self.source.is_foreign,
             keys_only: self.options.keys_only,
             is_current: self.source.is_current,
+            is_folder: self.source.is_folder,
             ..content
         };
         let mut service = self.client.backup(region)?;

@@ -1,4 +1,4 @@
-//! Root keys, principals files and recipients that are out of date, or differ between Regions.
+//! Principals files and recipients that differ between Regions. They do during every change, so this is no finding.
 
 use super::{StatusAnswer, answered};
 use kms_core::control::FileKind;
@@ -30,14 +30,7 @@ fn all(answers: &[StatusAnswer]) -> impl Iterator<Item = (&str, Option<FileKind>
 
 /// Returns a sentence for each withdrawn file that is in use, or else one for each kind that differs.
 pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
-    let mut sentences: Vec<String> = former_root_keys(answers)
-        .map(|region| {
-            format!(
-                "{region} uses a root key that it has replaced since, as after a start from an older copy. Name the latest \
-                 one in [root_key] and this one in [previous_root_key], and reload."
-            )
-        })
-        .collect();
+    let mut sentences = Vec::new();
     for (kind, name) in [(FileKind::Principals, "principals file"), (FileKind::Recipient, "backup recipient")] {
         let found = || all(answers).filter(move |(_, other, _)| *other == Some(kind));
         let withdrawn: Vec<String> = found()
@@ -53,13 +46,4 @@ pub(super) fn sentences(answers: &[StatusAnswer]) -> Vec<String> {
         );
     }
     sentences
-}
-
-/// Names a Region that uses a former root key. Other files differ during every change of them.
-pub(super) fn problem(answers: &[StatusAnswer]) -> Option<String> {
-    former_root_keys(answers).next().map(|region| format!("{region} uses a former root key"))
-}
-
-fn former_root_keys(answers: &[StatusAnswer]) -> impl Iterator<Item = &str> {
-    all(answers).filter(|(_, kind, _)| *kind == Some(FileKind::RootKey)).map(|(region, _, _)| region)
 }

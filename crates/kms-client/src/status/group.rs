@@ -4,6 +4,8 @@ use super::{RegionStatus, StatusAnswer};
 use crate::fault_tolerance::Voters;
 use crate::{Doubt, RaftRole};
 
+const SEE_NO_ANSWER: &str = "See docs/health.md#a-region-does-not-answer.";
+
 /// The state of the control log's group.
 pub(super) struct Group {
     /// The voters, and those that take part in elections. `None` if no Region answers.
@@ -22,6 +24,8 @@ pub(super) struct Group {
     pub(super) is_blank: bool,
     /// Regions of which nothing is known: neither this client nor the best informed Region reaches them.
     unknown: Vec<String>,
+    /// Regions that do not answer this client, and that the best informed Region reached at its last probe.
+    second_hand: Vec<String>,
 }
 
 /// Returns the Region that knows most: the newest leader, or else the one that has applied most.
@@ -40,10 +44,22 @@ fn leads(status: &RegionStatus) -> bool {
     status.raft_role == RaftRole::Leader
 }
 
-/// Returns whether no majority has answered a leader for two of its longest election times.
+/// Returns whether no majority answers a leader within its lease, without which it accepts no change.
 fn is_stalled(leader: &RegionStatus) -> bool {
-    let election_max = leader.settings.get("raft.election_timeout_max_ms").and_then(|ms| ms.parse::<u64>().ok());
-    leader.quorum_ack_ms.zip(election_max).is_some_and(|(silence, max)| silence > max.saturating_mul(2))
+    let setting = |name: &str| leader.settings.get(name).and_then(|ms| ms.parse::<u64>().ok());
+    let Some(silence) = leader.quorum_ack_ms else { return false };
+    if setting("raft.election_timeout_max_ms").is_some_and(|max| silence > max.saturating_mul(2)) {
+        return true;
+    }
+    // A late answer ends the silence, but renews no lease. That lasts about half of the shortest election time.
+    let times = setting("raft.election_timeout_min_ms").zip(setting("raft.heartbeat_ms"));
+    let Some(lease) = times.map(|(election, heartbeat)| (election / 2).max(heartbeat.saturating_mul(2))) else {
+        return false;
+    };
+    let voters = || leader.peers.iter().filter(|peer| peer.voter);
+    let in_time = voters().filter(|peer| peer.reachable && peer.round_trip_us / 1_000 < lease).count();
+    let is_slow = voters().any(|peer| peer.reachable && peer.round_trip_us / 1_000 >= lease);
+    silence >= lease && is_slow && in_time * 2 < voters().count()
 }
 
 impl Group {
@@ -72,7 +88,8 @@ impl Group {
         });
         let leading = best.filter(|best| leads(best));
         let cut_off = voting().filter(|peer| leading.is_some() && !peer.reachable).map(|peer| peer.region.clone());
-        let unknown = answers.iter().map(|(region, _)| region.as_str()).filter(|it| is_silent(it) && !is_reached(it));
+        let silent = answers.iter().map(|(region, _)| region.to_string()).filter(|it| is_silent(it));
+        let (second_hand, unknown) = silent.partition(|it| is_reached(it));
         Self {
             voters,
             leader,
@@ -82,7 +99,8 @@ impl Group {
             strangers: names(&|status| leading.is_some_and(|leader| is_stranger(status, leader))),
             empty: names(&|status| status.doubt == Some(Doubt::NewDisk)),
             is_blank: best.is_some() && answered.iter().all(|status| is_blank(status)),
-            unknown: unknown.map(str::to_owned).collect(),
+            unknown,
+            second_hand,
         }
     }
 
@@ -118,30 +136,30 @@ impl Group {
     /// Says whether control changes work.
     pub(super) fn headline(&self) -> String {
         let Some(Voters { all, living }) = self.voters else {
-            return "Control changes: unknown, because no Region answers.".to_owned();
+            return "Shared changes: unknown, because no Region answers.".to_owned();
         };
         match (self.spare(), self.leader.is_some()) {
             (None, _) if self.unknown.is_empty() => format!(
-                "Control changes (replicas, rotations, promotions) have stopped: {living} of {all} Regions take part in \
+                "Shared changes (replicas, rotations, promotions) have stopped: {living} of {all} Regions take part in \
                  elections and a majority is needed."
             ),
             (None, _) => format!(
-                "Control changes (replicas, rotations, promotions) have stopped in the Regions that answer: {living} of \
+                "Shared changes (replicas, rotations, promotions) have stopped in the Regions that answer: {living} of \
                  {all} Regions take part in elections and a majority is needed. The state of {} is unknown.",
                 self.unknown.join(", ")
             ),
-            (Some(_), false) => "Control changes wait for a leader to be elected.".to_owned(),
+            (Some(_), false) => "Shared changes wait for a leader to be elected.".to_owned(),
             (Some(_), true) if self.is_stalled => {
-                "Control changes (replicas, rotations, promotions) have stopped: no majority answers the leader's \
+                "Shared changes (replicas, rotations, promotions) have stopped: no majority answers the leader's \
                  heartbeats in time."
                     .to_owned()
             }
             (Some(0), true) => format!(
-                "Control changes work with {living} of {all} Regions; no further Region can be lost before they stop."
+                "Shared changes work with {living} of {all} Regions; no further Region can be lost before they stop."
             ),
             (Some(spare), true) => {
                 format!(
-                    "Control changes work with {living} of {all} Regions; {spare} more can be lost before they stop."
+                    "Shared changes work with {living} of {all} Regions; {spare} more can be lost before they stop."
                 )
             }
         }
@@ -153,12 +171,14 @@ impl Group {
         match &self.leader {
             Some(leader) => {
                 if !self.cut_off.is_empty() {
-                    sentences.push(format!("The leader {leader} does not reach {}.", self.cut_off.join(", ")));
+                    let regions = self.cut_off.join(", ");
+                    sentences.push(format!("The leader {leader} does not reach {regions}. {SEE_NO_ANSWER}"));
                 }
                 if !self.strangers.is_empty() {
                     sentences.push(format!(
                         "The Regions form more than one group: the group that {leader} leads does not include {}. Stop the \
-                         nodes of the group that you give up, and replace them with `meridian region replace`.",
+                         nodes of the group that you give up, and replace them with `meridian region replace`. See \
+                         docs/members.md#replace-a-node.",
                         self.strangers.join(", ")
                     ));
                 }
@@ -170,16 +190,23 @@ impl Group {
             )),
             None if self.spare().is_none() && !self.empty.is_empty() => sentences.push(format!(
                 "Regions with empty disks give no vote, so no leader can be elected: {}. `meridian recover plan` shows how \
-                 the cluster continues.",
+                 the cluster continues. See docs/outages.md.",
                 self.empty.join(", ")
             )),
             None => {}
         }
         if self.lacks_majority() && self.empty.is_empty() && !self.unknown.is_empty() {
             sentences.push(format!(
-                "No key can move without a majority. Bring back {}. After a permanent loss, `meridian recover plan` shows \
-                 how the cluster continues.",
+                "No key can move without a majority. Start or reconnect {}. After a permanent loss, \
+                 `meridian recover plan` shows how the cluster continues. See docs/outages.md.",
                 self.unknown.join(" or ")
+            ));
+        }
+        if !self.second_hand.is_empty() {
+            sentences.push(format!(
+                "The count of Regions includes {}: no answer arrived here, but another Region had one a moment ago. \
+                 {SEE_NO_ANSWER}",
+                self.second_hand.join(" and ")
             ));
         }
         sentences

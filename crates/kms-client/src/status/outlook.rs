@@ -2,9 +2,8 @@
 
 use super::group::Group;
 use super::redundancy::Redundancy;
-use super::{RegionStatus, StatusAnswer, clock_differences};
-use crate::Doubt;
-use crate::text::time;
+use super::{Finding, RegionStatus, StatusAnswer, clock_differences, verdict};
+use crate::text::{counted, time};
 
 /// How much more the cluster can lose, and what keeps it from being whole.
 pub(super) struct Outlook {
@@ -13,16 +12,13 @@ pub(super) struct Outlook {
     pub(super) group: Group,
     pub(super) redundancy: Redundancy,
     single_region_keys: u64,
-    /// Regions with new keys that no operator has confirmed.
-    untrusted: Vec<String>,
+    /// What the Regions find wrong with themselves, and the sentence that names those Regions.
+    findings: Vec<Finding>,
+    unhealthy: Option<String>,
+    /// Whether a finding explains why no majority takes part. The usual advice would be wrong then.
+    is_founding_in_doubt: bool,
     /// Regions that take no part in elections yet.
     pub(super) joining: Vec<String>,
-    /// Why they do not, as sentences.
-    doubts: Vec<String>,
-    /// Regions that lack material which they are to install, and for how many keys.
-    not_installed: Vec<(String, u64)>,
-    /// Regions in which the lease on the directory of principals is over.
-    unconfirmed: Vec<String>,
     /// Sentences about clocks that differ.
     clocks: Vec<String>,
     /// Sentences about files that Regions could not read again.
@@ -51,8 +47,7 @@ impl Outlook {
         let of_regions = |matches: &dyn Fn(&RegionStatus) -> bool| -> Vec<String> {
             answered.iter().filter(|status| matches(status)).map(|status| status.region.clone()).collect()
         };
-        let not_installed = answered.iter().filter(|status| status.keys_not_installed > 0);
-        // Empty stores have neither principals nor a format level of their own.
+        // Empty stores have no format level of their own.
         let group = Group::of(answers);
         let has_state = !group.is_blank;
         Self {
@@ -60,18 +55,15 @@ impl Outlook {
             group,
             redundancy,
             single_region_keys: answered.iter().map(|status| status.single_region_key_count).sum(),
-            untrusted: of_regions(&|status| status.awaits_trust),
+            findings: answered.iter().flat_map(|status| status.verdict()).collect(),
+            unhealthy: verdict::problem(answers),
+            is_founding_in_doubt: verdict::is_founding_in_doubt(answers),
             joining: of_regions(&|status| status.joining),
-            doubts: answered.iter().filter(|status| status.joining).map(|status| doubt(status)).collect(),
-            not_installed: not_installed.map(|status| (status.region.clone(), status.keys_not_installed)).collect(),
             clocks: clock_differences::sentences(answered.iter().copied()),
-            unconfirmed: of_regions(&|status| {
-                has_state && status.identity_lease_ms.is_some() && !status.identity_lease_holds
-            }),
             reload_faults: answered.iter().flat_map(|status| reload_faults(status)).collect(),
             held_dates: answered.iter().filter_map(|status| held_dates(status)).collect(),
             set_aside: answered.iter().filter_map(|status| set_aside(status)).collect(),
-            files: super::files::sentences(answers),
+            files: [super::files::sentences(answers), super::witness_secrets::sentences(answers)].concat(),
             stores_lost: answered.iter().filter_map(|status| store_lost(status)).collect(),
             backups: answered.iter().filter_map(|status| last_backup(status)).collect(),
             receiving: answered.iter().filter_map(|status| receiving(status)).collect(),
@@ -82,25 +74,15 @@ impl Outlook {
 
     /// Replaces the verdicts by `sentence`, and drops the warnings that every start has.
     pub(super) fn excuse_start(&mut self, sentence: String) {
-        self.doubts.clear();
-        self.unconfirmed.clear();
+        self.findings.retain(|finding| !finding.is_part_of_start);
         (self.unfinished_upgrade, self.starting) = (None, Some(sentence));
     }
 
     /// Returns the first problem of the cluster; `None` if there is none. Regions that did not respond are reported
     /// elsewhere.
     pub(super) fn problem(&self) -> Option<String> {
-        if let Some(problem) = self.group.problem() {
-            return Some(problem);
-        }
-        if !self.untrusted.is_empty() {
-            return Some(format!("these Regions wait for `meridian region trust`: {}", self.untrusted.join(", ")));
-        }
-        if !self.joining.is_empty() {
-            return Some(format!("these Regions take no part in elections yet: {}", self.joining.join(", ")));
-        }
-        let (region, keys) = self.not_installed.first()?;
-        Some(format!("{region} lacks the newest material of {keys} multi-Region keys"))
+        let unhealthy = || self.unhealthy.clone();
+        unhealthy().filter(|_| self.is_founding_in_doubt).or_else(|| self.group.problem()).or_else(unhealthy)
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
@@ -109,9 +91,10 @@ impl Outlook {
             None => [vec![self.group.headline()], self.redundancy.sentences()].concat(),
         };
         sentences.extend(self.warnings());
-        if self.single_region_keys > 0 {
-            let count = self.single_region_keys;
-            sentences.push(format!("{count} single-Region keys stop with their own Region."));
+        match self.single_region_keys {
+            0 => {}
+            1 => sentences.push("1 single-Region key stops with its own Region.".to_owned()),
+            count => sentences.push(format!("{count} single-Region keys stop with their own Region.")),
         }
         sentences.extend(self.backups.iter().cloned());
         sentences
@@ -119,26 +102,12 @@ impl Outlook {
 
     /// Returns the sentences about what needs attention, worst first.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let mut sentences = if self.starting.is_some() { Vec::new() } else { self.group.details() };
-        for region in &self.untrusted {
-            sentences.push(format!("{region} has new keys. Confirm them with `meridian region trust {region}`."));
-        }
-        sentences.extend(self.doubts.iter().cloned());
-        for (region, keys) in &self.not_installed {
-            sentences.push(format!(
-                "{region} lacks the newest material of {keys} multi-Region keys: it cannot encrypt with them, nor decrypt \
-                 what was encrypted with that material."
-            ));
-        }
+        let is_explained = self.starting.is_some() || self.is_founding_in_doubt;
+        let mut sentences = if is_explained { Vec::new() } else { self.group.details() };
+        let shown = self.findings.iter().filter(|it| !(self.is_founding_in_doubt && it.is_part_of_start));
+        sentences.extend(shown.map(Finding::text));
         sentences.extend(self.set_aside.iter().chain(&self.files).cloned());
         sentences.extend(self.receiving.iter().cloned());
-        if !self.unconfirmed.is_empty() {
-            sentences.push(format!(
-                "The directory of principals was not confirmed within the lease in {}: its users are refused there; \
-                 principals of the principals file are served. See `meridian region extend-lease --help`.",
-                self.unconfirmed.join(", ")
-            ));
-        }
         sentences.extend(self.clocks.iter().cloned());
         sentences.extend(self.reload_faults.iter().cloned());
         sentences.extend(self.stores_lost.iter().chain(&self.held_dates).cloned());
@@ -202,25 +171,13 @@ fn receiving(status: &RegionStatus) -> Option<String> {
     ))
 }
 
-/// Explains why a Region takes no part in elections, and what an operator can do.
-fn doubt(status: &RegionStatus) -> String {
-    let (region, reason) = (&status.region, status.doubt_reason.as_deref().unwrap_or_default());
-    match status.doubt {
-        None => format!("{region} takes no part in elections until it has caught up with the control log."),
-        Some(Doubt::OlderStore) => format!(
-            "{region} takes no part in elections: {reason}. If the cluster was restored as a whole, run `meridian region \
-             accept-restored`."
-        ),
-        Some(_) => format!("{region} takes no part in elections: {reason}."),
-    }
-}
-
 fn set_aside(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.keys_set_aside);
     (count > 0).then(|| {
         format!(
-            "{region} has set aside {count} multi-Region keys that no caller has deleted, and destroys them after seven \
-             days: see `meridian region set-aside {region}`."
+            "{region} has set aside {} that no caller has deleted, and destroys such keys after seven days: see \
+             `meridian region set-aside {region}`.",
+            counted(count, "multi-Region key")
         )
     })
 }
@@ -229,8 +186,9 @@ fn held_dates(status: &RegionStatus) -> Option<String> {
     let (region, count) = (&status.region, status.held_date_count);
     (count > 0).then(|| {
         format!(
-            "{region} holds {count} deletion or expiry dates from an older copy, a restore or another folder, which \
-             destroy nothing: see `meridian region held-dates {region}`."
+            "{region} holds {} from an older copy, a restore or another folder. A held date destroys nothing: see \
+             `meridian region held-dates {region}`.",
+            counted(count, "deletion or expiry date")
         )
     })
 }
@@ -239,7 +197,7 @@ fn held_dates(status: &RegionStatus) -> Option<String> {
 mod tests {
     use super::*;
     use crate::status::PeerStatus;
-    use crate::{ClientError, RaftRole};
+    use crate::{ClientError, Doubt, RaftRole};
     use kms_types::RegionName;
 
     const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
@@ -312,7 +270,7 @@ mod tests {
     #[test]
     fn a_region_that_waits_for_trust_is_a_problem() {
         let outlook = outlook_of(&answers(|statuses| statuses[2].awaits_trust = true));
-        assert!(outlook.problem().unwrap().contains("region trust`: ap-southeast-1"));
+        assert!(outlook.problem().unwrap().contains("ap-southeast-1 (new-keys)"));
     }
 
     #[test]
@@ -320,9 +278,17 @@ mod tests {
         let mut answers = answers(|statuses| statuses[2].leader_region = REGIONS[0].to_owned());
         let silence = |answer: &mut StatusAnswer| answer.1 = Err(ClientError::unavailable("silent"));
         answers[..2].iter_mut().for_each(silence);
-        assert!(outlook_of(&answers).sentences()[0].starts_with("Control changes work with 3 of 3"));
+        let outlook = outlook_of(&answers);
+        assert!(outlook.sentences()[0].starts_with("Shared changes work with 3 of 3"));
+        assert_eq!(
+            outlook.warnings(),
+            [
+                "The count of Regions includes us-east-1 and eu-west-1: no answer arrived here, but another Region had one a \
+              moment ago. See docs/health.md#a-region-does-not-answer."
+            ]
+        );
         answers.iter_mut().for_each(silence);
-        assert_eq!(outlook_of(&answers).sentences()[0], "Control changes: unknown, because no Region answers.");
+        assert_eq!(outlook_of(&answers).sentences()[0], "Shared changes: unknown, because no Region answers.");
     }
 
     #[test]
@@ -353,10 +319,12 @@ mod tests {
         let one_down = text(&answers);
         assert!(one_down.contains("promote --from") && !one_down.contains("recover"), "{one_down}");
         assert!(one_down.contains("Single-Region keys and aliases of eu-west-1"), "{one_down}");
+        assert!(one_down.contains("eu-west-1. See docs/health.md#a-region-does-not-answer."), "{one_down}");
         answers[0].1.as_mut().unwrap().peers[1].reachable = false;
         answers[2].1 = Err(ClientError::unavailable("silent"));
         let two_down = text(&answers);
         assert!(!two_down.contains("promote --from") && two_down.contains("recover plan"), "{two_down}");
+        assert!(two_down.contains("See docs/outages.md."), "{two_down}");
     }
 
     #[test]
@@ -364,7 +332,7 @@ mod tests {
         let waiting = answers(|statuses| statuses[2].keys_behind = 1);
         assert_eq!(outlook_of(&waiting).problem(), None);
         let behind = answers(|statuses| statuses[2].keys_not_installed = 4);
-        assert!(outlook_of(&behind).problem().unwrap().contains("4 multi-Region keys"));
+        assert!(outlook_of(&behind).problem().unwrap().contains("ap-southeast-1 (missing-material)"));
     }
 
     #[test]

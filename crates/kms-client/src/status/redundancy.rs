@@ -65,13 +65,13 @@ fn headline(least_copies: Option<u64>) -> String {
         None => "Cryptography: no multi-Region key is in use.".to_owned(),
         Some(0) => "Cryptography: no Region within reach has the material of at least one multi-Region key.".to_owned(),
         Some(1) => {
-            "Cryptography: at least one multi-Region key has a usable copy in one living Region only; no further \
-                    Region can be lost before cryptography with it stops."
+            "Cryptography: at least one multi-Region key has a usable copy in one reachable Region only, and stops \
+             if that Region is lost."
                 .to_owned()
         }
         Some(copies) => format!(
-            "Cryptography: every multi-Region key is in at least {copies} living Regions; {} more can be lost before \
-             cryptography with one stops.",
+            "Cryptography: every multi-Region key is in at least {copies} reachable Regions, and survives the loss of {} \
+             of them.",
             copies.saturating_sub(1)
         ),
     }

@@ -1,6 +1,6 @@
 //! What one Region reports about itself. Points in time are milliseconds since 1970.
 
-use super::{FileDifference, RootKeyChange};
+use super::{FileDifference, Finding, RootKeyChange};
 use crate::text::non_empty;
 use crate::{Doubt, FolderState, RaftRole, Role};
 use kms_proto::cluster::v1 as pb;
@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 pub struct RegionStatus {
     /// The Region's name.
     pub region: String,
+    /// What is wrong with it; `None` for a node from before 0.4. [`Self::verdict`] covers both.
+    pub findings: Option<Vec<Finding>>,
     /// The cluster's name.
     pub cluster_id: String,
     /// The number of its node.
@@ -198,6 +200,12 @@ pub struct AuditStatus {
     pub unrecorded: u64,
     /// The last durable record.
     pub head: AuditHead,
+    /// Time since a mirror last had the whole log; `None` if no mirror has ever reported.
+    pub mirror_lag_ms: Option<u64>,
+    /// When the day's file was last found deleted, renamed or truncated; `None` if not since the node's start.
+    pub file_taken_at_ms: Option<u64>,
+    /// Whether such a file has taken records with it.
+    pub file_lost_records: bool,
 }
 
 /// The last durable record of an audit log.
@@ -219,6 +227,9 @@ impl From<pb::StatusResponse> for RegionStatus {
             waiting: status.audit_waiting,
             unrecorded: status.audit_unrecorded,
             head: AuditHead { sequence: status.audit_sequence, hash: status.audit_head_hash },
+            mirror_lag_ms: status.audit_mirror_lag_ms,
+            file_taken_at_ms: status.audit_file_taken_at_ms,
+            file_lost_records: status.audit_file_lost_records,
         };
         Self {
             region: status.region,
@@ -242,6 +253,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             doubt,
             doubt_reason,
             awaits_trust: status.awaits_trust,
+            findings: status.verdict.map(|it| it.findings.into_iter().map(Finding::from).collect()),
             key_count: status.key_count,
             multi_region_key_count: status.multi_region_key_count,
             single_region_key_count: status.single_region_key_count,

@@ -1,7 +1,7 @@
 //! Links whose round trip is longer than a heartbeat.
 //!
-//! The leader ignores an answer that takes two heartbeats. A faster link can hide this until the Region at its other end
-//! fails.
+//! An answer that takes two heartbeats renews no lease of the leader. A faster link can hide this until the Region at
+//! its other end fails.
 
 use super::{RegionStatus, StatusAnswer, answered};
 
@@ -18,7 +18,7 @@ fn sentence(one: &RegionStatus, other: &RegionStatus) -> Option<String> {
     let heartbeat = heartbeat_ms(one).into_iter().chain(heartbeat_ms(other)).min()?;
     (round_trip >= heartbeat).then(|| {
         format!(
-            "The round trip between {} and {} takes {round_trip} ms, and raft.heartbeat_ms is {heartbeat}. Control \
+            "The round trip between {} and {} takes {round_trip} ms, and raft.heartbeat_ms is {heartbeat}. Shared \
              changes that need both Regions are delayed, and stop at twice the heartbeat. Raise the heartbeat and \
              election timeouts in every Region.",
             one.region, other.region

@@ -25,14 +25,13 @@ pub(super) fn is_starting(answers: &[StatusAnswer]) -> bool {
 }
 
 fn shows_fault(status: &RegionStatus) -> bool {
-    status.doubt.as_ref().is_some_and(|doubt| *doubt != Doubt::NewDisk)
+    status.verdict().iter().any(|finding| !finding.is_part_of_start)
         || status.store_lost_at_ms.is_some()
-        || status.awaits_trust
         || status.peers.iter().any(|peer| !peer.reachable && peer.last_seen_ms.is_some())
 }
 
 fn is_unsettled(status: &RegionStatus) -> bool {
-    status.joining
+    status.verdict().iter().any(|finding| finding.is_part_of_start)
         || status.leader_region.is_empty()
         || status.peers.iter().any(|peer| peer.joining || peer.last_seen_ms.is_none())
         || status.backup_folder.as_ref().is_some_and(|it| it.state == FolderState::Opening && it.refusal.is_some())

@@ -5,7 +5,7 @@ use super::{State, now_ms, pause_after_reading};
 use crate::{Client, Result, failover, paging, text};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
-use kms_proto::cluster::v1::{FindKeysRequest, KeyFilter, KeyView, ListAliasesRequest};
+use kms_proto::cluster::v1::{FindKeysRequest, KeyFilter, KeyView};
 use kms_types::RegionName;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,11 +111,7 @@ async fn after_each_change<'a>(state: &Mutex<State>, index: usize, read: impl Fn
 
 async fn inventory(client: &Client, region: &RegionName) -> Result<Inventory> {
     let at_ms = now_ms();
-    let aliases = paging::pages(|after: Option<String>| async move {
-        let request = ListAliasesRequest { after_key_id: after.unwrap_or_default() };
-        let page = client.ask(region, client.inspection(region)?.list_aliases(request)).await?;
-        Ok((page.aliases, text::non_empty(page.next_after)))
-    });
+    let aliases = crate::keys::aliases::all_in(client, region).await?.into_iter().collect();
     let keys = paging::pages(|after: Option<String>| async move {
         let filter = Some(KeyFilter { primary_region: region.to_string(), one_holder: true, ..KeyFilter::default() });
         let request = FindKeysRequest {
@@ -127,7 +123,6 @@ async fn inventory(client: &Client, region: &RegionName) -> Result<Inventory> {
         let page = client.ask(region, client.inspection(region)?.find_keys(request)).await?;
         Ok((page.keys, text::non_empty(page.next_after)))
     });
-    let aliases = aliases.try_concat().await?.into_iter().map(|alias| (alias.key_id, alias.name)).collect();
     let keys = keys.take(PAGES_MAX).try_concat().await?.into_iter();
     let keys = keys.filter_map(|view| Some((view.key.as_ref()?.key_id.clone(), view))).collect();
     Ok(Inventory { at_ms, aliases, keys })

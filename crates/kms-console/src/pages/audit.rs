@@ -63,12 +63,19 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let wanted = query.get("region");
     let regions: Vec<&Watched> = all.iter().filter(|it| wanted.is_empty() || it.name.as_str() == wanted).collect();
     let Records { mut records, failures } = match filter(query, &visit.snapshot) {
-        Ok(filter) => visit.connection.feeds.read(&visit.connection.client, &regions, &filter),
+        Ok(filter) => visit.connection.feeds.read(
+            &visit.connection.client,
+            visit.app.options.mirror.as_deref(),
+            &regions,
+            &filter,
+        ),
         Err(reason) => Records { records: Vec::new(), failures: vec![reason] },
     };
     // A Region of version 0.1 ignores this filter.
     let request = query.get("request");
-    records.retain(|(event, _)| request.is_empty() || event.request_id.as_deref() == Some(request));
+    let has_id =
+        |event: &Event| [&event.request_id, &event.aws_request_id].into_iter().flatten().any(|id| id == request);
+    records.retain(|(event, _)| request.is_empty() || has_id(event));
     let mut arguments = vec!["audit", "search", "--online"];
     arguments.extend(
         FILTERS.iter().flat_map(|(name, flag)| Some([*flag, query.get(name)]).filter(|it| !it[1].is_empty())).flatten(),
@@ -152,7 +159,8 @@ fn record(event: Event, line: &str, snapshot: &Snapshot) -> Record {
     let caller = event.principal.strip_prefix("arn:").and_then(|rest| rest.splitn(5, ':').nth(4));
     let is_denied = WantedOutcome::Denied.admits(event.error_code.as_deref()) && event.source.starts_with("kms.");
     Record {
-        id: format!("{}-{}", event.region, event.head.sequence),
+        // A former log of the Region has the same sequence numbers.
+        id: format!("{}-{}-{}", event.region, event.head.sequence, event.time.millis()),
         time: date(event.time.millis()),
         key_name: snapshot.alias_of(&key).unwrap_or(&key).to_owned(),
         key,
@@ -176,7 +184,45 @@ fn explanation(event: &Event, line: &str) -> String {
         ("action", &format!("kms:{}", event.name)),
         ("key", key.unwrap_or_default()),
         ("context", &context.join("\n")),
+        ("facts", &facts(&record).join("\n")),
         ("region", &event.region),
+        ("recorded", "denied"),
     ];
     link("access", &fields)
+}
+
+/// Returns the condition keys that a record shows, each as `KEY=VALUE`.
+fn facts(record: &serde_json::Value) -> Vec<String> {
+    let text = |path: &str| record.pointer(path)?.as_str();
+    let metadata = record.pointer("/requestParameters/requestMetadata").and_then(|members| members.as_object());
+    let of_request = [
+        ("aws:SourceIp", text("/sourceIPAddress").filter(|address| address.parse::<std::net::IpAddr>().is_ok())),
+        ("aws:UserAgent", text("/userAgent")),
+        (
+            "kms:EncryptionAlgorithm",
+            text("/requestParameters/encryptionAlgorithm").or(metadata.map(|_| "SYMMETRIC_DEFAULT")),
+        ),
+    ];
+    let of_aws = metadata.into_iter().flatten().map(|(name, value)| (format!("xks:{name}"), value.as_str()));
+    let all = of_request.into_iter().map(|(key, value)| (key.to_owned(), value)).chain(of_aws);
+    // A caller's line break must not begin another fact.
+    all.filter_map(|(key, value)| Some(format!("{key}={}", value?.replace(char::is_control, " ")))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_explanation_of_a_denied_call_of_aws_gets_its_condition_keys() {
+        let metadata = serde_json::json!({"kmsViaService": "s3\nxks:kmsKeyArn=forged"});
+        let record =
+            serde_json::json!({"sourceIPAddress": "192.0.2.7", "requestParameters": {"requestMetadata": metadata}});
+        let expected = [
+            "aws:SourceIp=192.0.2.7",
+            "kms:EncryptionAlgorithm=SYMMETRIC_DEFAULT",
+            "xks:kmsViaService=s3 xks:kmsKeyArn=forged",
+        ];
+        assert_eq!(facts(&record), expected);
+    }
 }

@@ -108,7 +108,11 @@ async fn drill(visit: &Visit, found: &Found) -> Drill {
         let badge = if reading.has_failed { Badge::bad("not verified") } else { Badge::unknown("checking") };
         return Drill { name, badges: vec![badge], text: reading.note, chart: None, report: None, command };
     };
-    let result = if checked.passed { Badge::good("passed") } else { Badge::bad("failed") };
+    let result = match (checked.passed, checked.not_tried) {
+        (false, _) => Badge::bad("failed"),
+        (true, 0) => Badge::good("passed"),
+        (true, untried) => Badge::warn(format!("passed, {untried} not tried")),
+    };
     Drill {
         badges: vec![result, Badge::good("signature valid")],
         text: format!("Drill {}, signed by {} at {}.", checked.drill, checked.signed_by, date(checked.signed_at_ms)),

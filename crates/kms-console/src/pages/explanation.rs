@@ -24,6 +24,7 @@ pub(super) struct Explanation<'a> {
 impl HtmlSafe for Explanation<'_> {}
 
 struct Answer {
+    is_allowed: bool,
     verdict: Badge,
     request: String,
     decisions: Vec<Decision>,
@@ -81,7 +82,13 @@ async fn explain(client: Client, region: Option<String>, texts: [String; 5]) -> 
     }
     let ExplainAccessResponse { allowed, region, principal, action, notes, .. } = explained;
     let verdict = if allowed { Badge::good("Allowed") } else { Badge::bad("Denied") };
-    Ok(Answer { verdict, request: format!("{action} by {principal} in {region}"), decisions, notes })
+    Ok(Answer {
+        is_allowed: allowed,
+        verdict,
+        request: format!("{action} by {principal} in {region}"),
+        decisions,
+        notes,
+    })
 }
 
 fn pairs(text: &str) -> Result<BTreeMap<String, String>, String> {

@@ -67,7 +67,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
             let recovery = snapshot.status.warnings.iter().filter(|it| it.contains("`meridian recover plan`"));
             let sentences: Vec<&str> =
                 snapshot.status.outlook.iter().take(1).chain(recovery).map(String::as_str).collect();
-            Prose::of(&sentences.join(" "))
+            visit.prose(&sentences.join(" "))
         }),
         last: visit.app.activities.last_move(),
         heading,
@@ -100,12 +100,15 @@ async fn plan(client: Client, [from, to, back]: [String; 3], is_alone: bool) -> 
     if is_alone {
         return Err(ClientError::new(ErrorKind::Unavailable, "no Region that holds keys answers"));
     }
-    let plan = if from.is_empty() {
+    let mut plan = if from.is_empty() {
         failover::plan_return(&client, &client.known(&back)?).await?
     } else {
         let to = (!to.is_empty()).then(|| client.known(&to)).transpose()?;
         failover::plan_departure(&client, &client.known(&from)?, to.as_ref()).await?
     };
+    plan.add_names(&client).await;
+    // The page shows aliases in place of IDs.
+    plan.aliases.clear();
     Ok(Planned { facts: plan.facts(), plan: Arc::new(plan) })
 }
 
@@ -123,7 +126,7 @@ fn shown(visit: &Visit, Planned { plan, facts }: &Planned) -> Shown {
     }
     Shown {
         figures: Figures { figures },
-        facts: facts.iter().map(|(label, text)| (*label, Prose::with_keys(text, &visit.snapshot))).collect(),
+        facts: facts.iter().map(|(label, text)| (*label, visit.prose(text))).collect(),
         region: plan.region.clone(),
         question: if plan.ready.is_empty() { String::new() } else { plan.question() },
         number: visit.app.options.allow_changes.then(|| visit.app.offers.add(Offer::Move(Arc::clone(plan)))),

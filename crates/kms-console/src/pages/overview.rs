@@ -52,7 +52,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let (snapshot, status) = (&visit.snapshot, &visit.snapshot.status);
     let items = attention::list(snapshot, now_ms()).into_iter().map(|item| Item {
         badge: if item.urgency == Urgency::Now { Badge::bad("now") } else { Badge::warn("check") },
-        text: Prose::with_keys(&item.text, snapshot),
+        text: visit.prose(&item.text),
         command: visit.command(&item.command.split(' ').collect::<Vec<_>>()),
         step: item.step.map(|step| match step {
             Step::Leave(region) => ("main", "Move keys away", link("move", &[("from", &region)])),
@@ -63,7 +63,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         }),
     });
     let page = Overview {
-        verdicts: verdicts(snapshot),
+        verdicts: verdicts(&visit, snapshot),
         diagram: Diagram::of(snapshot),
         cards: snapshot.regions.iter().map(|region| card(&visit, region)).collect(),
         items: items.collect(),
@@ -73,7 +73,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
     visit.page("Overview", "./", &page)
 }
 
-fn verdicts(snapshot: &Snapshot) -> [Verdict; 2] {
+fn verdicts(visit: &Visit, snapshot: &Snapshot) -> [Verdict; 2] {
     let (status, outages) = (&snapshot.status, impact::outages(snapshot, now_ms()));
     let headline = status.outlook.first().map_or("", String::as_str);
     let mut sentences: Vec<String> = outages.iter().map(|outage| outage.sentence.clone()).collect();
@@ -88,7 +88,7 @@ fn verdicts(snapshot: &Snapshot) -> [Verdict; 2] {
     }
     let verdict = |id, subject, badge, text: &str| {
         let (badge, text) = if status.is_starting { (Badge::unknown("Starting"), headline) } else { (badge, text) };
-        Verdict { id, subject, badge, text: Prose::with_keys(text, snapshot) }
+        Verdict { id, subject, badge, text: visit.prose(text) }
     };
     [
         verdict("cryptography", "Cryptography", cryptography(status, &outages), &sentences.join(" ")),
@@ -156,6 +156,6 @@ fn card(visit: &Visit, region: &Watched) -> Card {
             (Some(_), None) => String::new(),
         },
         charts: Chart::of(region),
-        faults: visit.may_cause_faults().then(|| Faults { region: name.to_owned() }),
+        faults: visit.faults(name),
     }
 }

@@ -65,7 +65,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         node: Facts { lines: node },
         protection: Facts { lines: protection(&visit, region).await },
         links: status.iter().flat_map(|status| &status.peers).map(peer).collect(),
-        faults: visit.may_cause_faults().then(|| Faults { region: name.to_owned() }),
+        faults: visit.faults(name),
         commands: [
             visit.command(&["promote", "--from", name, "--plan"]),
             visit.command(&["status"]),

@@ -55,7 +55,8 @@ pub(crate) async fn show(visit: Visit) -> Response {
 
 async fn promotion(visit: &Visit, key: &str, to: &str) -> kms_client::Result<Planned> {
     let client = visit.client();
-    let plan = promote::plan(&client, key, &client.known(to)?).await?;
+    let mut plan = promote::plan(&client, key, &client.known(to)?).await?;
+    plan.add_aliases(&client).await;
     let (facts, question) = (plan.facts(), plan.check().map(|()| plan.question()));
     Ok(Planned { offer: Offer::Promote(Arc::new(plan)), facts, question })
 }

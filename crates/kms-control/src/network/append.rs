@@ -8,7 +8,7 @@ use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
 use kms_proto::peer::v1 as pb;
 use openraft::OptionalSend;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use prost::Message;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -65,7 +65,7 @@ impl Unanswered {
     }
 }
 
-pub(super) type Answer = Result<StreamAppendResult<TypeConfig>, CallError>;
+pub(super) type Answer = Result<AppendResult<TypeConfig>, CallError>;
 
 /// Sends `input` to a peer. The answers come in the order of the requests and end with the first failure.
 ///

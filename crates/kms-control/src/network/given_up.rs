@@ -7,7 +7,7 @@
 use crate::types::{LogId, TypeConfig};
 use futures::{Stream, StreamExt};
 use openraft::OptionalSend;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendResult, VoteRequest, VoteResponse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -73,7 +73,7 @@ pub(super) fn confirm<S>(
     given_up: GivenUp,
     node_id: u64,
     requests: S,
-) -> impl Stream<Item = StreamAppendResult<TypeConfig>> + Send + use<S>
+) -> impl Stream<Item = AppendResult<TypeConfig>> + Send + use<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {

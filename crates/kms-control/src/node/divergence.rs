@@ -21,7 +21,7 @@ use crate::state_machine::state_in;
 use crate::types::{Entry, LogId, Vote};
 use futures::future::join_all;
 use kms_core::control::ControlState;
-use kms_core::restore::LostChanges;
+use kms_core::recovery::restore::LostChanges;
 use kms_proto::peer::v1 as pb;
 use kms_service::ControlLogError;
 use openraft::async_runtime::WatchReceiver as _;

@@ -8,15 +8,17 @@
 //! - The same is true of the members that it last knew (`members_file.rs`).
 //! - No member of an existing cluster has called it or another founder during the founding wait. Members probe each
 //!   other several times a second.
+//! - No node that answers has a backup folder of this installation ([`crate::LocalReplicas::prevents_founding`]).
 
 use super::Inner;
 use crate::config::Member;
 use crate::types::MemberNode;
 use futures::future::join_all;
-use kms_core::survivors::witnesses_needed;
+use kms_core::control::FormatLevel;
+use kms_core::recovery::survivors::witnesses_needed;
 use kms_proto::peer::v1 as pb;
 use openraft::errors::{InitializeError, RaftError};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,6 +31,8 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 #[derive(Debug, Default)]
 pub(crate) struct Founding {
     exists: AtomicBool,
+    /// Whether a founder runs a version that sends no ID of its founding. The others would refuse it if there was one.
+    has_earlier_version: AtomicBool,
     /// Notified when other nodes can call this one.
     pub(super) listens: Notify,
 }
@@ -84,10 +88,14 @@ async fn are_empty(inner: &Inner, members: &[Member], founding: bool) -> bool {
         let link = inner.links.direct_to(member);
         let request = pb::ProbeRequest { founding, ..inner.probe_request(member.node_id) };
         let answer = link.probe(request, inner.config.call_deadline()).await.ok()?;
-        (inner.take_answer(&link, &answer).await && answer.pristine).then_some(member.node_id)
+        (inner.take_answer(&link, &answer).await && answer.pristine).then_some(answer)
     });
-    let empty: BTreeSet<u64> = join_all(asked).await.into_iter().flatten().collect();
-    empty.len() >= witnesses_needed(members.len()) && !inner.founding.exists()
+    let empty: Vec<pb::ProbeResponse> = join_all(asked).await.into_iter().flatten().collect();
+    if empty.iter().any(|answer| FormatLevel(answer.format_level) < FormatLevel::EVIDENCE) {
+        inner.founding.has_earlier_version.store(true, Ordering::Release);
+    }
+    let is_prevented = inner.ports.local.prevents_founding() || empty.iter().any(|answer| answer.prevents_founding);
+    empty.len() >= witnesses_needed(members.len()) && !is_prevented && !inner.founding.exists()
 }
 
 async fn initialise(inner: &Inner) {
@@ -97,6 +105,13 @@ async fn initialise(inner: &Inner) {
         .iter()
         .map(|member| (member.node_id, MemberNode { region: member.region.to_string() }))
         .collect();
+    let has_id = !inner.founding.has_earlier_version.load(Ordering::Acquire);
+    let id = has_id.then(|| u128::from_be_bytes((inner.ports.draw_proposal_id)().0));
+    match inner.founding_id.take(id) {
+        Ok(own) if own == id => {}
+        Ok(_) => return tracing::info!("another member has founded the cluster"),
+        Err(error) => return tracing::error!(%error, "the cluster cannot be founded"),
+    }
     inner.finish_joining().await;
     inner.note_founding().await;
     match inner.raft.initialize(members).await {
@@ -104,7 +119,7 @@ async fn initialise(inner: &Inner) {
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
             tracing::info!("another member has founded the cluster");
         }
-        Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
+        Err(RaftError::APIError(error)) => {
             tracing::error!(%error, "the cluster cannot be founded");
         }
         Err(RaftError::Fatal(fatal)) => {

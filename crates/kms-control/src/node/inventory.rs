@@ -3,7 +3,7 @@
 use super::ControlNode;
 use crate::links::{CallError, within};
 use crate::ports::InventoryPage;
-use kms_core::copies::{Inventory, StoredKey};
+use kms_core::recovery::copies::{Inventory, StoredKey};
 use kms_proto::peer::v1 as pb;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::time::Duration;

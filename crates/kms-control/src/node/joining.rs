@@ -50,7 +50,8 @@ fn distrust_copy(is_alone: bool, directory: &Path, evidence: &'static str, log: 
         %directory,
         evidence,
         "the data directory is a copy, perhaps an older one: this Region gives no vote and refuses users of the directory \
-         until a leader has filled it. If all Regions were restored, run `meridian region accept-restored`"
+         until a leader has filled it. If all Regions were restored, run \
+         `meridian region accept-restored --cluster FILE`"
     );
     log.forget_joined()
 }

@@ -295,6 +295,7 @@ impl Inner {
             log_length: if is_empty { 0 } else { status.last_log.saturating_add(1) },
             applied_index: status.applied,
             pristine,
+            prevents_founding: pristine && self.ports.local.prevents_founding(),
             format_level: FormatLevel::LATEST.0,
             missing_material_count: Some(missing.count),
             missing_material_keys: missing.keys.iter().map(ToString::to_string).collect(),

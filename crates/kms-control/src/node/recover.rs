@@ -21,7 +21,7 @@ use crate::types::LogId;
 use evidence::{Alive, Objection};
 use futures::future::join_all;
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, MembershipBody, NewMember, RegionRole};
-pub use kms_core::survivors::EntryId as LogPosition;
+pub use kms_core::recovery::survivors::EntryId as LogPosition;
 use kms_types::{RegionName, Timestamp};
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, ServerState};

@@ -9,7 +9,7 @@ use crate::ControlError;
 use crate::log_store::{LogStore, Position, further};
 use crate::members::Progress;
 use crate::types::{LogId, Vote};
-use kms_core::survivors::witnesses_needed;
+use kms_core::recovery::survivors::witnesses_needed;
 use kms_proto::peer::v1 as pb;
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;

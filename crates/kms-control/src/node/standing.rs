@@ -43,8 +43,8 @@ impl Doubt {
 impl fmt::Display for Doubt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NewDisk => "its disk is new and has not been filled by a leader yet",
-            Self::OlderStore => "its store may be an older copy and has not been filled by a leader yet",
+            Self::NewDisk => "its disk is new, and no leader has brought it up to date yet",
+            Self::OlderStore => "its store may be an older copy, and no leader has brought it up to date yet",
             Self::StateDiffers => "its control state differs from the majority's and has not been replaced yet",
             Self::Diverged => {
                 "it has applied changes that the leader lacks, and refuses requests until it has the leader's state"

@@ -81,6 +81,10 @@ pub struct ControlStatus {
     pub doubt: Option<Doubt>,
     /// Regions whose control states differ, as this node sees it.
     pub state_fault: Option<StateFault>,
+    /// Whether its log is empty, and no other node has shown it a cluster.
+    pub is_unfounded: bool,
+    /// The Regions that it refuses, because they belong to another founding.
+    pub of_other_founding: Vec<RegionName>,
     /// The other members.
     pub peers: Vec<PeerProbe>,
 }
@@ -165,6 +169,8 @@ impl Inner {
             joining: !self.joining.is_done(),
             doubt: self.joining.standing().doubt(),
             state_fault: self.state_fault(),
+            is_unfounded: self.founding_id.is_unset() && !self.founding.exists(),
+            of_other_founding: self.founding_id.refused(),
             peers,
         }
     }

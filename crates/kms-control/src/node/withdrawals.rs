@@ -4,7 +4,7 @@
 
 use super::Inner;
 use kms_core::control::ControlOutcome;
-use kms_core::restore::LostChanges;
+use kms_core::recovery::restore::LostChanges;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 

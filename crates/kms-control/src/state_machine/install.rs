@@ -40,10 +40,10 @@ impl StateMachine {
     pub(super) async fn install(&self, snapshot: Arc<StoredSnapshot>) -> Result<(), ControlError> {
         let turn = Arc::clone(&self.shared.applying).lock_owned().await;
         let prepared = self.shared.prepared().take_if(|prepared| Arc::ptr_eq(&prepared.snapshot, &snapshot));
-        let (snapshots, read) = (Arc::clone(&self.snapshots), Arc::clone(&snapshot));
+        let (shared, snapshots, read) = (Arc::clone(&self.shared), Arc::clone(&self.snapshots), Arc::clone(&snapshot));
         let begun = tokio::task::spawn_blocking(move || {
             let state = prepared.map_or_else(|| load::read(&read), |prepared| Ok(prepared.state))?;
-            load::begin_replacing(&snapshots, &read)?;
+            load::begin_replacing(&shared, &snapshots, &read)?;
             Ok(state)
         });
         let (current, digests) = begun.await.unwrap_or_else(|_panic| Err(panicked()))?;

@@ -1,28 +1,38 @@
 //! Reading the state from its rows or from a snapshot, and replacing the rows with a snapshot's.
 
-use super::{APPLIED, Current, Digests, FIRST_STATE_KEY, MEMBERSHIP, put_position};
+use super::rows::{Rows, put_position};
+use super::{APPLIED, Current, Digests, FIRST_STATE_KEY, MEMBERSHIP, Shared};
 use crate::ControlError;
 use crate::log_store::decode;
 use crate::snapshot::{SnapshotStore, StoredSnapshot};
 use crate::types::StoredMembership;
 use crate::wire;
-use kms_core::control::ControlState;
-use kms_proto::control_codec::{change_to_row, row_to_change};
+use kms_core::control::{ControlChange, ControlState};
+use kms_proto::control_codec::{BOXES_PREFIX, are_boxes_of, change_to_row, joined_key_set, row_to_change};
 use kms_proto::peer::v1 as pb;
-use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
+use kms_store::{Keyspace, Store, WriteBatch, scan_prefix, scan_range};
 use std::sync::Arc;
 
 /// Rows written with one batch while a snapshot is installed.
 const BATCH_ROWS: usize = 512;
 
 /// Reads the whole stored state with its checksum.
-pub(super) fn load(store: &dyn Store) -> Result<(Current, Digests), ControlError> {
+pub(super) fn load(store: &dyn Store, rows: &mut Rows) -> Result<(Current, Digests), ControlError> {
     let (mut state, mut digests) = (ControlState::default(), Digests::default());
-    for row in scan_prefix(store, Keyspace::Control, &[]) {
+    // Key sets and their boxes have the same order.
+    let mut all_boxes = scan_prefix(store, Keyspace::Control, &[BOXES_PREFIX]).peekable();
+    for row in scan_range(store, Keyspace::Control, vec![FIRST_STATE_KEY], None) {
         let (key, value) = row?;
-        if key.first().is_some_and(|first| *first >= FIRST_STATE_KEY) {
-            take_row(&key, &value, &mut state, &mut digests)?;
-        }
+        let own = || all_boxes.next_if(|next| next.as_ref().map_or(true, |(boxes, _)| are_boxes_of(boxes, &key)));
+        let boxes: Vec<_> = std::iter::from_fn(own).map(|row| row.map(|(_, value)| value)).collect::<Result<_, _>>()?;
+        let change = if boxes.is_empty() {
+            decode_row(&key, &value)?
+        } else {
+            let set = Arc::new(joined_key_set(&value, &boxes).map_err(ControlError::row("key set"))?);
+            rows.loaded_split(&set);
+            ControlChange::PutKeySet(set)
+        };
+        absorb(&change, &mut state, &mut digests);
     }
     let last = store.get(Keyspace::Control, APPLIED)?.map(|bytes| decode::<pb::LogId>(&bytes)).transpose()?;
     let membership = match store.get(Keyspace::Control, MEMBERSHIP)? {
@@ -46,7 +56,7 @@ pub(super) fn read(snapshot: &StoredSnapshot) -> Result<(Current, Digests), Cont
         if key.first().is_none_or(|first| *first < FIRST_STATE_KEY) {
             return Err(ControlError::DamagedSnapshot("it holds a row that is not the state's"));
         }
-        take_row(key, value, &mut state, &mut digests)
+        decode_row(key, value).map(|change| absorb(&change, &mut state, &mut digests))
     })?;
     state.check_invariants().map_err(|(key_id, problem)| ControlError::Invariant { key_id, problem })?;
     let (last, membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
@@ -66,14 +76,16 @@ pub(crate) async fn state_in(snapshot: &Arc<StoredSnapshot>) -> Result<Arc<Contr
     state.unwrap_or_else(|_panicked| Err(ControlError::Raft("reading a snapshot panicked".into())))
 }
 
+fn decode_row(key: &[u8], value: &[u8]) -> Result<ControlChange, ControlError> {
+    row_to_change(key, value).map_err(ControlError::row("row of the control state"))
+}
+
 /// Adds a row to the state and to its checksum.
-fn take_row(key: &[u8], value: &[u8], state: &mut ControlState, digests: &mut Digests) -> Result<(), ControlError> {
-    let change = row_to_change(key, value).map_err(ControlError::row("row of the control state"))?;
-    state.absorb(&change);
+fn absorb(change: &ControlChange, state: &mut ControlState, digests: &mut Digests) {
+    state.absorb(change);
     // Encoded again, so that rows written by different versions have the same checksum.
-    let row = change_to_row(&change);
+    let row = change_to_row(change);
     digests.row(&row.key, row.value.as_deref());
-    Ok(())
 }
 
 /// Records durably that a snapshot replaces the state. The snapshot must be readable, because each start from then on
@@ -81,7 +93,12 @@ fn take_row(key: &[u8], value: &[u8], state: &mut ControlState, digests: &mut Di
 ///
 /// # Errors
 /// [`ControlError`] when the store fails.
-pub(super) fn begin_replacing(snapshots: &SnapshotStore, snapshot: &Arc<StoredSnapshot>) -> Result<(), ControlError> {
+pub(super) fn begin_replacing(
+    shared: &Shared,
+    snapshots: &SnapshotStore,
+    snapshot: &Arc<StoredSnapshot>,
+) -> Result<(), ControlError> {
+    *shared.rows() = Rows::default();
     snapshots.adopt(Arc::clone(snapshot));
     snapshots.note_installing(Some(snapshot))
 }

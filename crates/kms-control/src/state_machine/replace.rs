@@ -3,12 +3,12 @@
 //! openraft does not install a snapshot of entries that it has applied. This therefore bypasses it: another member's
 //! snapshot replaces the rows, and later entries that were applied here are applied again.
 
-use super::{Shared, StateMachine, apply_entry, load, persist, put_position};
+use super::{Shared, StateMachine, apply_entry, load, note};
 use crate::ControlError;
 use crate::log_store::LogStore;
 use crate::ports::ControlObserver;
 use crate::snapshot::{SnapshotStore, StoredSnapshot};
-use kms_store::{Keyspace, Store, WriteBatch};
+use kms_store::{Keyspace, Store};
 use std::sync::Arc;
 
 #[derive(Clone, Debug)]
@@ -44,9 +44,11 @@ impl Replacement {
         let _no_snapshot = shared.building.lock().await;
         let rewound = tokio::task::spawn_blocking(move || {
             let (current, digests) = load::read(&snapshot)?;
+            // Without the log, a start could not apply the entries of waiting rows again.
+            self.shared.write_rows()?;
             self.log.clear()?;
             self.snapshots.keep_only(&snapshot)?;
-            load::begin_replacing(&self.snapshots, &snapshot)?;
+            load::begin_replacing(&self.shared, &self.snapshots, &snapshot)?;
             load::replace_rows(&*self.store, &self.snapshots, &snapshot)?;
             self.shared.replace(current, digests, &*self.observer);
             Ok(())
@@ -70,16 +72,14 @@ impl Replacement {
             return Err(ControlError::DamagedLog { missing: from });
         }
         let (mut current, mut digests) = load::read(snapshot)?;
-        load::begin_replacing(&self.snapshots, snapshot)?;
+        load::begin_replacing(&self.shared, &self.snapshots, snapshot)?;
         load::replace_rows(&*self.store, &self.snapshots, snapshot)?;
-        let mut batch = WriteBatch::new();
         for entry in later {
             let index = entry.log_id.index;
             let applied = apply_entry(&mut current, entry)?;
-            persist(&applied, &mut batch, &mut digests);
-            digests.applied(index);
+            note(index, applied.as_ref(), &mut self.shared.rows(), &mut digests);
         }
-        put_position(&mut batch, &current);
+        let batch = self.shared.rows().take(&current);
         self.store.write_durably(Keyspace::Control, batch)?;
         self.shared.replace(current, digests, &*self.observer);
         Ok(())

@@ -67,6 +67,7 @@ impl SnapshotBuilder {
             // After an installation has written its rows, because it removes its own chunks then.
             let (existing, view) = {
                 let _no_installation = shared.applying.blocking_lock();
+                shared.write_rows()?;
                 (snapshots.current().filter(includes), shared.lock().clone())
             };
             existing.map_or_else(|| write(view, snapshots), Ok)
@@ -94,7 +95,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             let _turn = shared.building.blocking_lock();
             let view = {
                 // An installation publishes its state before it has written the rows.
-                let _rows_are_written = shared.applying.blocking_lock();
+                let _no_installation = shared.applying.blocking_lock();
+                shared.write_rows()?;
                 shared.lock().clone()
             };
             // The entries are purged next, so a wrong state must not pass.

@@ -83,6 +83,7 @@ async fn an_existing_cluster_keeps_its_format_level_until_an_operator_raises_it(
         key_id: KeyId::multi_region([1; 16]),
         added_at: Timestamp::from_millis(1),
         materials: Default::default(),
+        checksum: None,
     };
     let refused = cluster.node(1).propose(ControlBody::Recovery(late)).await;
     assert_eq!(refused, Err(ControlLogError::EarlierVersions));

@@ -103,6 +103,10 @@ impl Cluster {
             cluster.start_node(index).await;
         }
         cluster.leader_among(&[0, 1, 2]).await;
+        // A heartbeat names the leader before the first entry names the members.
+        for index in 0..REGIONS.len() {
+            cluster.node(index).read_barrier(TIMEOUT).await.unwrap();
+        }
         cluster
     }
 
@@ -284,7 +288,8 @@ impl Cluster {
     /// Returns a client that calls node `to` as node `from`.
     pub fn client_as(&self, from: usize, to: usize) -> PeerClient {
         let address = self.nodes[to].as_ref().unwrap().inbound[&from];
-        PeerClient::new(Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy())
+        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
+        self.node(to).introduce(PeerClient::new(channel))
     }
 
     /// Waits until exactly one of these nodes leads and the others of them follow it.

@@ -1,15 +1,16 @@
 //! Crashes and damage: what the log store and the state machine keep, and what stops them.
 
+use crate::harness::{create_key, region, register};
 use futures::stream;
 use kms_control::{ControlError, ControlObserver, LogStore, SnapshotData, StateMachine, TypeConfig};
 use kms_core::control::{
     ControlBody, ControlChange, ControlCommand, ControlEffect, ControlState, FormatLevel, ProposalId, RegionRole,
     RegisterRegion,
 };
-use kms_proto::control_codec::encode_command;
+use kms_proto::control_codec::{BOXES_PREFIX, encode_command};
 use kms_proto::peer::v1 as pb;
-use kms_store::{DurableCallback, Keyspace, MemoryStore, Row, Store, StoreError, WriteBatch};
-use kms_types::{RegionName, Timestamp};
+use kms_store::{DurableCallback, Keyspace, MemoryStore, Row, Store, StoreError, WriteBatch, scan_prefix};
+use kms_types::{KeyId, RegionName, Timestamp};
 use openraft::alias::{EntryOf, LogIdOf};
 use openraft::impls::leader_id_adv::LeaderId;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder, RaftStateMachine};
@@ -325,4 +326,32 @@ async fn the_copy_for_a_peer_is_used_again_until_the_next_snapshot() {
     drop(being_sent);
     drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
     assert_eq!(count(&store, b'c'), 0);
+}
+
+fn command(index: u8, body: ControlBody) -> EntryOf<TypeConfig> {
+    let (proposal_id, at) = (ProposalId([index; 16]), Timestamp::from_millis(index.into()));
+    let command = ControlCommand { proposal_id, region: region(0), at, body };
+    openraft::Entry { log_id: log_id(index.into()), payload: EntryPayload::Normal(encode_command(&command).into()) }
+}
+
+#[tokio::test]
+async fn rows_of_keys_wait_and_their_boxes_are_apart_from_the_latest_level_on() {
+    for (level, rows_of_boxes) in [(FormatLevel::STAMPS, 0), (FormatLevel::EVIDENCE, 1)] {
+        let store = Arc::new(MemoryStore::new());
+        let boxes = || scan_prefix(&*store, Keyspace::Control, &[BOXES_PREFIX]).count();
+        let (mut machine, observed) = open(&store);
+        apply(&mut machine, vec![command(0, register(1)), command(1, ControlBody::RaiseFormat(level))]).await.unwrap();
+        apply(&mut machine, vec![command(2, create_key(0, 7))]).await.unwrap();
+        assert_eq!(observed.state.lock().unwrap().key_sets().count(), 1);
+        assert_eq!(open(&store).0.applied_state().await.unwrap().0, Some(log_id(1)), "the log has the rest");
+
+        drop(machine.get_snapshot_builder().await.build_snapshot().await.unwrap());
+        let (mut machine, reopened) = open(&store);
+        assert_eq!(*reopened.state.lock().unwrap(), *observed.state.lock().unwrap());
+        assert_eq!(boxes(), rows_of_boxes);
+
+        let deletion = ControlBody::DeleteKeySet { key_id: KeyId::multi_region([7; 16]) };
+        apply(&mut machine, vec![command(3, deletion), blank(4)]).await.unwrap();
+        assert_eq!((open(&store).1.state.lock().unwrap().key_sets().count(), boxes()), (0, 0));
+    }
 }

@@ -12,8 +12,9 @@ mod witness;
 use super::{
     ActivateMaterial, Activation, AddReplica, Applied, ControlBody, ControlChange, ControlCommand, ControlEffect,
     ControlOutcome, ControlState, CreateKeySet, FORMER_SIGNING_KEYS_MAX, FormatLevel, Holder, HolderStatus,
-    JOURNAL_MAX, JournalEntry, KeptProperties, KeySet, Mark, MaterialVersion, RecentProposals, Refusal, RegionEntry,
-    RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial, UpdatePrimary,
+    JOURNAL_MAX, JournalEntry, KEYS_PER_COMMAND_MAX, KeptProperties, KeySet, Mark, MaterialVersion, RecentProposals,
+    Refusal, RegionEntry, RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial,
+    UpdatePrimary,
 };
 use crate::regional::KeyStamps;
 use crate::{LogPosition, RotationSchedule};
@@ -34,10 +35,11 @@ impl ControlState {
             return Applied { outcome: outcome.clone(), changes: Vec::new(), effects: Vec::new() };
         }
         let mark = Mark { index: position.index, at: command.at };
-        let (outcome, mut changes, effects) = match self.decide(mark, command) {
-            Ok((changes, effects)) => (ControlOutcome::Done, changes, effects),
-            Err(refusal) => (ControlOutcome::Refused(refusal), Vec::new(), Vec::new()),
-        };
+        let (outcome, mut changes, effects) =
+            match self.decide(mark, command).and_then(|step| self.within_rules(&command.body, step)) {
+                Ok((changes, effects)) => (ControlOutcome::Done, changes, effects),
+                Err(refusal) => (ControlOutcome::Refused(refusal), Vec::new(), Vec::new()),
+            };
         let histories = self.histories_after(&changes, mark, &command.body);
         changes.extend(histories);
         changes.extend(self.left_regions_after(&changes));
@@ -76,6 +78,7 @@ impl ControlState {
             ControlBody::CreateKeySet(body) => self.create_key_set(region, at, body),
             ControlBody::AddReplica(body) => self.add_replica(region, at, body),
             ControlBody::ReplicaReady { key_id, added_at } => self.replica_ready(region, key_id, *added_at),
+            ControlBody::ReplicasReady(replicas) => self.replicas_ready(region, replicas),
             ControlBody::RemoveReplica { key_id, added_at } => self.remove_replica(region, key_id, *added_at),
             ControlBody::DeleteKeySet { key_id } => self.delete_key_set(region, key_id),
             ControlBody::StageMaterial(body) => self.stage_material(region, at, body),
@@ -220,6 +223,19 @@ impl ControlState {
                 restored.or(Some(KeptProperties { properties, enabled: true, awaits_deletion: false, stamps }));
         }
         put(set)
+    }
+
+    fn replicas_ready(&self, region: &RegionName, replicas: &BTreeMap<KeyId, Timestamp>) -> Step {
+        if replicas.len() > KEYS_PER_COMMAND_MAX {
+            return Err(Refusal::Malformed);
+        }
+        let (mut changes, mut effects) = (Vec::new(), Vec::new());
+        for (key_id, added_at) in replicas {
+            let (changed, caused) = self.replica_ready(region, key_id, *added_at)?;
+            changes.extend(changed);
+            effects.extend(caused);
+        }
+        Ok((changes, effects))
     }
 
     /// Removes the proposing Region's replica. A proposer repeats a proposal with an unknown outcome, and the

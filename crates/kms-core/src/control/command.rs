@@ -50,6 +50,8 @@ pub enum ControlBody {
         /// When the Region was added. Identifies the replica, in case it was removed and added again.
         added_at: Timestamp,
     },
+    /// Has the effect of one [`Self::ReplicaReady`] for each key, or none if one of those would be refused.
+    ReplicasReady(BTreeMap<KeyId, Timestamp>),
     /// Permanently removes the proposing Region's replica.
     RemoveReplica {
         /// The key.
@@ -248,7 +250,7 @@ pub struct PutResidencyRules {
     /// The new rules.
     pub rules: Vec<ResidencyRule>,
     /// Keys that violate the new rules in a Region and that an operator allows to stay there.
-    pub accepted: BTreeSet<(KeyId, RegionName)>,
+    pub accepted: BTreeSet<super::ResidencyException>,
 }
 
 /// See [`ControlBody::SetRotation`].
@@ -262,8 +264,8 @@ pub struct SetRotation {
     pub schedule: Option<RotationSchedule>,
 }
 
-/// Most keys in one [`MovePrimaries`]. Each rewrites its row, and all rows are one batch of the store.
-pub const MOVES_MAX: usize = 250;
+/// Most keys in one command. Each rewrites its row, and all rows are one batch of the store.
+pub const KEYS_PER_COMMAND_MAX: usize = 250;
 
 /// Makes one Region the primary Region of many keys. A key that cannot move is skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]

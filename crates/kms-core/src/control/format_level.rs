@@ -33,8 +33,10 @@ impl FormatLevel {
     pub const COPIES: Self = Self(7);
     /// Adds stamps on the properties of keys, and stricter guards on what a member may propose.
     pub const STAMPS: Self = Self(8);
+    /// Adds how far each Region's changes go.
+    pub const EVIDENCE: Self = Self(9);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::STAMPS;
+    pub const LATEST: Self = Self::EVIDENCE;
 }
 
 impl FormatLevel {
@@ -80,7 +82,7 @@ impl FormatLevel {
                  others get their names."
             }
             Self::SIGNING_KEYS => "A Region's new signing key is accepted only after an operator has confirmed it.",
-            Self::MEMBERS => "Regions can be added, replaced and removed, and keys can return from backups.",
+            Self::MEMBERS => "Regions can be added, replaced and removed, and keys can be restored from backups.",
             Self::COPIES => {
                 "A restore adds missing key material to existing keys, and keys that were lost with a removed Region can \
                  be restored. Operators have names, certificates can be revoked, and all keys leave a Region at once. \
@@ -89,6 +91,10 @@ impl FormatLevel {
             Self::STAMPS => {
                 "Every change of a key records when it was made, so that backups merge in any order. A Region can \
                  restore itself from its backup folder."
+            }
+            Self::EVIDENCE => {
+                "The control log records how far each Region's changes go, so a Region notices a backup folder that lacks \
+                 some."
             }
             _ => "",
         }
@@ -143,7 +149,9 @@ impl ControlBody {
             Self::Recovery(RecoveryBody::TrustKeys { signing_public_key, .. }) if !signing_public_key.is_empty() => {
                 FormatLevel::SIGNING_KEYS
             }
+            Self::Recovery(RecoveryBody::ReportUnopened { checksum: Some(_), .. }) => FormatLevel::EVIDENCE,
             Self::Recovery(RecoveryBody::ReportFingerprints(_)) => FormatLevel::STAMPS,
+            Self::Recovery(RecoveryBody::ReportPositions(_)) | Self::ReplicasReady(_) => FormatLevel::EVIDENCE,
             Self::Recovery(RecoveryBody::WithdrawDestruction { .. }) => FormatLevel::COPIES,
             Self::Recovery(RecoveryBody::KeepKeys { store_lost: true, .. }) => FormatLevel::SIGNING_KEYS,
             Self::Recovery(_) | Self::DeclareAuditBreak(_) => FormatLevel::RECOVERY,
@@ -157,8 +165,11 @@ impl ControlBody {
 }
 
 impl PutResidencyRules {
-    /// Returns the lowest level at which every member accepts the names of the rules.
+    /// Returns the lowest level at which every member accepts the names of the rules and the exceptions.
     pub(super) fn level(&self) -> FormatLevel {
+        if self.accepted.iter().any(|exception| exception.rule.is_some()) {
+            return FormatLevel::EVIDENCE;
+        }
         let is_ascii = self.rules.iter().all(|rule| rule.name.is_ascii());
         if is_ascii { FormatLevel::FIRST } else { FormatLevel::NAMES }
     }

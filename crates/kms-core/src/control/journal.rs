@@ -104,6 +104,7 @@ impl SharedChange {
             | ControlBody::ReportDestroyed(_)
             | ControlBody::Recovery(_)
             | ControlBody::ReplicaReady { .. }
+            | ControlBody::ReplicasReady(_)
             | ControlBody::ReportImport(_)
             | ControlBody::SignCheckpoint(_)
             | ControlBody::CountersignCheckpoint(_)

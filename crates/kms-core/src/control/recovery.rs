@@ -1,6 +1,8 @@
 //! Shared data from which a Region recovers its keys after losing its disk.
 
-use super::{FileKind, Fingerprints, FormatLevel, InitialProperties, RestoreMaterial, SealedBox};
+use super::{
+    FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions, RestoreMaterial, SealedBox,
+};
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +23,8 @@ pub struct RegionRecovery {
     pub store_lost_at: Option<Timestamp>,
     /// The files that the Region uses and has used. They stay on record when it leaves.
     pub fingerprints: Fingerprints,
+    /// How far its own changes go. Empty below [`FormatLevel::EVIDENCE`], and if it never had a backup folder.
+    pub positions: Positions,
 }
 
 impl RegionRecovery {
@@ -199,6 +203,8 @@ pub enum RecoveryBody {
         added_at: Timestamp,
         /// The versions whose boxes do not open.
         materials: BTreeSet<KeyMaterialId>,
+        /// The checksum of those boxes, so that a late report leaves new ones alone. Needs [`FormatLevel::EVIDENCE`].
+        checksum: Option<u64>,
     },
     /// Delivers material that a holder has sealed again for a Region that reported it.
     ResealMaterial(ResealMaterial),
@@ -215,6 +221,29 @@ pub enum RecoveryBody {
     RestoreMaterial(Box<RestoreMaterial>),
     /// Reports files that the proposing Region uses now. Needs [`super::FormatLevel::STAMPS`].
     ReportFingerprints(BTreeMap<FileKind, String>),
+    /// Reports how far the proposing Region's own changes go. Needs [`FormatLevel::EVIDENCE`].
+    ReportPositions(ReportPositions),
+}
+
+impl super::KeySet {
+    /// Returns a holder's report that its boxes of these versions do not open.
+    #[must_use]
+    pub fn report_unopened(
+        &self,
+        region: &RegionName,
+        materials: BTreeSet<KeyMaterialId>,
+        level: FormatLevel,
+    ) -> Option<super::ControlBody> {
+        let (key_id, added_at) = (self.key_id, self.holders.get(region)?.added_at);
+        let checksum = (level >= FormatLevel::EVIDENCE).then(|| self.checksum_of_boxes(region, &materials));
+        Some(super::ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id, added_at, materials, checksum }))
+    }
+
+    /// Returns the FNV-1a hash of a holder's boxes. It only has to tell two sealings apart, whose bytes are random.
+    pub(super) fn checksum_of_boxes(&self, region: &RegionName, materials: &BTreeSet<KeyMaterialId>) -> u64 {
+        let bytes = materials.iter().filter_map(|id| self.material(id)?.boxes.get(region)).flat_map(|it| &it.bytes);
+        bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    }
 }
 
 /// See [`RecoveryBody::ResealMaterial`].

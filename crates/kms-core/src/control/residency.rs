@@ -1,6 +1,6 @@
 //! Residency rules: which Regions may hold which keys. A cluster has one set of rules, which is replaced as a whole.
 
-use super::{ControlState, Holder, HolderStatus, KeySet};
+use super::{ControlState, Holder, HolderStatus, KeySet, MaterialVersion};
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,8 +24,19 @@ pub struct ResidencyRules {
     pub put_by: RegionName,
     /// The rules, in the order of their file.
     pub rules: Vec<ResidencyRule>,
-    /// Keys that violated these rules in a Region when they were set, and that an operator allowed to stay there.
-    pub accepted: BTreeSet<(KeyId, RegionName)>,
+    /// Violations that existed when these rules were set, and that an operator accepted.
+    pub accepted: BTreeSet<ResidencyException>,
+}
+
+/// Lets one replica stay against one rule. It ends with the replica, or when the rules are replaced.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ResidencyException {
+    /// The key.
+    pub key_id: KeyId,
+    /// The Region of the replica.
+    pub region: RegionName,
+    /// The rule's name. An exception from before [`super::FormatLevel::EVIDENCE`] has none, and is for every rule.
+    pub rule: Option<String>,
 }
 
 /// A rule. It applies to keys that match all its selectors; without selectors it applies to every key.
@@ -54,13 +65,78 @@ pub struct Subject<'a> {
     pub tags: &'a [&'a BTreeMap<String, String>],
 }
 
+/// A whole key as the rules see it: where it is, and the tags that it has in any of these Regions.
+#[derive(Clone, Debug)]
+pub struct Placement<'a> {
+    /// Owner.
+    pub account: &'a AccountId,
+    /// The key; `None` for one that has no ID yet.
+    pub key_id: Option<&'a KeyId>,
+    /// The Regions that hold it.
+    pub regions: BTreeSet<&'a RegionName>,
+    /// The tags that count.
+    pub tags: Vec<&'a BTreeMap<String, String>>,
+}
+
+impl<'a> Placement<'a> {
+    /// Returns the placement of a key that no Region holds.
+    #[must_use]
+    pub const fn nowhere(account: &'a AccountId, key_id: Option<&'a KeyId>) -> Self {
+        Self { account, key_id, regions: BTreeSet::new(), tags: Vec::new() }
+    }
+
+    /// Returns the placement of a key set, with the tags that the control log knows.
+    #[must_use]
+    pub fn of(set: &'a KeySet) -> Self {
+        let (regions, tags) = (set.holders.keys().collect(), set.holders.values().flat_map(Holder::tags).collect());
+        Self { account: &set.account, key_id: Some(&set.key_id), regions, tags }
+    }
+
+    /// Returns the placement after a Region has got the key with these tags, or has added them.
+    #[must_use]
+    pub fn with(&self, region: &'a RegionName, tags: &'a BTreeMap<String, String>) -> Self {
+        let mut after = self.clone();
+        after.regions.insert(region);
+        after.tags.push(tags);
+        after
+    }
+
+    fn subject(&self) -> Subject<'_> {
+        Subject { account: self.account, key_id: self.key_id, tags: &self.tags }
+    }
+}
+
 impl ControlState {
-    /// Returns the first rule in force that forbids a key in a Region. Every way by which material reaches a Region is
-    /// decided here.
+    /// Compares the violations of a whole key before and after a change, and returns the first new one: a Region and the
+    /// rule that forbids the key there. Every change of a key's holders or tags is decided here.
+    ///
+    /// Only a replica that exists can use an exception, and only one that names the rule. A replica that `returns` from a
+    /// backup existed when the exceptions were made, so all of them count.
+    #[must_use]
+    pub fn added_violation<'a>(
+        &self,
+        before: &Placement<'_>,
+        after: &Placement<'a>,
+        returns: bool,
+    ) -> Option<(&'a RegionName, &ResidencyRule)> {
+        let (rules, subject) = (self.residency.as_ref()?, after.subject());
+        after.regions.iter().find_map(|region| {
+            let is_holder = before.regions.contains(region);
+            let is_new = |rule: &&ResidencyRule| {
+                let is_old = is_holder && rule.is_about(&before.subject());
+                let is_excused = is_holder && rules.has_exception(&subject, region, Some(&rule.name));
+                !(is_old || is_excused || returns && rules.excuse(&subject, region, rule))
+            };
+            let rule = rules.rules.iter().filter(|rule| rule.forbids(&subject, region)).find(is_new)?;
+            Some((*region, rule))
+        })
+    }
+
+    /// Returns the first rule in force that keeps a key's material and its primary role from a Region.
     #[must_use]
     pub fn forbidding(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
         let rules = self.residency.as_ref()?;
-        self.violated(rules, subject, region).filter(|_| !rules.accept(subject, region))
+        self.violated(rules, subject, region).into_iter().find(|rule| !rules.excuse(subject, region, rule))
     }
 
     /// Returns [`Self::forbidding`] for a key of which only the key set is known.
@@ -69,7 +145,7 @@ impl ControlState {
         self.forbidding(&Subject::of(set), region)
     }
 
-    /// Returns the first of `rules` that a key violates in a Region, regardless of exceptions. All holders have the same
+    /// Returns those of `rules` that a key violates in a Region, regardless of exceptions. All holders have the same
     /// material, so the tags of each of them count in addition to those of the subject.
     #[must_use]
     pub fn violated<'a>(
@@ -77,11 +153,26 @@ impl ControlState {
         rules: &'a ResidencyRules,
         subject: &Subject<'_>,
         region: &RegionName,
-    ) -> Option<&'a ResidencyRule> {
+    ) -> Vec<&'a ResidencyRule> {
         let set = subject.key_id.and_then(|key_id| self.key_sets.get(key_id));
         let of_holders = set.into_iter().flat_map(|set| set.holders.values()).flat_map(Holder::tags);
         let tags: Vec<_> = subject.tags.iter().copied().chain(of_holders).collect();
-        rules.violated(&Subject { tags: &tags, ..*subject }, region)
+        rules.rules.iter().filter(|rule| rule.forbids(&Subject { tags: &tags, ..*subject }, region)).collect()
+    }
+
+    /// Returns whether a holder has had material that no holder within the rules has. It may get that back even if a rule
+    /// forbids it, because the key would be lost otherwise.
+    #[must_use]
+    pub fn has_last_copy(&self, set: &KeySet, subject: &Subject<'_>, region: &RegionName) -> bool {
+        let Some(own) = set.holders.get(region) else { return false };
+        let is_elsewhere = |version: &MaterialVersion| {
+            set.holders.iter().any(|(other, holder)| {
+                let is_usable = !holder.unopened.contains(&version.material_id);
+                let has_it = if set.is_external() { version.imported_by.contains(other) } else { is_usable };
+                has_it && self.forbidding(subject, other).is_none()
+            })
+        };
+        set.holders.len() == 1 || own.status == HolderStatus::Ready && !set.materials.iter().all(is_elsewhere)
     }
 }
 
@@ -109,17 +200,19 @@ impl ResidencyRules {
     /// that. [`ControlState::forbidding`] decides about the material of a multi-Region key.
     #[must_use]
     pub fn forbidding(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
-        self.violated(subject, region).filter(|_| !self.accept(subject, region))
+        self.rules.iter().find(|rule| rule.forbids(subject, region) && !self.excuse(subject, region, rule))
     }
 
-    /// Returns whether an operator allowed the key to stay in the Region.
+    /// Returns whether an operator allowed the key to stay in the Region against this rule.
     #[must_use]
-    pub fn accept(&self, subject: &Subject<'_>, region: &RegionName) -> bool {
-        subject.key_id.is_some_and(|key_id| self.accepted.contains(&(*key_id, region.clone())))
+    pub fn excuse(&self, subject: &Subject<'_>, region: &RegionName, rule: &ResidencyRule) -> bool {
+        self.has_exception(subject, region, None) || self.has_exception(subject, region, Some(&rule.name))
     }
 
-    fn violated(&self, subject: &Subject<'_>, region: &RegionName) -> Option<&ResidencyRule> {
-        self.rules.iter().find(|rule| !rule.allow.contains(region) && rule.is_about(subject))
+    fn has_exception(&self, subject: &Subject<'_>, region: &RegionName, rule: Option<&String>) -> bool {
+        let exception =
+            |key_id: &KeyId| ResidencyException { key_id: *key_id, region: region.clone(), rule: rule.cloned() };
+        subject.key_id.is_some_and(|key_id| self.accepted.contains(&exception(key_id)))
     }
 
     /// Returns whether any rule checks tags.
@@ -151,6 +244,10 @@ fn is_hidden(c: char) -> bool {
 }
 
 impl ResidencyRule {
+    fn forbids(&self, subject: &Subject<'_>, region: &RegionName) -> bool {
+        !self.allow.contains(region) && self.is_about(subject)
+    }
+
     fn is_about(&self, subject: &Subject<'_>) -> bool {
         let tagged = |(key, value): &(String, String)| subject.tags.iter().any(|tags| tags.get(key) == Some(value));
         (self.accounts.is_empty() || self.accounts.contains(subject.account))

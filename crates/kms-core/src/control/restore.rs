@@ -34,19 +34,6 @@ pub struct RestoreMaterial {
 }
 
 impl RestoreMaterial {
-    /// Returns a command that adds nothing to a key.
-    pub(crate) const fn to(key_id: KeyId) -> Self {
-        Self {
-            key_id,
-            versions: Vec::new(),
-            on_demand_rotations: 0,
-            joins: None,
-            primary_epoch: None,
-            rotation: None,
-            on_behalf_of: None,
-        }
-    }
-
     /// Returns whether the command adds a holder or a version, and does not only supply boxes.
     #[must_use]
     pub fn extends(&self, set: &KeySet) -> bool {
@@ -180,6 +167,13 @@ impl ControlState {
         let mut holdings = self.histories.get(&set.key_id).into_iter().flat_map(|history| &history.holdings);
         set.material(id).is_some()
             || holdings.any(|it| it.material_id == *id && matches!(it.ended, Some((_, HoldingEnd::KeyGivenUp))))
+    }
+}
+
+impl KeySet {
+    /// Returns whether a backup with these versions may have material that no holder has.
+    pub(crate) fn needs_backup_with<'a>(&self, versions: impl IntoIterator<Item = &'a MaterialVersion>) -> bool {
+        lacks_import_everywhere(self) || versions.into_iter().any(|it| self.material(&it.material_id).is_none())
     }
 }
 

@@ -1,17 +1,18 @@
 //! The command for the next step of a multi-Region key. The caller only opens and seals boxes, and asks other Regions.
 
 use super::{Step, creation, forbidden_step, forbidding, next_allowed_step};
-use crate::behind::{Knowledge, change, later_in_log};
 use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
     RecoveryBody, RegionEntry, ReportImport, RestoreMaterial,
 };
-use crate::lost_versions;
-use crate::merge::{Cells, is_destroyed};
+use crate::recovery::behind::{Knowledge, change, later_in_log};
+use crate::recovery::lost_versions;
+use crate::recovery::merge::{Cells, is_destroyed};
+use crate::recovery::restore::{Addition, Offered};
+use crate::recovery::set_aside::is_set_aside;
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Removal, Stamp,
 };
-use crate::set_aside::is_set_aside;
 use crate::steady_clock::STEP;
 use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::sync::Arc;
@@ -50,7 +51,7 @@ pub enum Task {
     Submit(RegionalBody),
     /// Submit a command that destroys something, after a linearisable read that leads to the same task.
     SubmitOnceCertain(RegionalBody),
-    /// Keep the key resource, and submit this command only after the days of [`crate::set_aside`].
+    /// Keep the key resource, and submit this command only after the days of [`crate::recovery::set_aside`].
     SetAside(RegionalBody),
     /// Propose a command to the control log.
     Propose(ControlBody),
@@ -179,9 +180,9 @@ impl Place<'_> {
             return change(self.regional, Cells::of_schedule(record, &stamps, set)).map(Task::Submit);
         }
         let may_propose = self.control.format_level() >= FormatLevel::STAMPS && self.control.takes_keys(self.region);
-        let body = RestoreMaterial { rotation: Some((record.rotation, own)), ..RestoreMaterial::to(set.key_id) };
-        (own > set.rotation_set_at && may_propose)
-            .then(|| Task::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))))
+        let addition = Addition { region: self.region, control: self.control, set, may_hold: &|_| false };
+        let body = addition.command(Offered { rotation: Some((record.rotation, own)), ..Offered::default() })?;
+        may_propose.then(|| Task::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body)))))
     }
 
     fn creation(&self, set: &KeySet, holder: &Holder, mut kept: KeptProperties) -> Task {
@@ -257,6 +258,9 @@ impl Place<'_> {
         let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
+        if let Some(closing) = self.regional.closing(record, &new) {
+            return Some(Task::SubmitOnceCertain(closing));
+        }
         let is_changed = self.regional.has_requests_after(record, new.stamps.listed);
         if !is_set_aside && !is_changed {
             return Some(Task::SubmitOnceCertain(destroy));

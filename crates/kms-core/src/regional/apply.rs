@@ -30,7 +30,7 @@ impl RegionalState {
     }
 
     /// Applies a command if `check` accepts the changed rows, and returns its result too. A request gets its stamp from
-    /// `now`; see [`crate::merge::stamp_time`].
+    /// `now`; see [`crate::recovery::merge::stamp_time`].
     ///
     /// # Errors
     /// The error of `check`. The state is unchanged then.
@@ -109,7 +109,7 @@ impl RegionalState {
             RegionalBody::HoldDates(dates) => Ok(self.hold_dates(dates)),
             RegionalBody::ResolveDates(dates, resolution) => self.resolve_dates(dates, *resolution),
             RegionalBody::Merge(body) => self.merge(body),
-            RegionalBody::DropTombstones(before) => Ok(self.drop_tombstones(*before)),
+            RegionalBody::DropTombstones(before, _) => Ok(self.drop_tombstones(*before)),
             RegionalBody::AdmitMaterial => Ok(Vec::new()),
             RegionalBody::ForgetDestroyed(keys) => Ok(self.forget_destroyed(keys)),
         };

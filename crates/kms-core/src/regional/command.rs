@@ -1,8 +1,8 @@
 //! The commands of the regional log.
 
-use super::{KeyDate, KeyStamps, LastUse, NewGrant, Resolution};
+use super::{KeyDate, KeyStamps, LastUse, NewGrant, Removal, Resolution};
 use crate::RotationSchedule;
-use crate::merge::Cells;
+use crate::recovery::merge::Cells;
 use kms_types::{
     AccountId, AliasName, GrantId, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin,
     RotationType, Timestamp,
@@ -148,10 +148,10 @@ pub enum RegionalBody {
     HoldDates(Vec<KeyDate>),
     /// Carries out an operator's decision about held dates.
     ResolveDates(BTreeSet<KeyDate>, Resolution),
-    /// Merges what another source knows into the store; see [`crate::merge`].
+    /// Merges what another source knows into the store; see [`crate::recovery::merge`].
     Merge(Box<Merge>),
-    /// Drops tombstones from before this time, or as many of them as fit into one batch.
-    DropTombstones(Timestamp),
+    /// Drops tombstones from before this time, or as many of them as fit into one batch. It lists those of grants.
+    DropTombstones(Timestamp, Vec<Removal>),
     /// Changes nothing. A Region submits it before it proposes new material to the control log, so that it refuses all
     /// new material under the same conditions.
     AdmitMaterial,
@@ -160,6 +160,21 @@ pub enum RegionalBody {
 }
 
 impl RegionalBody {
+    /// Returns the tombstones of grants on which this command depends. If the store has one, the state must have it too
+    /// while the command is applied. Otherwise a merge would restore a revoked grant.
+    #[must_use]
+    pub fn needed_tombstones(&self) -> Vec<Removal> {
+        match self {
+            Self::Merge(merge) => {
+                let offered = merge.cells.grants.keys().map(|(key_id, grant_id)| Removal::Grant(*key_id, *grant_id));
+                let revoked = merge.cells.removals.keys().filter(|it| matches!(it, Removal::Grant(..)));
+                offered.chain(revoked.cloned()).collect()
+            }
+            Self::DropTombstones(_, grants) => grants.clone(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the material that the command stores, with its keys.
     pub fn materials_mut(&mut self) -> Vec<(KeyId, &mut NewMaterial)> {
         match self {
@@ -197,7 +212,7 @@ impl RegionalBody {
             | Self::DestroyKey(_)
             | Self::DestroyReplica { .. }
             | Self::RenewReplica { .. }
-            | Self::DropTombstones(_)
+            | Self::DropTombstones(..)
             | Self::AdmitMaterial
             | Self::DestroyRecorded(_)
             | Self::HoldDates(_)

@@ -1,4 +1,4 @@
-//! Stamps and tombstones: when a request has set a property, or has removed something. [`crate::merge`] compares them.
+//! Stamps and tombstones: when a request has set a property, or has removed something. [`crate::recovery::merge`] compares them.
 
 use super::KeyRecord;
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};

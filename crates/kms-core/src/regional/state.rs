@@ -30,7 +30,7 @@ pub struct RegionalState {
     stamps: BTreeMap<KeyId, Arc<KeyStamps>>,
     /// The stamp of older keys without such a row.
     unstamped_until: Option<Stamp>,
-    /// Tombstones.
+    /// Tombstones. A node keeps those of grants only in its store; see [`super::RegionalBody::needed_tombstones`].
     removals: BTreeMap<Removal, Stamp>,
     /// Destroyed single-Region keys that the control log does not have on record yet.
     unreported: BTreeSet<KeyId>,
@@ -207,7 +207,14 @@ impl RegionalState {
         self.removal(&Removal::of(key_id, property)?)
     }
 
-    /// Returns all tombstones.
+    /// Forgets the tombstones of grants, which the store has by now. Callers can create any number of them.
+    pub fn forget_revoked_grants(&mut self) {
+        let grant = |key_id, byte| Removal::Grant(key_id, GrantId::from_bytes([byte; 32]));
+        let all = grant(KeyId::from_uuid([0; 16]), 0)..=grant(KeyId::multi_region([u8::MAX; 16]), u8::MAX);
+        self.removals.extract_if(all, |_, _| true).for_each(drop);
+    }
+
+    /// Returns all tombstones that this state has.
     pub fn removals(&self) -> impl Iterator<Item = (&Removal, Stamp)> {
         self.removals.iter().map(|(removal, stamp)| (removal, *stamp))
     }

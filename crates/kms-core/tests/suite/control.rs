@@ -15,7 +15,9 @@ mod managed;
 mod membership;
 mod names;
 mod operators;
+mod positions;
 mod proposers;
+mod ready;
 mod recovery;
 mod residency;
 mod roles;
@@ -24,13 +26,13 @@ mod set_aside;
 mod turns;
 mod withdrawals;
 
-use kms_core::behind::Knowledge;
 use kms_core::control::{
     ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlEffect, ControlOutcome, ControlState,
     CreateKeySet, FORMER_SIGNING_KEYS_MAX, InitialProperties, ProposalId, Refusal, RegionRole, RegisterRegion,
     SealedBox, SetRotation, StageMaterial, UpdatePrimary,
 };
 use kms_core::reconcile::{Step, next_step};
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{
     CreateReplica, InstallMaterial, KeyStamps, NewMaterial, RegionalBody, RegionalCommand, RegionalOutcome,
     RegionalState, ScheduleDeletion, Stamp,

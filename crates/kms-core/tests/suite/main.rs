@@ -6,3 +6,4 @@ mod lease;
 mod regional;
 mod state_matrix;
 mod steady_clock;
+mod verdict;

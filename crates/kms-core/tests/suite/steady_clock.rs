@@ -197,3 +197,15 @@ fn a_store_without_a_mark_has_no_time_until_the_wall_clock_is_confirmed() {
     clock.compare(now, &[MemberClocks { wall: now.wall, steady: Some(now.wall) }]);
     assert_eq!(clock.time(), Some(now.wall));
 }
+
+#[test]
+fn an_empty_store_takes_the_wall_clock_only_with_a_majority() {
+    let right = reading(SECOND, 0).wall;
+    assert_eq!(SteadyClock::of_empty_store(1, HOUR, reading(SECOND, 0)).time(), Some(right));
+    for (ahead, steady, expected) in [(0, None, Some(right)), (730 * DAY, Some(right), None)] {
+        let mut clock = SteadyClock::of_empty_store(3, HOUR, reading(0, ahead));
+        assert_eq!(clock.time(), None);
+        clock.compare(reading(SECOND, ahead), &[MemberClocks { wall: right, steady }; 2]);
+        assert_eq!(clock.time(), expected);
+    }
+}

@@ -37,7 +37,7 @@ pub(super) fn is_credential(path: &Path) -> bool {
 }
 
 /// Returns the file with the authorities that this machine trusts: `$SSL_CERT_FILE`, or its distribution's bundle.
-pub(super) fn system_authorities() -> PathBuf {
+pub fn system_authorities() -> PathBuf {
     const DEBIAN: &str = "/etc/ssl/certs/ca-certificates.crt";
     const BUNDLES: [&str; 4] =
         [DEBIAN, "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/ca-bundle.pem", "/etc/ssl/cert.pem"];

@@ -131,3 +131,22 @@ fn a_key_that_is_left_out_has_the_default_on_the_page() {
     }
     assert!(checked > 25, "{checked}");
 }
+
+#[test]
+fn every_key_is_carried_to_a_new_node_or_declared_local() {
+    // A section is listed as a whole only if none of its keys can name an address or a file of the machine.
+    let carried = "day_length unknown_principals api.forward api.proxy_protocol_from attestation.roots sts.oidc_issuers \
+                   audit.checkpoint_interval audit.compress_closed_days backup.directory backup.full_interval \
+                   backup.recipient backup.recipients backup.self_restore raft.heartbeat_ms raft.election_timeout_min_ms \
+                   raft.election_timeout_max_ms raft.snapshot_log_entries telemetry.otlp_endpoint telemetry.sample_ratio \
+                   identity limits log metrics quotas region_kek";
+    let carried: Vec<&str> = carried.split_whitespace().collect();
+    for Row { key, .. } in rows() {
+        let name = format!("{}.{}", key.0, key.1).trim_start_matches('.').to_owned();
+        let settings = Settings::of(&format!("{name} = 1").parse().unwrap(), Path::new("."));
+        let declared = [&carried[..], &settings::LOCAL, &settings::IDENTITY].map(|it| settings::is_among(&name, it));
+        assert!(declared.contains(&true), "add {name} to LOCAL in settings.rs, or to the carried keys of this test");
+        let is_exported = settings.export().unwrap().iter().any(|it| it.key == name);
+        assert_eq!([is_exported, settings.local().any(|it| it.key == name)], declared[..2], "{name}");
+    }
+}

@@ -98,6 +98,8 @@ pub struct NodeConfig {
     pub oidc_issuers: Vec<OidcIssuer>,
     /// How long a "day" of waiting and rotation periods lasts.
     pub day_length: DayLength,
+    /// Whether `meridian dev` has started the node. No key of the file sets it.
+    pub is_development: bool,
     /// How long principals of the directory are accepted without confirmation by a majority.
     pub identity_lease: Duration,
     /// Timing and sizes of the control log.
@@ -188,6 +190,13 @@ impl NodeConfig {
         super::Written::read(Some(path), Variables::default())?.check()
     }
 
+    /// Returns whether this node only votes.
+    pub(crate) fn is_witness(&self) -> bool {
+        self.peers
+            .iter()
+            .any(|peer| peer.node_id == self.node_id && peer.role == kms_core::control::RegionRole::Witness)
+    }
+
     #[cfg(test)]
     pub(super) fn parse(text: &str, base: &Path) -> Result<Self, Vec<Problem>> {
         Self::parse_with(text, base, &Variables::default(), None)
@@ -267,6 +276,11 @@ impl Checker {
         let limits = self.limits(&raw.limits);
         let quotas = self.quotas(&raw.quotas);
         let audit = self.audit(&raw.audit);
+        if audit.danger_go_on && limits.disk_watch.is_some() {
+            let reason =
+                "cannot be combined with limits.disk_watch_ms: a machine that has lost its volume would still answer";
+            self.problem("audit.danger_go_on", reason);
+        }
         let backup_folder = self.backup_folder(&raw.backup, data_dir.as_deref());
         let backup_recipients = self.backup_recipients(raw.backup);
         let key_series = self.count("metrics.key_series", raw.metrics.key_series, 100, 0..=1_000);
@@ -307,6 +321,7 @@ impl Checker {
             attestation_roots,
             oidc_issuers,
             day_length: day_length?,
+            is_development: false,
             identity_lease: identity_lease?,
             kek_rotation_days: u32::try_from(kek_rotation_days).unwrap_or(u32::MAX),
             raft,

@@ -3,15 +3,19 @@
 mod fields;
 
 use super::private_file::read_private_text;
-use super::{ConfigError, Problem};
+use super::{ConfigError, NodeConfig, Problem};
 use fields::{Field, Section};
 use kms_crypto::SecretAccessKey;
+use kms_files::text_file;
 use kms_policy::{DocumentKind, NamedPolicy, PolicyDocument};
 use kms_types::{AccountId, Partition};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
+
+/// The principals file of a witness.
+pub const NO_PRINCIPALS: &str = "# A witness serves no callers. Keep secret keys out of this file.\n";
 
 /// One principal and its credentials.
 #[derive(Clone, Debug)]
@@ -69,6 +73,22 @@ impl Principal {
 pub fn load_principals(path: &Path, partition: Option<Partition>) -> Result<Vec<Principal>, ConfigError> {
     let text = read_private_text(path).map_err(|problem| ConfigError::one(path, problem))?;
     parse_principals(&text, path, partition)
+}
+
+impl NodeConfig {
+    /// Reads the node's principals file. That of a witness should be empty or missing.
+    ///
+    /// # Errors
+    /// As [`load_principals`].
+    pub(crate) fn principals(&self) -> Result<Vec<Principal>, ConfigError> {
+        let path = &self.principals_file;
+        let is_comment = |line: &str| line.trim().is_empty() || line.trim().starts_with('#');
+        let is_empty = |text: String| zeroize::Zeroizing::new(text).lines().all(is_comment);
+        if self.is_witness() && (path.try_exists().is_ok_and(|it| !it) || text_file::read(path).is_ok_and(is_empty)) {
+            return Ok(Vec::new());
+        }
+        load_principals(path, Some(self.partition))
+    }
 }
 
 /// Returns the fingerprint of a principals file. Its encoding, its comments and the order of its sections do not count.

@@ -10,16 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::{Table, Value};
 
-/// Sections and keys that belong to one node. Every other key is passed on to new nodes.
-const OWN: [&str; 21] = [
-    "region",
-    "partition",
-    "cluster_id",
-    "node_id",
-    "bootstrap",
+/// Sections and keys that identify a node. Every node gets its own.
+pub(super) const IDENTITY: [&str; 6] = ["region", "partition", "cluster_id", "node_id", "bootstrap", "peer"];
+/// Sections and keys that belong to one machine. A command names those that a new node lacks. Every other key is passed on.
+pub(super) const LOCAL: [&str; 15] = [
     "data_dir",
     "principals_file",
-    "peer",
     "api.listen",
     "api.cert",
     "api.key",
@@ -55,6 +51,8 @@ pub struct Settings {
     /// Where relative paths start.
     base: PathBuf,
     values: BTreeMap<String, Value>,
+    /// Those that belong to the machine. They are addresses and names, and no secrets.
+    local: BTreeMap<String, Value>,
 }
 
 /// One setting in a form for another machine.
@@ -86,8 +84,14 @@ impl Settings {
                 value => drop(values.insert(name.clone(), value.clone())),
             }
         }
-        values.retain(|key, _| Setting::is_passed_on(key));
-        Self { base: base.to_owned(), values }
+        values.retain(|key, _| !is_among(key, &IDENTITY));
+        let (local, values) = values.into_iter().partition(|(key, _)| is_among(key, &LOCAL));
+        Self { base: base.to_owned(), values, local }
+    }
+
+    /// Returns the settings that are not passed on, because they belong to the machine.
+    pub fn local(&self) -> impl Iterator<Item = Setting> {
+        self.local.iter().map(|(key, value)| Setting { key: key.clone(), value: value.clone(), files: Vec::new() })
     }
 
     /// Returns the settings in force after a reload has read `later`.
@@ -95,7 +99,7 @@ impl Settings {
         let mut values = self.values.clone();
         values.retain(|key, _| !is_among(key, &RELOADED));
         values.extend(later.values.into_iter().filter(|(key, _)| is_among(key, &RELOADED)));
-        Self { base: later.base, values }
+        Self { base: later.base, values, local: later.local }
     }
 
     /// Returns the keys that are set and should be the same in every Region.
@@ -124,7 +128,7 @@ impl Settings {
 impl Setting {
     /// Returns whether a key makes sense on another node.
     pub fn is_passed_on(key: &str) -> bool {
-        !is_among(key, &OWN)
+        !is_among(key, &IDENTITY) && !is_among(key, &LOCAL)
     }
 
     /// Returns whether the setting should be the same in every Region.
@@ -133,7 +137,7 @@ impl Setting {
     }
 }
 
-fn is_among(key: &str, names: &[&str]) -> bool {
+pub(super) fn is_among(key: &str, names: &[&str]) -> bool {
     let section = key.split('.').next().unwrap_or_default();
     names.iter().any(|name| *name == key || *name == section)
 }

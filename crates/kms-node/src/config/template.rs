@@ -24,6 +24,8 @@ pub struct NodeTemplate<'a> {
     pub data_dir: &'a str,
     /// Address of the AWS KMS API.
     pub api_listen: SocketAddr,
+    /// Its URL for clients, if they use another address.
+    pub api_url: Option<&'a str>,
     /// Certificate and key files of the AWS KMS API.
     pub api_tls: Option<(&'a str, &'a str)>,
     /// Address of the gRPC services.
@@ -112,6 +114,9 @@ impl NodeTemplate<'_> {
             line("audiences", format!("[{}]", audiences.join(", ")));
         }
         line("\n[api]\nlisten", quote(&self.api_listen.to_string()));
+        if let Some(url) = self.api_url {
+            line("url", quote(url));
+        }
         if let Some((cert, key)) = self.api_tls {
             line("cert", quote(cert));
             line("key", quote(key));

@@ -32,6 +32,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         founds_at_once: false,
         data_dir: "da\"ta",
         api_listen: api.parse().unwrap(),
+        api_url: None,
         api_tls,
         grpc_listen: "127.0.0.1:8721".parse().unwrap(),
         ops_listen: "127.0.0.1:8731".parse().unwrap(),

@@ -50,7 +50,7 @@ impl ServiceUnit {
         let mut settings = Vec::new();
         for text in files {
             let mut is_service = false;
-            for line in text.replace("\r\n", "\n").replace("\\\n", " ").lines() {
+            for line in text.replace("\r\n", "\n").replace('\r', "\n").replace("\\\n", " ").lines() {
                 let line = line.trim_start_matches('\u{feff}').trim();
                 if line.starts_with('[') {
                     is_service = line == "[Service]";
@@ -159,7 +159,11 @@ mod tests {
 
     #[test]
     fn a_missing_credential_without_a_default_is_a_mistake() {
-        for drop_in in ["LoadCredential=old:/nowhere/old", "LoadCredentialEncrypted = old:/nowhere/old"] {
+        for drop_in in [
+            "LoadCredential=old:/nowhere/old",
+            "LoadCredentialEncrypted = old:/nowhere/old",
+            "Nice=1\rLoadCredential=old:/nowhere/old\r",
+        ] {
             let mistakes = with(drop_in).mistakes();
             assert!(mistakes.len() == 1 && mistakes[0].contains("/nowhere/old"), "{mistakes:?}");
         }

@@ -8,17 +8,17 @@ mod files;
 mod reader;
 
 use super::recording::Call;
-use crate::node::audit::checkpoints::known_of_all_logs;
+use crate::node::audit::checkpoints::{known_of_all_logs, without_journal};
 use crate::node::handles::Handles;
 use files::Content;
 use futures::FutureExt as _;
-use kms_audit::{Cursor, Day, Elements, Filter, Member, WantedOutcome};
+use kms_audit::{Cursor, Day, Elements, Filter, Head, Member, RecordHash, WantedOutcome};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::audit_server::Audit;
 use kms_proto::rpc::Messages;
 use kms_types::{KeyId, Timestamp};
 use parking_lot::Mutex;
-use reader::Reader;
+use reader::{Following, Reader};
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -35,6 +35,8 @@ const SEARCH_RECORDS_MAX: u32 = 10_000;
 const SEARCH_RECORDS: u32 = 1_000;
 /// Most records from before a tail.
 const TAIL_RECORDS_MAX: u32 = 1_000;
+/// Most records that a follower may name as known.
+const KNOWN_MAX: usize = 256;
 /// Pages that wait for the caller.
 const PAGES_WAITING: usize = 2;
 
@@ -96,8 +98,10 @@ impl AuditService {
     fn tail(&self, asked: &pb::TailAuditRequest) -> Result<Pages, Status> {
         let filter = filter(asked.filter.as_ref())?;
         let last = count(asked.count.min(TAIL_RECORDS_MAX));
+        let known = asked.resume.as_ref().map(|resume| known(&resume.known)).transpose()?;
+        let following = Following { known, has_positions: asked.positions, is_mirror: asked.mirror };
         let (reader, pages) = self.reader(filter, self.permit()?);
-        self.start(reader.tail(last, asked.follow));
+        self.start(reader.tail(last, asked.follow.then_some(following)));
         Ok(pages)
     }
 }
@@ -112,7 +116,20 @@ impl Audit for AuditService {
     async fn tail_audit(&self, request: Request<pb::TailAuditRequest>) -> Result<Response<Pages>, Status> {
         let shown = shown(request.get_ref().filter.as_ref(), request.get_ref().count);
         let tail = async |request| self.tail(&request);
-        Call::read("TailAuditLog", shown).make(&self.handles, request, tail).await
+        let name = if request.get_ref().mirror { "MirrorAuditLog" } else { "TailAuditLog" };
+        Call::read(name, shown).make(&self.handles, request, tail).await
+    }
+
+    // A record of this call would need another call, and the log of an idle Region would grow for ever.
+    async fn report_mirror(
+        &self,
+        request: Request<pb::ReportMirrorRequest>,
+    ) -> Result<Response<pb::ReportMirrorResponse>, Status> {
+        let (Handles { audit, control, member, .. }, report) = (&*self.handles, request.into_inner());
+        audit.mirror.report(report.sequence, audit.status().head.sequence).await;
+        let evidence = report.wants_evidence.then(|| without_journal(&control.state(), &member.cluster_id).to_text());
+        let evidence = evidence.transpose().map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(pb::ReportMirrorResponse { evidence: evidence.unwrap_or_default() }))
     }
 
     async fn read_audit_evidence(
@@ -204,6 +221,13 @@ fn filter(asked: Option<&pb::AuditFilter>) -> Result<Filter, Status> {
 fn cursor(asked: &pb::AuditCursor) -> Result<Cursor, Status> {
     let day = Day::parse(&asked.day).ok_or_else(|| Status::invalid_argument("after.day is not a day"))?;
     Ok(Cursor { day, offset: asked.offset })
+}
+
+fn known(positions: &[pb::AuditPosition]) -> Result<Vec<Head>, Status> {
+    super::status::check_count("known records", positions.len(), KNOWN_MAX)?;
+    let head = |it: &pb::AuditPosition| Some(Head { sequence: it.sequence, hash: RecordHash::parse(&it.hash)? });
+    let heads: Option<Vec<Head>> = positions.iter().map(head).collect();
+    heads.ok_or_else(|| Status::invalid_argument("resume.known has a hash that is not 64 lower-case hex digits"))
 }
 
 fn count(number: u32) -> usize {

@@ -5,11 +5,12 @@ use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::unstamped::Amendment;
+use kms_core::recovery::unstamped::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_folder_server::BackupFolder;
 use kms_proto::folder_codec::decode_amendment;
+use kms_store::StoreError;
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,28 +35,60 @@ impl BackupFolderService {
 
     async fn confirm(&self, request: pb::ConfirmRestoreRequest) -> Result<pb::ConfirmRestoreResponse, Status> {
         check_count("files", request.files.len(), ITEMS_MAX)?;
-        let folder = self.handles.backups.folder.clone();
+        let handles = Arc::clone(&self.handles);
+        if request.ends_wait && handles.backups.folder.is_none() {
+            return off_thread(move || give_up(&handles)).await;
+        }
+        let folder = handles.backups.folder.clone();
         let folder = folder.ok_or_else(|| Status::failed_precondition("this Region has no backup folder"))?;
+        if request.allows_founding {
+            folder.allow_founding();
+            return Ok(pb::ConfirmRestoreResponse {});
+        }
         let files: Vec<_> = request.files.into_iter().map(|file| (file.name, file.bytes)).collect();
         if files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
             return Err(Status::invalid_argument("files: not the name of a file"));
         }
-        let (at_ms, recorded) = (self.handles.clock.now().millis(), Arc::clone(&folder));
-        let recording = spawn_blocking(move || {
+        let (at_ms, recorded) = (handles.clock.now().millis(), Arc::clone(&folder));
+        let recording = off_thread(move || {
             if !files.is_empty() {
                 let summary = "an operator has run `meridian restore`".to_owned();
                 let merge = pb::FolderMerge { at_ms, summary, problems: Vec::new(), is_partial: request.is_partial };
-                recorded.record_merge(&files, merge)?;
+                recorded.record_merge(&files, merge, request.keeps_files)?;
             }
-            if request.ends_wait { recorded.end_wait() } else { Ok(()) }
+            if request.ends_wait { give_up(&handles) } else { Ok(()) }
         });
-        let internal = |error: &dyn std::error::Error| Status::internal(error.to_string());
-        recording.await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
+        let answer = recording.await?;
         if !request.ends_wait {
             folder.surveyed().await;
         }
-        Ok(pb::ConfirmRestoreResponse {})
+        Ok(answer)
     }
+
+    /// Describes what an operator gives up, for the record of the call.
+    fn lost(&self) -> Elements<'static> {
+        let period = self.handles.missing_changes().map(|it| format!("changes between {} and {}", it.from, it.until));
+        let status = self.handles.backups.folder.as_ref().map(|folder| folder.status()).unwrap_or_default();
+        let files = status.unrestored_generations.iter().chain(&status.foreign_generations).take(ITEMS_MAX);
+        let all: Vec<String> = period.into_iter().chain(files.map(|it| format!("generation {it}"))).collect();
+        let unknown = || vec!["changes of which the cluster has no record".to_owned()];
+        Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
+    }
+}
+
+/// Lets the Region count as complete without the changes that it lacks.
+fn give_up(handles: &Handles) -> Result<(), StoreError> {
+    let recorded = handles.control.state().positions(handles.service.region());
+    handles.backups.reached.give_up(&recorded, handles.clock.now())?;
+    handles.backups.folder.as_ref().map_or(Ok(()), |folder| folder.clear_suspicion())
+}
+
+async fn off_thread(
+    work: impl FnOnce() -> Result<(), StoreError> + Send + 'static,
+) -> Result<pb::ConfirmRestoreResponse, Status> {
+    let internal = |error: &dyn std::error::Error| Status::internal(error.to_string());
+    spawn_blocking(work).await.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
+    Ok(pb::ConfirmRestoreResponse {})
 }
 
 impl BackupFolder for BackupFolderService {
@@ -97,8 +130,12 @@ impl BackupFolder for BackupFolderService {
         &self,
         request: Request<pb::ConfirmRestoreRequest>,
     ) -> Result<Response<pb::ConfirmRestoreResponse>, Status> {
-        let name = if request.get_ref().ends_wait { "StopWaiting" } else { "ConfirmRestore" };
-        Call::change(name, Elements::new()).make(&self.handles, request, |request| self.confirm(request)).await
+        let call = match request.get_ref() {
+            pb::ConfirmRestoreRequest { allows_founding: true, .. } => Call::change("AllowFounding", Elements::new()),
+            pb::ConfirmRestoreRequest { ends_wait: true, .. } => Call::change("StopWaiting", self.lost()),
+            _ => Call::change("ConfirmRestore", Elements::new()),
+        };
+        call.make(&self.handles, request, |request| self.confirm(request)).await
     }
 }
 

@@ -90,6 +90,7 @@ impl ClusterService {
         });
         let (root_key_change, root_key_fault) = root_key_change::status(&handles.hierarchy);
         pb::StatusResponse {
+            verdict: Some(verdict(handles)),
             root_key_change: root_key_change.to_owned(),
             root_key_fault,
             cluster_id: handles.member.cluster_id.to_string(),
@@ -131,6 +132,9 @@ impl ClusterService {
             audit_unrecorded: audit.unrecorded,
             audit_waiting: audit.waiting,
             audit_head_hash: audit.head.hash.to_string(),
+            audit_mirror_lag_ms: handles.audit.mirror.lag().map(millis),
+            audit_file_taken_at_ms: audit.taken.map(|taken| taken.last.millis()),
+            audit_file_lost_records: audit.taken.is_some_and(|taken| taken.has_lost_records),
             doubt: control.doubt.map(|doubt| doubt.as_str().to_owned()).unwrap_or_default(),
             doubt_reason: control.doubt.map(|doubt| doubt.to_string()).unwrap_or_default(),
             identity_lease_ms: lease.map(|lease| millis(lease.length())),
@@ -164,6 +168,7 @@ impl ClusterService {
 
 impl Cluster for ClusterService {
     async fn status(&self, _: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+        self.handles.settle().await;
         Ok(Response::new(self.report(&KeyCounts::take(&self.handles, &self.handles.control.status().peers))))
     }
 
@@ -286,6 +291,10 @@ impl Cluster for ClusterService {
     ) -> Result<Response<pb::ResolveSetAsideResponse>, Status> {
         set_aside::resolve(&self.handles, request).await
     }
+}
+
+fn verdict(handles: &Handles) -> pb::Verdict {
+    pb::Verdict { findings: handles.findings().into_iter().map(pb::Finding::from).collect() }
 }
 
 fn former_voters(handles: &Handles) -> u64 {

@@ -13,7 +13,7 @@ use super::recording::Call;
 use crate::node::handles::Handles;
 use futures::StreamExt as _;
 use kms_audit::Elements;
-use kms_core::copies::{AffectedKey, Departure, Loss, LossPlan};
+use kms_core::recovery::copies::{AffectedKey, Departure, Loss, LossPlan};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::copies_server::Copies;
 use kms_proto::rpc::Messages;

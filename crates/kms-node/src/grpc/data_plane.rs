@@ -2,7 +2,8 @@
 
 use super::identity::CallerLookup;
 use super::recording::{Call, record_promotion};
-use super::{identity_of, status};
+use super::{aliases, identity_of, status};
+use crate::node::api::Front;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member};
 use kms_proto::kms::v1 as pb;
@@ -10,7 +11,7 @@ use kms_proto::kms::v1::kms_server::Kms;
 use kms_service::operations::{decrypt, encrypt, generate_data_key, generate_random, re_encrypt, rotate_key_on_demand};
 use kms_service::{Authenticated, Caller, Delivered, Identity, KmsError, PromotePlan, Promoted, Promoter};
 use kms_tls::PeerIdentity;
-use kms_types::{EncryptionContext, KeyMaterialId, KmsOperation, limits};
+use kms_types::{EncryptionContext, KeyArn, KeyMaterialId, KeyRef, KmsOperation, RegionName, limits};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
@@ -21,12 +22,22 @@ use zeroize::Zeroizing;
 pub(crate) struct DataPlane {
     handles: Arc<Handles>,
     callers: Arc<CallerLookup>,
+    api: Arc<Front>,
+}
+
+/// The caller and the key of a call of Promote.
+struct Promotion {
+    identity: Arc<Identity>,
+    is_operator: bool,
+    key_id: String,
+    /// The Region that has the alias of the request, if it is another one.
+    alias_region: Option<RegionName>,
 }
 
 impl DataPlane {
     /// Serves a node's keys to principals with certificates.
-    pub(crate) fn new(handles: Arc<Handles>, callers: Arc<CallerLookup>) -> Self {
-        Self { handles, callers }
+    pub(crate) fn new(handles: Arc<Handles>, callers: Arc<CallerLookup>, api: Arc<Front>) -> Self {
+        Self { handles, callers, api }
     }
 
     fn authenticate<T>(&self, request: &Request<T>) -> Result<Arc<Identity>, Status> {
@@ -40,20 +51,35 @@ impl DataPlane {
         self.callers.principal(request)
     }
 
-    /// Returns who calls Promote, the key, and whether the caller is an operator. Operators need no permission on the
-    /// key; principals do.
-    async fn promoter(&self, request: &Request<pb::PromoteRequest>) -> Result<(Arc<Identity>, String, bool), Status> {
-        let reference = request.get_ref().key_id.clone();
+    /// Authenticates a call of Promote. Operators need no permission on the key, and may use an alias of any Region.
+    async fn promoter(&self, request: &Request<pb::PromoteRequest>) -> Result<Promotion, Status> {
+        let key_id = request.get_ref().key_id.clone();
         match identity_of(request)? {
             PeerIdentity::Operator(..) => {
-                let found = self.handles.service.find_for_operator(&reference).await;
-                let found = found.map_err(|error| status::from_kms(&error))?;
-                Ok((found.operator(), found.key_id.to_string(), true))
+                let (found, alias_region) = aliases::find_key(&self.handles, &self.api.forwarder, &key_id).await?;
+                Ok(Promotion {
+                    identity: found.operator(),
+                    is_operator: true,
+                    key_id: found.key_id.to_string(),
+                    alias_region,
+                })
             }
-            PeerIdentity::Principal(_) | PeerIdentity::Region(_) => {
-                Ok((self.callers.principal(request)?, reference, false))
-            }
+            PeerIdentity::Principal(_) | PeerIdentity::Region(_) => Ok(Promotion {
+                identity: self.callers.principal(request)?,
+                is_operator: false,
+                key_id,
+                alias_region: None,
+            }),
         }
+    }
+
+    /// Returns the aliases that a key has in this Region.
+    fn aliases_of(&self, key: &str) -> Vec<String> {
+        let Ok(KeyRef::Arn(KeyArn { key_id, .. }) | KeyRef::Id(key_id)) = KeyRef::parse(key) else { return Vec::new() };
+        self.handles
+            .service
+            .published()
+            .read(|regional, _| regional.aliases_of(&key_id).map(ToString::to_string).collect())
     }
 
     /// Runs one operation of a principal and records it.
@@ -298,10 +324,18 @@ impl Kms for DataPlane {
             if asks_for_plan(asked) { Call::read("PlanPromotion", shown) } else { Call::change("Promote", shown) };
         let mut recording = call.begin(&self.handles, &request)?;
         let outcome = match self.promoter(&request).await {
-            Ok((identity, key_id, is_operator)) => {
+            Ok(Promotion { identity, is_operator, key_id, alias_region }) => {
                 let caller = recording.authenticated(identity);
                 let promoter = if is_operator { Promoter::Operator(&caller) } else { Promoter::Principal(&caller) };
-                recording.traced(self.promote_as(promoter, key_id, request.into_inner())).await
+                let mut answer = recording.traced(self.promote_as(promoter, key_id, request.into_inner())).await;
+                if let Ok(pb::PromoteResponse { plan: Some(plan), .. }) = &mut answer {
+                    plan.cluster_id = self.handles.member.cluster_id.to_string();
+                    plan.alias_region = alias_region.map(|region| region.to_string()).unwrap_or_default();
+                    if is_operator {
+                        plan.aliases = self.aliases_of(&plan.key_id);
+                    }
+                }
+                answer
             }
             Err(status) => Err(status),
         };
@@ -328,6 +362,8 @@ fn plan_message(plan: &PromotePlan) -> pb::PromotePlan {
         staged_material_id: plan.staged.map(|id| id.to_string()).unwrap_or_default(),
         obstacles: plan.obstacles.clone(),
         plan_hash: plan.fingerprint(),
+        stays_behind: format!("The key's aliases, grants and policy in {} stay there.", plan.from),
+        ..Default::default()
     }
 }
 

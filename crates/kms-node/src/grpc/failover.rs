@@ -4,7 +4,7 @@ use super::recording::{Call, record_move};
 use super::status::{check_count, from_control_log, invalid};
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Member, ServiceEvent};
-use kms_core::control::MOVES_MAX;
+use kms_core::control::KEYS_PER_COMMAND_MAX;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::failover_server::Failover;
 use kms_service::ControlLog as _;
@@ -29,7 +29,7 @@ impl FailoverService {
 
 /// Promotes the keys, and records each one that has moved.
 async fn promote(handles: Arc<Handles>, asked: pb::PromoteKeysRequest) -> Result<pb::PromoteKeysResponse, Status> {
-    check_count("keys", asked.epochs.len(), MOVES_MAX)?;
+    check_count("keys", asked.epochs.len(), KEYS_PER_COMMAND_MAX)?;
     let epochs = asked.epochs.into_iter().map(|(key_id, epoch)| Ok((KeyId::parse(&key_id)?, epoch)));
     let (epochs, started) = (epochs.collect::<Result<_, _>>().map_err(invalid)?, Instant::now());
     let done =

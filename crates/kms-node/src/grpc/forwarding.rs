@@ -15,13 +15,12 @@ use tonic::{Request, Response, Status};
 pub(super) struct ForwardingService {
     node: Arc<Handles>,
     api: Arc<Front>,
-    url: String,
     timeout: Duration,
 }
 
 impl ForwardingService {
     pub(super) fn new(config: &NodeConfig, node: Arc<Handles>, api: Arc<Front>) -> Self {
-        Self { node, api, url: config.endpoint(), timeout: config.limits.api_request_timeout }
+        Self { node, api, timeout: config.limits.api_request_timeout }
     }
 
     pub(super) fn server(self) -> kms_proto::rpc::Service {
@@ -58,6 +57,15 @@ impl Forwarding for ForwardingService {
 
     async fn endpoint(&self, request: Request<pb::EndpointRequest>) -> Result<Response<pb::EndpointResponse>, Status> {
         self.admit(&request)?;
-        Ok(Response::new(pb::EndpointResponse { url: self.url.clone() }))
+        Ok(Response::new(pb::EndpointResponse { url: self.api.url.clone() }))
+    }
+
+    async fn find_alias(
+        &self,
+        request: Request<pb::FindAliasRequest>,
+    ) -> Result<Response<pb::FindAliasResponse>, Status> {
+        self.admit(&request)?;
+        let keys = super::aliases::targets(&self.node, &request.get_ref().alias);
+        Ok(Response::new(pb::FindAliasResponse { key_ids: keys.iter().map(ToString::to_string).collect() }))
     }
 }

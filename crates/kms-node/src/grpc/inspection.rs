@@ -42,6 +42,9 @@ impl Inspection for InspectionService {
         let ends = handles.tls.certificate_ends().into_iter().map(|end| {
             (end.certificate.to_owned(), u64::try_from(end.ends_at).unwrap_or_default().saturating_mul(1_000))
         });
+        let lifetimes = handles.tls.certificate_ends().into_iter().filter_map(|end| {
+            Some((end.certificate.to_owned(), u64::try_from(end.lifetime?).ok()?.saturating_mul(1_000)))
+        });
         let state = handles.control.state();
         let countersigned = state.checkpoints(region).iter().rfind(|it| !it.countersignatures.is_empty());
         let breaks = state.audit_breaks(region).rev().take(BREAKS_MAX).map(|declared| pb::DeclaredAuditBreak {
@@ -57,8 +60,10 @@ impl Inspection for InspectionService {
             errors: totals.errors,
             calls_time_us: u64::try_from(totals.time.as_micros()).ok(),
             certificate_ends_ms: ends.collect(),
+            certificate_lifetimes_ms: lifetimes.collect(),
             countersigned_sequence: countersigned.map(|checkpoint| checkpoint.sequence),
             audit_breaks: breaks.collect(),
+            api_url: self.api.url.clone(),
         }))
     }
 

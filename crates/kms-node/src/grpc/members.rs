@@ -11,7 +11,7 @@ use kms_core::control::{
     ControlBody, ControlOutcome, ControlState, FileKind, HolderStatus, KeySet, MemberEntry, MemberStanding,
     MembershipBody, NewMember, RegionRole,
 };
-use kms_core::copies::{Copies, Departure, LossPlan};
+use kms_core::recovery::copies::{Copies, Departure, LossPlan};
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::members_server::Members;
 use kms_service::{AuditDetails, Committed, ControlLog as _, ControlLogError};
@@ -171,11 +171,13 @@ impl Members for MembersService {
         _: Request<pb::ListSettingsRequest>,
     ) -> Result<Response<pb::ListSettingsResponse>, Status> {
         let config = Arc::clone(&self.handles.process.config.lock());
+        let message =
+            |it: crate::config::Setting| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files };
+        let local = config.settings.local().map(message).collect();
         let exported = tokio::task::spawn_blocking(move || config.settings.export()).await;
         let exported = exported.map_err(|error| Status::internal(error.to_string()))?;
         let settings = exported.map_err(|error| Status::failed_precondition(format!("{error:#}")))?.into_iter();
-        let settings = settings.map(|it| pb::NodeSetting { key: it.key, value: it.value.to_string(), files: it.files });
-        Ok(Response::new(pb::ListSettingsResponse { settings: settings.collect() }))
+        Ok(Response::new(pb::ListSettingsResponse { settings: settings.map(message).collect(), local }))
     }
 
     async fn list_fingerprints(

@@ -7,7 +7,8 @@ use super::status;
 use crate::node::handles::Handles;
 use kms_audit::{Elements, Signer as _};
 use kms_core::control::{
-    ACCEPTED_MAX, ControlBody, ControlOutcome, KeyHistory, PutResidencyRules, Refusal, ResidencyRule, ResidencyRules,
+    ACCEPTED_MAX, ControlBody, ControlOutcome, FormatLevel, KeyHistory, PutResidencyRules, Refusal, ResidencyException,
+    ResidencyRule, ResidencyRules,
 };
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::residency_server::Residency;
@@ -111,7 +112,11 @@ impl Residency for ResidencyService {
             put_by: rules.put_by.to_string(),
             rules: listed,
             accepted: accepted
-                .map(|(key_id, region)| pb::AcceptedKey { key_id: key_id.to_string(), region: region.to_string() })
+                .map(|it| pb::AcceptedKey {
+                    key_id: it.key_id.to_string(),
+                    region: it.region.to_string(),
+                    rule: it.rule.clone().unwrap_or_default(),
+                })
                 .collect(),
             truncated,
         }))
@@ -122,6 +127,9 @@ impl Residency for ResidencyService {
         request: Request<pb::CheckResidencyRulesRequest>,
     ) -> Result<Response<pb::CheckResidencyRulesResponse>, Status> {
         let service = &self.handles.service;
+        if !self.handles.is_witness() && self.handles.may_lack_keys() {
+            return Err(Status::unavailable("it may lack some of its keys; `meridian status` shows what it waits for"));
+        }
         let pb::CheckResidencyRulesRequest { rules, paged, after_key_id, all_holders } = request.into_inner();
         let after = Some(after_key_id).filter(|id| !id.is_empty()).map(|id| KeyId::parse(&id)).transpose();
         let after = after.map_err(|_invalid| Status::invalid_argument("after_key_id is not a key ID"))?;
@@ -154,7 +162,8 @@ impl Residency for ResidencyService {
         request: Request<pb::PutResidencyRulesRequest>,
     ) -> Result<Response<pb::PutResidencyRulesResponse>, Status> {
         let put = async |request: pb::PutResidencyRulesRequest, details: Arc<AuditDetails>| {
-            let (rules, accepted) = (parse_rules(&request.rules)?, parse_accepted(&request.accepted)?);
+            let names_rules = self.handles.control.state().format_level() >= FormatLevel::EVIDENCE;
+            let (rules, accepted) = (parse_rules(&request.rules)?, parse_accepted(&request.accepted, names_rules)?);
             let body = PutResidencyRules { expected_version: request.expected_version, rules, accepted };
             let version = self.propose(&details, body).await?;
             Ok(pb::PutResidencyRulesResponse { version })
@@ -267,11 +276,13 @@ fn named_key(reference: &str) -> Option<KeyId> {
     }
 }
 
-fn parse_accepted(keys: &[pb::AcceptedKey]) -> Result<BTreeSet<(KeyId, RegionName)>, Status> {
+/// Parses exceptions. Earlier versions cannot read one that `names_rules`.
+fn parse_accepted(keys: &[pb::AcceptedKey], names_rules: bool) -> Result<BTreeSet<ResidencyException>, Status> {
     let wrong = || Status::invalid_argument("accepted: not a key ID or not a Region name");
     let parse = |key: &pb::AcceptedKey| {
         let key_id = KeyId::parse(&key.key_id).map_err(|_form| wrong())?;
-        Ok((key_id, RegionName::parse(&key.region).map_err(|_form| wrong())?))
+        let rule = Some(key.rule.clone()).filter(|rule| names_rules && !rule.is_empty());
+        Ok(ResidencyException { key_id, region: RegionName::parse(&key.region).map_err(|_form| wrong())?, rule })
     };
     keys.iter().map(parse).collect()
 }

@@ -4,6 +4,7 @@ mod body;
 mod other_region;
 mod xks;
 
+use super::handles::Handles;
 use super::metrics::CallMetrics;
 use super::peers::forwarding::Forwarder;
 use super::traces::{RequestSpan, Traces};
@@ -24,7 +25,7 @@ use kms_service::{Origin, TlsConnection};
 use opentelemetry::trace::FutureExt as _;
 use rustls::ProtocolVersion;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
@@ -41,6 +42,10 @@ pub(crate) struct Front {
     pub(crate) admission: Arc<Admission>,
     pub(crate) stopping: Arc<Stopping>,
     pub(crate) forwarder: Forwarder,
+    /// The node whose verdict the external key store shows. It is built after its API.
+    node: OnceLock<Weak<Handles>>,
+    /// The URL for clients.
+    pub(crate) url: String,
 }
 
 impl Front {
@@ -57,7 +62,18 @@ impl Front {
             admission,
             stopping: Arc::default(),
             forwarder,
+            node: OnceLock::new(),
+            url: config.endpoint(),
         }
+    }
+
+    /// Names the node of this API. Called once, before requests are served.
+    pub(crate) fn attach(&self, node: &Arc<Handles>) {
+        self.node.get_or_init(|| Arc::downgrade(node));
+    }
+
+    fn serves_everyone(&self) -> bool {
+        self.node.get().and_then(Weak::upgrade).is_some_and(|node| node.serves_everyone())
     }
 
     /// Begins the span of a request, if traces are on.

@@ -6,6 +6,7 @@ pub(super) mod deleted_keys;
 pub(super) mod events;
 pub(super) mod faults;
 pub(super) mod history;
+mod mirror_lag;
 pub(super) mod store_trouble;
 mod watched_store;
 
@@ -20,6 +21,7 @@ use kms_audit::{
 use kms_core::control::FormatLevel;
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
+use mirror_lag::MirrorLag;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -47,6 +49,8 @@ pub(crate) fn directory(data_dir: &Path) -> PathBuf {
 /// The audit log of this Region, open for writing.
 #[derive(Debug)]
 pub(crate) struct RegionAudit {
+    /// How far the mirrors have stored this log.
+    pub(crate) mirror: MirrorLag,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
     directory: PathBuf,
@@ -103,6 +107,7 @@ impl RegionAudit {
         let (answers, to_hand_over) = unbounded_channel();
         tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
+            mirror: MirrorLag::new(&directory),
             log,
             answers,
             directory,

@@ -4,7 +4,7 @@ use super::audit;
 use super::audit::checkpoints::{CheckpointParts, Checkpoints, OwnLog};
 use super::audit::events::{EventParts, Events, RecordedTo};
 use super::audit::faults::Faults;
-use super::backups::backup_folder::{following, keeper};
+use super::backups::backup_folder::{following, keeper, reporter};
 use super::handles::Handles;
 use super::identity::identities;
 use super::key_hierarchy::root_key_change;
@@ -59,6 +59,8 @@ pub(super) fn start_for_backups(
     let (source, stop) = (Arc::new(handles.backup_source()), tasks.stop_token());
     let (caught_up, stopping) = (Arc::clone(&handles.caught_up), Arc::clone(&handles.requests.stopping));
     tasks.spawn("full backups", keeper::start(Arc::clone(folder), source, caught_up, stopping, stop.clone())?);
+    let (control, clock) = (handles.control.clone(), Arc::clone(&handles.clock));
+    tasks.spawn("positions", reporter::run(Arc::clone(folder), control, clock, stop.clone()));
     tasks.spawn("backup folder", following::run(Arc::clone(folder), Arc::clone(regional), stop));
     Ok(())
 }

@@ -3,10 +3,13 @@
 pub(crate) mod backup_file;
 pub(crate) mod backup_folder;
 pub(crate) mod history;
+mod ledger;
+pub(crate) mod positions;
 
 use backup_folder::BackupFolder;
 use history::BackupHistory;
 use kms_service::PublishedState;
+use positions::Reached;
 use std::sync::Arc;
 
 /// What this Region has backed up, and where.
@@ -14,6 +17,8 @@ use std::sync::Arc;
 pub(crate) struct Backups {
     /// The backups that were made from this store.
     pub(crate) made: Arc<BackupHistory>,
+    /// How far this store has come. A Region can lack changes although it has no folder any more.
+    pub(crate) reached: Arc<Reached>,
     /// Absent unless configured.
     pub(crate) folder: Option<Arc<BackupFolder>>,
 }

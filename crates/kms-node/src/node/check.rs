@@ -6,7 +6,7 @@ use super::configured_files::ConfiguredFiles;
 use super::identity::issuers;
 use super::key_hierarchy::region_keys::{self, RootKeyCheck};
 use super::membership::removal;
-use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider, load_principals};
+use crate::config::{NodeConfig, Principal, RootKeyError, RootKeyProvider};
 use crate::error::NodeError;
 use crate::tls::NodeTls;
 use kms_types::with_causes;
@@ -36,12 +36,14 @@ pub fn check(config: &NodeConfig) -> Result<Checked, NodeError> {
         mistakes.extend(tls.faults());
         checked.warnings.extend(tls.warning().map(str::to_owned));
     }
-    let principals = load_principals(&config.principals_file, Some(config.partition));
+    let principals = config.principals();
     checked.warnings.extend(principals.iter().flatten().flat_map(Principal::warnings));
+    checked.warnings.extend(super::cautions::of(config, principals.as_deref().unwrap_or_default()));
     mistakes.extend(root_key_mistakes(config, &mut checked));
     let of_issuers = config.oidc_issuers.iter().flat_map(issuers::mistakes);
     mistakes.extend(of_issuers.chain(removal::check_member(config).err()).map(|error| with_causes(error.as_ref())));
     mistakes.extend(unwritable(&config.data_dir));
+    checked.warnings.extend(unreadable_backup(config));
     mistakes.extend(unusable_addresses(config));
     // Several checks read the same file.
     let mut seen = BTreeSet::new();
@@ -102,6 +104,17 @@ fn unwritable(data_dir: &Path) -> Option<String> {
     let of_directories = directories.iter().filter(|path| path.exists()).find_map(|path| refusal(path, of_directory));
     let of_file = |path: &PathBuf| refusal(path, Access::READ_OK | Access::WRITE_OK).filter(|_| path.exists());
     of_directories.or_else(|| files.iter().find_map(of_file))
+}
+
+/// Names the first file of the Region in its backup folder that this user cannot read, such as after a copy by root.
+fn unreadable_backup(config: &NodeConfig) -> Option<String> {
+    let directory = config.backup_folder.as_ref()?.directory.clone();
+    let files =
+        kms_backup::RegionFiles { directory, cluster_id: config.cluster_id.clone(), region: config.region.clone() };
+    files.list().ok()?.into_iter().map(|file| files.path(file)).find_map(|path| {
+        let error = std::io::Error::from(access(&path, Access::READ_OK).err()?);
+        Some(format!("backup.directory: this user cannot read {}: {error}", path.display()))
+    })
 }
 
 /// Names listeners whose address this machine does not have, or that share a port. A running node may hold the ports.

@@ -2,7 +2,7 @@
 
 use super::identity::issuers::Issuers;
 use super::reload::in_one_line;
-use crate::config::{NodeConfig, Principal, load_attestation_roots, load_principals, read_recipient};
+use crate::config::{NodeConfig, Principal, load_attestation_roots, read_recipient};
 use crate::error::NodeError;
 use crate::tls::NodeTls;
 use kms_crypto::BackupRecipient;
@@ -20,13 +20,14 @@ pub(crate) struct ConfiguredFiles {
 }
 
 impl ConfiguredFiles {
-    /// Reads every file, and logs what others hold against the certificates.
+    /// Reads every file, and logs the warnings about certificates and settings.
     ///
     /// # Errors
     /// Names each file that cannot be used.
     pub(crate) fn read_for_start(config: &NodeConfig) -> anyhow::Result<Self> {
         let files = Self::read(config).map_err(|wrong| NodeError::configuration(wrong.join("\n")))?;
-        for warning in files.tls.faults().iter().map(String::as_str).chain(files.tls.warning()) {
+        let cautions = super::cautions::of(config, &files.principals);
+        for warning in files.tls.faults().iter().chain(&cautions).map(String::as_str).chain(files.tls.warning()) {
             tracing::warn!("{warning}");
         }
         Ok(files)
@@ -38,7 +39,7 @@ impl ConfiguredFiles {
     /// A text for each file that cannot be used.
     pub(super) fn read(config: &NodeConfig) -> Result<Self, Vec<String>> {
         let tls = NodeTls::of(config);
-        let principals = load_principals(&config.principals_file, Some(config.partition));
+        let principals = config.principals();
         let attestation_roots = load_attestation_roots(&config.attestation_roots);
         // While a root key is changed, either key may be the one that opens the store.
         let previous = config.previous_root_key.as_ref();

@@ -33,7 +33,8 @@ pub async fn export(config: &NodeConfig, recipient: Option<&Path>, to: &Path) ->
     let created = OpenOptions::new().write(true).create_new(true).mode(0o600).open(to);
     let file = created.map_err(|error| NodeError::configuration(format!("cannot create {}: {error}", to.display())))?;
     let outcome = async {
-        let handles = build(config, "", Instant::now(), &CancellationToken::new(), Purpose::Export).await?.handles;
+        let handles =
+            build(config, "", Instant::now(), &CancellationToken::new(), Purpose::Export, None).await?.handles;
         let written = write(&handles, &recipient, file).await;
         handles.control.shutdown().await;
         Arc::clone(&handles.audit).close().await;

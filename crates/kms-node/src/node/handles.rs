@@ -75,6 +75,7 @@ impl Handles {
             audit: Arc::clone(&self.audit),
             registration: self.member.registration.clone(),
             history: Arc::clone(&self.backups.made),
+            tls: Arc::clone(&self.tls),
         }
     }
 }

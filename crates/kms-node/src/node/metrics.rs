@@ -15,6 +15,7 @@ use gauge::{gauge, gauge_of_region};
 use kms_audit::{Day, LogState, WriterStatus};
 use kms_control::ControlStatus;
 use kms_core::control::FormatLevel;
+use std::collections::BTreeSet;
 
 /// Returns all series of a node in Prometheus' text form.
 pub(crate) fn scrape(node: &super::handles::Handles) -> String {
@@ -29,7 +30,7 @@ pub(crate) fn scrape(node: &super::handles::Handles) -> String {
 /// Sets the gauges from the node's state. Returns the series of single keys as text.
 fn observe(node: &super::handles::Handles) -> String {
     observe_control_log(&node.control.status(), node.control.leads_a_majority());
-    observe_audit(&node.audit.status());
+    observe_audit(&node.audit.status(), node.audit.mirror.lag());
     // A witness serves no principals, and never takes the lease.
     if !node.is_witness() {
         let lease = node.identity.known.identities.lease();
@@ -80,11 +81,23 @@ fn observe(node: &super::handles::Handles) -> String {
     backup_folder::observe(node);
     material::observe(node);
     let mut series = Exposition::default();
+    observe_findings(node, &mut series);
     observe_damaged_days(&node.audit.damaged_days(), &mut series);
     replication::observe(node, &mut series);
     uses::observe(node, &mut series);
     process::observe(&mut series);
     series.into_text()
+}
+
+fn observe_findings(node: &super::handles::Handles, series: &mut Exposition) {
+    const NAME: &str = "meridian_finding";
+    series.family(
+        NAME,
+        Kind::Gauge,
+        "1 for each reason why this Region is not healthy; `meridian status` has the next step",
+    );
+    let names: BTreeSet<&str> = node.findings().iter().map(|finding| finding.name).collect();
+    names.into_iter().for_each(|name| series.sample(NAME, &[("finding", name)], 1));
 }
 
 fn observe_damaged_days(days: &[Day], series: &mut Exposition) {
@@ -130,7 +143,17 @@ fn observe_control_log(status: &ControlStatus, leads: bool) {
     }
 }
 
-fn observe_audit(status: &WriterStatus) {
+fn observe_audit(status: &WriterStatus, mirror_lag: Option<std::time::Duration>) {
+    gauge(
+        "meridian_audit_mirror_lag_seconds",
+        "Time since a mirror last had the whole audit log; -1 if no mirror has ever reported",
+        mirror_lag.map_or(-1.0, |lag| lag.as_secs_f64()),
+    );
+    gauge(
+        "meridian_audit_files_taken",
+        "Audit files of the present day that another program has deleted, renamed or truncated since the start",
+        status.taken.map_or(0, |taken| taken.count),
+    );
     gauge(
         "meridian_audit_writing",
         "1 while audit records can be written; 0: requests are refused",

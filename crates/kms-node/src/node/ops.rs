@@ -1,14 +1,13 @@
 //! The operations port: `/metrics`, `/healthz`, `/readyz`. Returns no secrets and changes nothing.
 
 use super::handles::Handles;
-use super::identity::lease;
 use super::metrics;
-use super::process::clock_watch::{self, Doubt};
 use crate::listen::{self, Guarded, ListenerLimits, OPERATIONS_CONNECTIONS_MAX, Timeouts};
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
+use kms_core::verdict::{Finding, Impact};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -54,23 +53,26 @@ fn answer(handles: &Handles, request: &Request<Incoming>) -> Response<Full<Bytes
     match request.uri().path() {
         "/metrics" if is_read => text(StatusCode::OK, metrics::scrape(handles)),
         "/healthz" if is_read => text(StatusCode::OK, "ok\n".into()),
-        "/readyz" if is_read => {
-            let ready = match (handles.not_ready(), clock_watch::doubt(&handles.control.status())) {
-                (Some(reason), _) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-                (None, Some(Doubt::Outvoted(reason))) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
-                (None, Some(Doubt::Unclear(reason))) => (StatusCode::OK, format!("ready, but {reason}\n")),
-                (None, None) => (StatusCode::OK, handles.ready_text()),
-            };
-            // A witness serves no principals.
-            let (status, body) = if handles.is_witness() {
-                ready
-            } else {
-                lease::report(&handles.identity.known, request.uri().query(), ready)
-            };
-            text(status, body)
-        }
+        "/readyz" if is_read => readiness(handles, request.uri().query()),
         _ => text(StatusCode::NOT_FOUND, "try /metrics, /healthz or /readyz\n".into()),
     }
+}
+
+/// Shows the findings. The query `lease` also fails for an expired lease, and `xks` wherever the external key store does.
+fn readiness(handles: &Handles, query: Option<&str>) -> Response<Full<Bytes>> {
+    let findings = handles.findings();
+    let fails = |it: &&Finding| match query {
+        Some("lease") if it.name == Finding::LEASE_EXPIRED => true,
+        Some("xks") => it.impact >= Impact::Degraded,
+        _ => it.impact == Impact::Unready,
+    };
+    let line = |it: &Finding| format!("{} {}\n", it.cause, it.next_step);
+    if let Some(finding) = findings.iter().find(fails) {
+        return text(StatusCode::SERVICE_UNAVAILABLE, line(finding));
+    }
+    handles.peers.partitions.note_ready();
+    let first = if findings.is_empty() { "ready\n" } else { "ready, but not healthy:\n" };
+    text(StatusCode::OK, findings.iter().map(line).fold(first.to_owned(), |all, line| all + &line))
 }
 
 fn text(status: StatusCode, body: String) -> Response<Full<Bytes>> {

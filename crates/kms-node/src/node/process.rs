@@ -2,6 +2,7 @@
 
 pub(crate) mod beat;
 pub(crate) mod clock_watch;
+pub(crate) mod disk_watch;
 pub(crate) mod kept_socket;
 pub(crate) mod stop;
 pub mod system;

@@ -7,7 +7,7 @@
 mod links;
 
 use super::handles::Handles;
-use crate::config::{NodeConfig, Written, load_principals};
+use crate::config::{NodeConfig, Written};
 use crate::logging::LogFilter;
 use kms_audit::ServiceEvent;
 use kms_types::with_causes;
@@ -105,7 +105,7 @@ fn read_again(
     for region in node.peers.addresses.configure(&config.peers) {
         tracing::info!(%region, "the address of this Region in node.toml has changed");
     }
-    let principals = load_principals(&config.principals_file, Some(config.partition)).map_err(anyhow::Error::from);
+    let principals = config.principals().map_err(anyhow::Error::from);
     faults.extend(node.identity.issuers.configure(&config.oidc_issuers));
     let results = [
         log.set(&config.log.filter),

@@ -32,6 +32,8 @@ pub(crate) struct CertificateEnd {
     pub(crate) certificate: &'static str,
     /// Seconds since the Unix epoch.
     pub(crate) ends_at: i64,
+    /// How long it is valid in all, in seconds; `None` for the authority.
+    pub(crate) lifetime: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -220,10 +222,17 @@ impl NodeTls {
 
     /// Returns when each kind of certificate in force expires. Omits one that cannot be parsed; TLS refuses it.
     pub(crate) fn certificate_ends(&self) -> Vec<CertificateEnd> {
-        let (cluster, api) = (self.review.load(), self.api.as_ref().and_then(|api| api.review.load().ends_at));
-        let xks = self.xks.as_ref().and_then(|xks| xks.review.load().ends_at);
-        let ends = [("api", api), ("xks", xks), ("cluster", cluster.ends_at), ("authority", cluster.authority_ends_at)];
-        ends.into_iter().filter_map(|(certificate, end)| Some(CertificateEnd { certificate, ends_at: end? })).collect()
+        let of = |review: &ArcSwap<Review>| {
+            let review = review.load();
+            Some((review.ends_at?, review.lifetime))
+        };
+        let [api, xks] = [&self.api, &self.xks].map(|listener| of(&listener.as_ref()?.review));
+        let authority = self.review.load().authority_ends_at.map(|end| (end, None));
+        let ends = [("api", api), ("xks", xks), ("cluster", of(&self.review)), ("authority", authority)].into_iter();
+        ends.filter_map(|(certificate, end)| {
+            end.map(|(ends_at, lifetime)| CertificateEnd { certificate, ends_at, lifetime })
+        })
+        .collect()
     }
 }
 

@@ -18,7 +18,9 @@ pub(super) struct Review {
     pub(super) chain: Vec<CertificateDer<'static>>,
     /// When the certificate ends, or an intermediate one that it needs, in seconds since the Unix epoch.
     pub(super) ends_at: Option<i64>,
-    /// The same for the cluster's authority that has issued it.
+    /// How long it is valid in all, in seconds.
+    pub(super) lifetime: Option<i64>,
+    /// The end of the cluster's authority that has issued it.
     pub(super) authority_ends_at: Option<i64>,
     /// Each fault with its consequence.
     pub(super) faults: Vec<String>,
@@ -59,6 +61,7 @@ impl Review {
         // A group such as `ssl-cert` may read keys of TLS.
         let mode = std::fs::metadata(key).map(|metadata| metadata.mode()).ok().filter(|mode| mode & 0o026 != 0);
         faults.extend(mode.map(|mode| format!("the private key in {} {}", key.display(), too_open(mode))));
-        Self { ends_at: validity.map(|validity| validity.until), faults, ..Self::default() }
+        let lifetime = validity.map(|validity| validity.until.saturating_sub(validity.from));
+        Self { ends_at: validity.map(|validity| validity.until), lifetime, faults, ..Self::default() }
     }
 }

@@ -181,8 +181,6 @@ pub(super) const AWS_ELSEWHERE: [&str; 26] = [
 /// Returns whether AWS STS has no condition key of this name (Service Authorization Reference, "AWS Security Token
 /// Service"). The name is in lower case and without `sts:`.
 pub(super) fn is_unknown_to_sts(name: &str) -> bool {
-    const SUPPLIED: [&str; 5] =
-        ["externalid", "roleauthorizedbyidp", "rolesessionname", "sourceidentity", "transitivetagkeys"];
     const OF_OTHER_OPERATIONS: [&str; 6] = [
         "awsservicename",
         "durationseconds",
@@ -191,7 +189,19 @@ pub(super) fn is_unknown_to_sts(name: &str) -> bool {
         "signingalgorithm",
         "taskpolicyarn",
     ];
-    !SUPPLIED.contains(&name) && !OF_OTHER_OPERATIONS.contains(&name) && !name.starts_with("requestcontext/")
+    actions_with_key_of_sts(name).is_none()
+        && !OF_OTHER_OPERATIONS.contains(&name)
+        && !name.starts_with("requestcontext/")
+}
+
+/// Returns the actions whose requests can have a key of `sts:`, or `None` if no request to this service has it.
+pub(super) fn actions_with_key_of_sts(name: &str) -> Option<ActionSet> {
+    match name {
+        "externalid" => Some(ActionSet::of(&[Action::AssumeRole, Action::SetSourceIdentity, Action::TagSession])),
+        "roleauthorizedbyidp" => Some(WITH_TOKEN),
+        "rolesessionname" | "sourceidentity" | "transitivetagkeys" => Some(ON_ROLES),
+        _ => None,
+    }
 }
 
 /// The actions of a caller with the token of an identity provider.

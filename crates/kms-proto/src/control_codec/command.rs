@@ -80,6 +80,9 @@ fn body(body: &ControlBody) -> Body {
         ControlBody::CreateKeySet(b) => Body::CreateKeySet(create_key_set(b)),
         ControlBody::AddReplica(b) => Body::AddReplica(add_replica(b)),
         ControlBody::ReplicaReady { key_id, added_at } => Body::ReplicaReady(one_replica(key_id, *added_at)),
+        ControlBody::ReplicasReady(b) => Body::ReplicasReady(pb::Replicas {
+            replicas: b.iter().map(|(key_id, added_at)| one_replica(key_id, *added_at)).collect(),
+        }),
         ControlBody::RemoveReplica { key_id, added_at } => Body::RemoveReplica(one_replica(key_id, *added_at)),
         ControlBody::DeleteKeySet { key_id } => Body::DeleteKeySet(pb::DeleteKeySet { key_id: key_id.to_string() }),
         ControlBody::StageMaterial(b) => Body::StageMaterial(pb::StageMaterial {
@@ -181,6 +184,11 @@ fn parse_body(body: Body) -> Result<ControlBody, FormatError> {
         }),
         Body::CreateKeySet(m) => ControlBody::CreateKeySet(parse_create_key_set(m)?),
         Body::AddReplica(m) => ControlBody::AddReplica(parse_add_replica(m)?),
+        Body::ReplicasReady(m) => {
+            let replicas =
+                m.replicas.iter().map(|it| Ok((F.key_id(&it.key_id)?, Timestamp::from_millis(it.added_at_ms))));
+            ControlBody::ReplicasReady(replicas.collect::<Result<_, FormatError>>()?)
+        }
         Body::ReplicaReady(m) => {
             ControlBody::ReplicaReady { key_id: F.key_id(&m.key_id)?, added_at: Timestamp::from_millis(m.added_at_ms) }
         }

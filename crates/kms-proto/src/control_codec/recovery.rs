@@ -5,8 +5,8 @@ use crate::format::{Format, parse_schedule, schedule};
 use crate::regional_codec::stamps;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{
-    FileKind, Fingerprints, KeptProperties, RecoveryBody, RegionRecovery, ResealMaterial, RestoreMaterial,
-    UnconfirmedKeys,
+    FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody, RegionRecovery, ReportPositions,
+    ResealMaterial, RestoreMaterial, UnconfirmedKeys,
 };
 use kms_types::{KeyMaterialId, Timestamp};
 use pb::recovery_command::Body;
@@ -39,11 +39,14 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
                 reported_at_ms: reported_at.millis(),
             })
         }
-        RecoveryBody::ReportUnopened { key_id, added_at, materials } => Body::ReportUnopened(pb::ReportUnopened {
-            key_id: key_id.to_string(),
-            added_at_ms: added_at.millis(),
-            material_ids: material_ids(materials),
-        }),
+        RecoveryBody::ReportUnopened { key_id, added_at, materials, checksum } => {
+            Body::ReportUnopened(pb::ReportUnopened {
+                key_id: key_id.to_string(),
+                added_at_ms: added_at.millis(),
+                material_ids: material_ids(materials),
+                checksum: *checksum,
+            })
+        }
         RecoveryBody::ResealMaterial(b) => Body::ResealMaterial(pb::ResealMaterial {
             key_id: b.key_id.to_string(),
             region: b.region.to_string(),
@@ -64,6 +67,10 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
             let all = Fingerprints(report.iter().map(|(kind, it)| (*kind, vec![it.clone()])).collect());
             Body::ReportFingerprints(pb::ReportFingerprints { fingerprints: fingerprints(&all) })
         }
+        RecoveryBody::ReportPositions(report) => Body::ReportPositions(pb::ReportPositions {
+            reached: report.reached.iter().map(position).collect(),
+            retired: report.retired.iter().copied().collect(),
+        }),
         RecoveryBody::KeepProperties { key_id, added_at, kept: properties } => {
             Body::KeepProperties(pb::KeepProperties {
                 key_id: key_id.to_string(),
@@ -99,6 +106,7 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
             materials: parse_material_ids(format, &m.material_ids)?,
+            checksum: m.checksum,
         },
         Body::ResealMaterial(m) => RecoveryBody::ResealMaterial(ResealMaterial {
             key_id: format.key_id(&m.key_id)?,
@@ -120,6 +128,10 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             let report = all.map(|(kind, mut values)| Ok((kind, format.required(values.pop(), "fingerprint")?)));
             RecoveryBody::ReportFingerprints(report.collect::<Result<_, FormatError>>()?)
         }
+        Body::ReportPositions(m) => RecoveryBody::ReportPositions(ReportPositions {
+            reached: m.reached.iter().map(parse_position).collect(),
+            retired: m.retired.into_iter().collect(),
+        }),
         Body::KeepProperties(m) => RecoveryBody::KeepProperties {
             key_id: format.key_id(&m.key_id)?,
             added_at: Timestamp::from_millis(m.added_at_ms),
@@ -141,6 +153,7 @@ pub(super) fn of_region(recovery: &RegionRecovery) -> Option<pb::RegionRecovery>
         }),
         store_lost_at_ms: recovery.store_lost_at.map(Timestamp::millis),
         fingerprints: fingerprints(&recovery.fingerprints),
+        positions: recovery.positions.0.iter().map(position).collect(),
     };
     (*recovery != RegionRecovery::default()).then_some(message)
 }
@@ -160,7 +173,22 @@ pub(super) fn parse_of_region(
         }),
         store_lost_at: value.store_lost_at_ms.map(Timestamp::from_millis),
         fingerprints: parse_fingerprints(format, value.fingerprints)?,
+        positions: Positions(value.positions.iter().map(parse_position).collect()),
     })
+}
+
+fn position(it: &Position) -> pb::RegionPosition {
+    pb::RegionPosition {
+        generation: it.generation,
+        batch: it.batch,
+        began_ms: it.began.millis(),
+        at_ms: it.at.millis(),
+    }
+}
+
+fn parse_position(m: &pb::RegionPosition) -> Position {
+    let (began, at) = (Timestamp::from_millis(m.began_ms), Timestamp::from_millis(m.at_ms));
+    Position { generation: m.generation, batch: m.batch, began, at }
 }
 
 fn fingerprints(all: &Fingerprints) -> Vec<pb::Fingerprints> {

@@ -2,8 +2,10 @@
 
 use crate::format::{Format, VERSION};
 use crate::{FormatError, state::v1 as pb};
-use kms_core::control::{Holding, HoldingEnd, KeyHistory, Mark, PutResidencyRules, ResidencyRule, ResidencyRules};
-use kms_types::{ClusterId, KeyId, KeyMaterialId, RegionName, Timestamp};
+use kms_core::control::{
+    Holding, HoldingEnd, KeyHistory, Mark, PutResidencyRules, ResidencyException, ResidencyRule, ResidencyRules,
+};
+use kms_types::{ClusterId, KeyMaterialId, RegionName, Timestamp};
 use prost::Message;
 use std::collections::BTreeSet;
 
@@ -133,16 +135,21 @@ fn parse_rule(format: Format, value: pb::ResidencyRule) -> Result<ResidencyRule,
     })
 }
 
-fn accepted(values: &BTreeSet<(KeyId, RegionName)>) -> Vec<pb::KeyInRegion> {
-    let entry = |(key_id, region): &(KeyId, RegionName)| pb::KeyInRegion {
+fn accepted(values: &BTreeSet<ResidencyException>) -> Vec<pb::KeyInRegion> {
+    let entry = |ResidencyException { key_id, region, rule }: &ResidencyException| pb::KeyInRegion {
         key_id: key_id.to_string(),
         region: region.to_string(),
+        rule: rule.clone().unwrap_or_default(),
     };
     values.iter().map(entry).collect()
 }
 
-fn parse_accepted(format: Format, values: &[pb::KeyInRegion]) -> Result<BTreeSet<(KeyId, RegionName)>, FormatError> {
-    values.iter().map(|entry| Ok((format.key_id(&entry.key_id)?, format.region(&entry.region)?))).collect()
+fn parse_accepted(format: Format, values: &[pb::KeyInRegion]) -> Result<BTreeSet<ResidencyException>, FormatError> {
+    let parse = |entry: &pb::KeyInRegion| {
+        let rule = Some(entry.rule.clone()).filter(|rule| !rule.is_empty());
+        Ok(ResidencyException { key_id: format.key_id(&entry.key_id)?, region: format.region(&entry.region)?, rule })
+    };
+    values.iter().map(parse).collect()
 }
 
 fn history(value: &KeyHistory) -> pb::KeyHistory {

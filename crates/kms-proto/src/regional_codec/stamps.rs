@@ -55,7 +55,9 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Stamp, FormatError> {
     Ok(Stamp(m.stamp))
 }
 
-pub(super) fn removal_key(removal: &Removal) -> Vec<u8> {
+/// Returns the key of a tombstone's row.
+#[must_use]
+pub fn removal_key(removal: &Removal) -> Vec<u8> {
     let (kind, owner, name): (u8, &[u8], &[u8]) = match removal {
         Removal::Tombstones => (0, &[], &[]),
         Removal::Grant(key_id, grant_id) => (1, key_id.as_bytes(), grant_id.as_bytes()),

@@ -6,20 +6,36 @@ use futures::StreamExt as _;
 use http::uri::PathAndQuery as Path;
 use prost::bytes::Bytes;
 use tonic::client::Grpc;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{IntoRequest, IntoStreamingRequest, Request, Response, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Client(Grpc<Channel>);
+pub(crate) struct Client {
+    grpc: Grpc<Channel>,
+    /// A header of every call.
+    header: Option<(&'static str, AsciiMetadataValue)>,
+}
 
 impl Client {
     pub(crate) fn new(channel: Channel) -> Self {
-        Self(Grpc::new(channel))
+        Self { grpc: Grpc::new(channel), header: None }
     }
 
     pub(crate) fn message_bytes_max(self, bytes: usize) -> Self {
-        Self(self.0.max_decoding_message_size(bytes).max_encoding_message_size(bytes))
+        Self { grpc: self.grpc.max_decoding_message_size(bytes).max_encoding_message_size(bytes), ..self }
+    }
+
+    pub(crate) fn with_header(self, name: &'static str, value: AsciiMetadataValue) -> Self {
+        Self { header: Some((name, value)), ..self }
+    }
+
+    fn completed<T>(&self, mut request: Request<T>) -> Request<T> {
+        if let Some((name, value)) = &self.header {
+            request.metadata_mut().insert(*name, value.clone());
+        }
+        request
     }
 
     pub(crate) fn unary<Q: Message, A: Message>(
@@ -27,7 +43,7 @@ impl Client {
         path: &'static str,
         request: impl IntoRequest<Q>,
     ) -> Reply<'_, A> {
-        typed(self.untyped(path, request.into_request().map(outgoing)))
+        typed(self.untyped(path, self.completed(request.into_request().map(outgoing))))
     }
 
     pub(crate) fn client_streaming<Q: Message, A: Message>(
@@ -35,7 +51,8 @@ impl Client {
         path: &'static str,
         request: impl IntoStreamingRequest<Message = Q>,
     ) -> Reply<'_, A> {
-        let (request, path) = (request.into_streaming_request().map(|it| it.boxed()), Path::from_static(path));
+        let (request, path) =
+            (self.completed(request.into_streaming_request().map(|it| it.boxed())), Path::from_static(path));
         Box::pin(async move { self.ready().await?.client_streaming(request, path, ProstCodec::default()).await })
     }
 
@@ -52,7 +69,8 @@ impl Client {
         path: &'static str,
         request: impl IntoStreamingRequest<Message = Q>,
     ) -> Reply<'_, Streaming<A>> {
-        let (request, path) = (request.into_streaming_request().map(|it| it.boxed()), Path::from_static(path));
+        let (request, path) =
+            (self.completed(request.into_streaming_request().map(|it| it.boxed())), Path::from_static(path));
         Box::pin(async move { self.ready().await?.streaming(request, path, ProstCodec::default()).await })
     }
 
@@ -61,8 +79,8 @@ impl Client {
     }
 
     async fn ready(&mut self) -> tonic::Result<&mut Grpc<Channel>> {
-        self.0.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
-        Ok(&mut self.0)
+        self.grpc.ready().await.map_err(|error| Status::unknown(format!("the connection is not ready: {error}")))?;
+        Ok(&mut self.grpc)
     }
 }
 

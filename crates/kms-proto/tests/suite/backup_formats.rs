@@ -1,9 +1,9 @@
 //! The messages of backup files: stored samples, round trips, and refusal of all other bytes.
 
-use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::control::ControlChange;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::unstamped::Amendment;
 use kms_core::regional::RegionalChange;
-use kms_core::unstamped::Amendment;
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, BackupItem, decode_end, decode_header, decode_item, decode_key, encode_end, encode_header,
     encode_item, encode_key,
@@ -46,6 +46,8 @@ fn header() -> BackupHeader {
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
+        authorities: Vec::new(),
+        follows: 0,
     }
 }
 

@@ -3,6 +3,7 @@
 //! A failing property prints its input and saves the seed in `state_formats.proptest-regressions`. Commit that file,
 //! and run `cargo test -p kms-proto --test suite state_formats` to replay it. `PROPTEST_CASES` sets the number of cases.
 
+mod boxes;
 mod frozen;
 mod identity;
 mod membership;

@@ -3,21 +3,40 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
-use kms_core::regional::{RegionalBody, TOMBSTONES_KEPT_FOR};
+use kms_core::regional::{RegionalBody, Removal, Stamp, TOMBSTONES_KEPT_FOR};
 use kms_types::Timestamp;
 
 impl Service {
+    /// Returns the next tombstones of grants; see [`crate::RegionalLog::revoked_grants`].
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] when the store fails.
+    pub fn revoked_grants(&self, after: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, KmsError> {
+        self.regional().revoked_grants(after).or(Err(KmsError::Internal))
+    }
+
     /// Drops tombstones that have been kept for long enough. Returns [`Progress::Waiting`] if there may be more.
+    /// Each call reads one page of those in the store; `read` is the last one that this search has read.
     ///
     /// # Errors
     /// Returns a [`KmsError`] when the regional log fails.
-    pub async fn drop_old_tombstones(&self) -> Result<Progress, KmsError> {
+    pub async fn drop_old_tombstones(&self, read: &mut Option<Removal>) -> Result<Progress, KmsError> {
         let age = self.clock().earliest().since(Timestamp::default().plus(TOMBSTONES_KEPT_FOR));
         let before = Timestamp::default().plus(age);
+        let page = self.revoked_grants(read.as_ref())?;
+        if let Some((last, _)) = page.last() {
+            let old: Vec<_> = page.iter().filter(|(_, at)| at.time() < before).map(|(it, _)| it.clone()).collect();
+            if !old.is_empty() {
+                self.local(RegionalBody::DropTombstones(before, old)).await?;
+            }
+            *read = Some(last.clone());
+            return Ok(Progress::Waiting);
+        }
         if self.published().read(|regional, _| regional.tombstones_before(before).next().is_none()) {
+            *read = None;
             return Ok(Progress::Quiet);
         }
-        self.local(RegionalBody::DropTombstones(before)).await.map(|_| Progress::Waiting)
+        self.local(RegionalBody::DropTombstones(before, Vec::new())).await.map(|_| Progress::Waiting)
     }
 
     /// Reports the destroyed keys that the control log does not have on record yet, at most 1,000. Returns

@@ -5,8 +5,8 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
-use kms_core::behind::Knowledge;
 use kms_core::control::{ControlBody, Refusal};
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{RegionalBody, RegionalRefusal};
 use kms_core::schedule::{self, Due};
 use kms_types::{KeyId, RotationType};

@@ -2,9 +2,9 @@
 
 use super::Progress;
 use crate::{AuditDetails, KmsError, Service};
-use kms_core::behind::Knowledge;
 use kms_core::control::{ControlBody, KeySet, RecoveryBody, RegionEntry, ResealMaterial, RestoreMaterial};
 use kms_core::reconcile::{self, Task};
+use kms_core::recovery::behind::Knowledge;
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,9 +37,9 @@ impl Service {
                  hold the key are asked to seal it again"
             );
         }
-        let added_at = set.holders.get(self.region()).ok_or(KmsError::Internal)?.added_at;
-        let report = RecoveryBody::ReportUnopened { key_id, added_at, materials: materials.clone() };
-        let reported = self.shared(&AuditDetails::default(), ControlBody::Recovery(report)).await;
+        let level = self.published().read(|_, control| control.format_level());
+        let report = set.report_unopened(self.region(), materials.clone(), level).ok_or(KmsError::Internal)?;
+        let reported = self.shared(&AuditDetails::default(), report).await;
         if !matches!(reported, Ok(Progress::Quiet)) {
             self.unopened().forget(key_id, &materials);
         }
@@ -48,16 +48,16 @@ impl Service {
 
     /// Returns the command that corrects what the control log says about this Region's boxes.
     pub(super) fn corrected_report(&self, key_id: &KeyId) -> Option<ControlBody> {
-        let (set, line, record) = self.published().read(|regional, control| {
+        let (set, line, record, level) = self.published().read(|regional, control| {
             let (set, line) = (control.key_set(key_id)?, control.region(self.region())?);
-            Some((Arc::clone(set), Arc::clone(line), regional.key(key_id).cloned()))
+            Some((Arc::clone(set), Arc::clone(line), regional.key(key_id).cloned(), control.format_level()))
         })?;
         if self.published().knowledge() != Knowledge::Current || !self.has_own_sealing_key() {
             return None;
         }
         let opens = |id: &_, sealed: &_| self.keyring().open(key_id, id, set.spec, sealed).is_ok();
         reconcile::withdrawn_report(&line, &set, opens)
-            .or_else(|| reconcile::outdated_boxes(&line, (&set, &*record?), opens))
+            .or_else(|| reconcile::outdated_boxes(&line, (&set, &*record?), level, opens))
     }
 
     /// Seals material again for a Region whose boxes do not open.

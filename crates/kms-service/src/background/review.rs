@@ -1,7 +1,7 @@
-//! Corrects this Region's store after a start, and resolves the dates that a copy has left; see `kms_core::behind`.
+//! Corrects this Region's store after a start, and resolves the dates that a copy has left; see `kms_core::recovery::behind`.
 
 use crate::{KmsError, Service};
-use kms_core::behind::{self, Baseline};
+use kms_core::recovery::behind::{self, Baseline};
 use kms_core::regional::{KeyDate, RegionalBody, Resolution};
 use std::collections::BTreeSet;
 

@@ -1,9 +1,9 @@
-//! Returns or destroys the keys that this Region has set aside; see `kms_core::set_aside`.
+//! Returns or destroys the keys that this Region has set aside; see `kms_core::recovery::set_aside`.
 
 use crate::{AuditDetails, KmsError, Service};
 use kms_core::reconcile::Task;
+use kms_core::recovery::set_aside;
 use kms_core::regional::KeyRecord;
-use kms_core::set_aside;
 use kms_types::{KeyId, Origin};
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub enum SetAsideError {
     #[error("this Region has not set the key aside")]
     NotSetAside,
     /// The key cannot return, for this reason.
-    #[error("the key cannot return: {0}")]
+    #[error("the key cannot be restored: {0}")]
     Refused(String),
 }
 

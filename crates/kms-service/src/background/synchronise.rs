@@ -2,11 +2,12 @@
 
 use super::Progress;
 use crate::{AuditDetails, ControlLogError, KmsError, Service};
-use kms_core::control::{ActivateMaterial, ControlBody, KeySet, Refusal};
+use kms_core::control::{ActivateMaterial, ControlBody, ControlOutcome, FormatLevel, KeySet, Refusal};
 use kms_core::reconcile::{Install, Place, Task};
 use kms_core::regional::RegionalBody;
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Most steps per call: a few for a key and at most three for each of its material versions. Ends a loop between two
 /// rules that undo each other.
@@ -74,6 +75,7 @@ impl Service {
         match task {
             Task::Submit(body) => self.local(body).await,
             Task::SubmitOnceCertain(body) => self.once_certain(key_id, body).await,
+            Task::Propose(ControlBody::ReplicaReady { key_id, added_at }) => self.report_ready(key_id, added_at).await,
             Task::Propose(body) => self.shared(&AuditDetails::default(), body).await,
             Task::Install(install) => self.install(&install).await,
             Task::Reseal { to, materials } => self.reseal(key_id, &to, &materials).await,
@@ -81,6 +83,24 @@ impl Service {
             Task::ActivateOnceInstalled(set, material) => self.drive_rotation(&set, material).await,
             Task::SetAside(_) | Task::Forbidden(_) | Task::Wait => Ok(Progress::Waiting),
         }
+    }
+
+    /// Reports a usable replica. Those that become usable during one report share the next entry of the control log.
+    async fn report_ready(&self, key_id: KeyId, added_at: Timestamp) -> Result<Progress, KmsError> {
+        if self.published().read(|_, control| control.format_level()) >= FormatLevel::EVIDENCE {
+            let control = Arc::clone(self.control_log());
+            let report = move |replicas| async move {
+                control.propose(ControlBody::ReplicasReady(BTreeMap::from_iter(replicas))).await
+            };
+            match self.ready_reports().join((key_id, added_at), report).await {
+                Ok(committed) if committed.outcome == ControlOutcome::Done => return Ok(Progress::Quiet),
+                // One replica that was removed meanwhile must not delay the others, so each is now reported alone.
+                Ok(_) | Err(ControlLogError::EarlierVersions) => {}
+                Err(ControlLogError::NoMajority { .. }) => return Ok(Progress::Waiting),
+                Err(ControlLogError::Stopped) => return Err(KmsError::Internal),
+            }
+        }
+        self.shared(&AuditDetails::default(), ControlBody::ReplicaReady { key_id, added_at }).await
     }
 
     /// Destroys rows that the key set does not have. A missing key set may also mean that this Region's copy of the

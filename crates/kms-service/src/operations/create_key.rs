@@ -44,6 +44,9 @@ pub struct CreateKeyResponse {
 }
 
 impl Service {
+    /// The tag whose value becomes the ID of a new key in a development cluster. LocalStack uses the same name.
+    pub const CHOSEN_ID_TAG: &'static str = "_custom_id_";
+
     /// `CreateKey`.
     ///
     /// # Errors
@@ -52,7 +55,8 @@ impl Service {
         let Authenticated { caller, request } = request;
         let asked = Asked::CreateKey(Box::new(request.clone()));
         let earlier = if request.multi_region { self.earlier_key(&caller, &asked) } else { None };
-        let key_id = match earlier.as_ref().and_then(Attempt::new_key) {
+        let chosen = self.chosen_id(&request)?;
+        let key_id = match earlier.as_ref().and_then(Attempt::new_key).or(chosen) {
             Some(key_id) => key_id,
             None if request.multi_region => KeyId::multi_region(self.random_id()?),
             None => KeyId::single_region(self.random_id()?),
@@ -60,6 +64,9 @@ impl Service {
         let arn = self.key_arn(caller.account(), key_id);
         let about_key = self.authorise_creation(&caller, &request, &arn.to_string())?;
         let kind = check_kind(&request)?;
+        if chosen.is_some() && earlier.is_none() && self.is_taken(&key_id) {
+            return Err(KmsError::AlreadyExists(format!("A key with the ID {key_id} already exists.")));
+        }
         let initial = ForNewKey {
             policy: request.policy.as_deref(),
             bypass_lockout_check: request.bypass_policy_lockout_safety_check.unwrap_or_default(),
@@ -83,6 +90,22 @@ impl Service {
         let entry = self.published().key(&key_id).ok_or(KmsError::Internal)?;
         caller.details.touched(&entry.arn_text(), entry.record.account);
         Ok(CreateKeyResponse { key_metadata: KeyMetadata::of(&entry) })
+    }
+
+    /// Returns the ID that a request to a development cluster has chosen. Elsewhere its tag is an ordinary one.
+    fn chosen_id(&self, request: &CreateKeyRequest) -> Result<Option<KeyId>, KmsError> {
+        let tag = request.tags.iter().find(|(key, _)| self.config().chosen_key_ids && key == Self::CHOSEN_ID_TAG);
+        let parse = |(key, value): &(String, String)| {
+            let key_id = KeyId::parse(value).ok().filter(|id| id.is_multi_region() == request.multi_region);
+            key_id.ok_or_else(|| {
+                KmsError::service(format!("{key} must be a UUID, or for a multi-Region key mrk- and 32 hex digits."))
+            })
+        };
+        tag.map(parse).transpose()
+    }
+
+    fn is_taken(&self, key_id: &KeyId) -> bool {
+        self.published().key(key_id).is_some() || self.published().read(|_, control| control.key_set(key_id).is_some())
     }
 
     /// Authorises the creation of the key, its tags, and the service-linked role of multi-Region keys, each by identity

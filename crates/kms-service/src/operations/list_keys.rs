@@ -3,7 +3,7 @@
 use super::page::{Limits, Pages};
 use crate::authorise::Resource;
 use crate::{Authenticated, KmsError, Service};
-use kms_core::set_aside;
+use kms_core::recovery::set_aside;
 use kms_policy::Action;
 use kms_types::{KeyArn, KeyId};
 

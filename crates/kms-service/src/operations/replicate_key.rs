@@ -146,7 +146,7 @@ impl Service {
         initial: &InitialProperties,
     ) -> Result<(), KmsError> {
         let key_id = &entry.record.key_id;
-        self.check_destinations(entry, &initial.tags, &[replica]).await?;
+        self.check_new_replica(entry, replica, &initial.tags).await?;
         for _ in 0..ATTEMPTS {
             let (set, line) = self
                 .published()

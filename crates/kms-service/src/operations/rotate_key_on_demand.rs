@@ -148,7 +148,7 @@ impl Service {
                 .published()
                 .read(|_, control| control.key_set(&entry.record.key_id).cloned())
                 .ok_or_else(|| KmsError::KeyNotFound(entry.arn()))?;
-            self.check_destinations(entry, &BTreeMap::new(), &Vec::from_iter(set.holders.keys())).await?;
+            self.check_destinations(entry, &Vec::from_iter(set.holders.keys())).await?;
             let body = ControlBody::StageMaterial(self.sealed_stage(&set, rotation_type)?);
             let staged = match request {
                 Some((caller, asked)) => self.propose_asked(caller, asked.clone(), body).await?.map(Attempt::settle),

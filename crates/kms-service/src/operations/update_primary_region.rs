@@ -50,7 +50,7 @@ impl Service {
         let replica = set.holders.get(&to).filter(|_| to != *self.region());
         let status = replica.map(|holder| &holder.status).ok_or_else(|| no_replica_there(&entry))?;
         self.check_target(&access, &entry, &target).await?;
-        self.check_destinations(&entry, &Default::default(), &[&to]).await?;
+        self.check_destinations(&entry, &[&to]).await?;
         if *status != HolderStatus::Ready && !self.becomes_ready(&target).await {
             return Err(KmsError::InvalidState { key: target, fault: StateFault::Creating });
         }

@@ -4,10 +4,10 @@ use super::Restore;
 use crate::identity_admin::serving;
 use crate::keyring::SecretName;
 use crate::{AuditDetails, KmsError};
-use kms_core::backup::SharedBackup;
 use kms_core::control::identity::{IdentityBody, IdentityChange};
 use kms_core::control::{ControlBody, FormatLevel};
-use kms_core::restore::{Obstacle, SharedFate, SharedItem, SharedPlan};
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::restore::{Obstacle, SharedFate, SharedItem, SharedPlan};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -138,10 +138,11 @@ impl Stage {
     }
 }
 
+/// Returns a user with a Deny. It is a stored one, because a new one is refused for an action without its key.
 fn ada(condition: &str, action: &str, resource: &str) -> Person {
-    Person::new(ADA).tagged("team", "blue").with(r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#).with(&format!(
-        r#"{{"Effect":"Deny","Action":"{action}","Resource":"{resource}","Condition":{{{condition}}}}}"#
-    ))
+    Person::new(ADA).tagged("team", "blue").with(r#"{"Effect":"Allow","Action":"*","Resource":"*"}"#).with_stored(
+        &format!(r#"{{"Effect":"Deny","Action":"{action}","Resource":"{resource}","Condition":{{{condition}}}}}"#),
+    )
 }
 
 #[tokio::test]

@@ -234,7 +234,7 @@ async fn material_must_have_the_form_of_the_key_spec() {
     let p384 = generate_data_key_pair(KeySpec::EccNistP384, entropy).unwrap().private_key_der.to_vec();
     for (spec, wrong) in [
         (KeySpec::SymmetricDefault, vec![vec![7; 31], vec![7; 33], vec![7; 16], p256.clone()]),
-        (KeySpec::Hmac256, vec![vec![7; 31], vec![7; 48]]),
+        (KeySpec::Hmac256, vec![vec![7; 31], vec![7; 129]]),
         (KeySpec::EccNistP256, vec![vec![7; 32], p384.clone(), p256[..p256.len() - 1].to_vec()]),
         (KeySpec::EccSecgP256k1, vec![p256.clone()]),
         (KeySpec::Rsa2048, vec![p384, vec![7; 256]]),
@@ -247,6 +247,16 @@ async fn material_must_have_the_form_of_the_key_spec() {
         }
         assert_eq!(state(&cluster, &key_id).await, KeyState::PendingImport);
     }
+}
+
+#[tokio::test]
+async fn an_hmac_key_may_be_longer_than_its_hash_once_every_version_reads_that() {
+    use kms_core::control::{ControlBody, FormatLevel};
+    let cluster = Cluster::new(&[HERE]);
+    let door = cluster.door(HERE, &cluster.external_key(HERE, KeySpec::Hmac256).await).await;
+    assert!(is_incorrect(&door.import(&[7; 128]).await));
+    assert!(cluster.propose(HERE, ControlBody::RaiseFormat(FormatLevel::EVIDENCE)));
+    door.import(&[7; 128]).await.unwrap();
 }
 
 #[tokio::test]

@@ -168,7 +168,7 @@ async fn a_holder_that_a_rule_forbids_is_listed_and_gets_no_material() {
         assert_eq!(Vec::from_iter(found.into_iter().map(|it| (it.key_id, it.region))), [(set.key_id, region(B))]);
     }
     let (added_at, materials) = (set.holders[&region(B)].added_at, BTreeSet::from([set.materials[0].material_id]));
-    let report = RecoveryBody::ReportUnopened { key_id: set.key_id, added_at, materials };
+    let report = RecoveryBody::ReportUnopened { key_id: set.key_id, added_at, materials, checksum: None };
     assert!(cluster.propose(B, ControlBody::Recovery(report)));
 
     let entries = cluster.control_commands().len();
@@ -181,4 +181,21 @@ async fn a_holder_that_a_rule_forbids_is_listed_and_gets_no_material() {
     cluster.publish_rules(A, Vec::new());
     cluster.at(A).synchronise(&set.key_id).await.unwrap();
     assert!(matches!(cluster.control_commands()[entries].body, ControlBody::Recovery(RecoveryBody::ResealMaterial(_))));
+}
+
+#[tokio::test]
+async fn a_replica_is_refused_before_anything_is_sealed_if_its_tag_forbids_the_primary() {
+    let cluster = Cluster::new(&[A, B]);
+    put(&cluster, vec![tagged(&[B])]);
+    let request = ReplicateKeyRequest {
+        key_id: cluster.multi_region_key(A).await,
+        replica_region: region(B),
+        policy: None,
+        bypass_policy_lockout_safety_check: None,
+        description: None,
+        tags: home(),
+    };
+    let entries = cluster.control_commands().len();
+    denied(cluster.at(A).replicate_key(admin(request)).await, "home-data");
+    assert_eq!(cluster.control_commands().len(), entries);
 }

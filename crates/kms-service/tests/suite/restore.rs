@@ -4,10 +4,10 @@ mod key_sets;
 mod vouchers;
 
 use super::support::{ACCOUNT, Cluster, admin, region};
-use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::identity::{IdentityBody, PrincipalChange};
 use kms_core::control::{ControlBody, FormatLevel, MembershipBody, NewMember, RecoveryBody, ResealMaterial, SealedBox};
-use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
+use kms_core::recovery::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate, Stamping, Terms};
 use kms_crypto::{KeyMaterial, SealInfo, seal};
 use kms_service::operations::create_alias::CreateAliasRequest;
 use kms_service::operations::create_grant::CreateGrantRequest;
@@ -383,10 +383,28 @@ async fn a_tombstone_is_dropped_after_400_days() {
     service.delete_alias(admin(DeleteAliasRequest { alias_name: "alias/a".to_owned() })).await.unwrap();
     for (days, progress) in [(399, Progress::Quiet), (2, Progress::Waiting), (0, Progress::Quiet)] {
         cluster.advance_days(days);
-        assert_eq!(service.drop_old_tombstones().await.unwrap(), progress);
+        assert_eq!(service.drop_old_tombstones(&mut None).await.unwrap(), progress);
     }
     let left: Vec<_> = service.published().read(|regional, _| regional.removals().map(|(it, _)| it.clone()).collect());
     assert_eq!(left, [kms_core::regional::Removal::Tombstones]);
+}
+
+#[tokio::test]
+async fn the_tombstone_of_a_grant_is_only_in_the_store_and_is_dropped_too() {
+    let cluster = cluster();
+    let (service, key_id) = (cluster.at(HERE), cluster.key(HERE).await);
+    give_grant(&cluster, &key_id, &format!("arn:aws:iam::{ACCOUNT}:root")).await;
+    let grant_id = service.published().read(|regional, _| regional.grants().next().unwrap().grant_id.to_string());
+    service.revoke_grant(admin(RevokeGrantRequest { key_id, grant_id, dry_run: false })).await.unwrap();
+    assert_eq!(service.published().read(|regional, _| regional.removals().count()), 0);
+    let mut read = None;
+    for (days, left) in [(399, 1), (2, 0)] {
+        cluster.advance_days(days);
+        for progress in [Progress::Waiting, Progress::Quiet] {
+            assert_eq!(service.drop_old_tombstones(&mut read).await.unwrap(), progress);
+        }
+        assert_eq!(service.revoked_grants(None).unwrap().len(), left);
+    }
 }
 
 #[tokio::test]
@@ -470,7 +488,12 @@ async fn a_key_whose_current_material_is_lost_decrypts_with_the_versions_of_the_
     let id = KeyId::parse(&key_id).unwrap();
     let set = after.at(HERE).published().read(|_, control| control.key_set(&id).cloned()).unwrap();
     let materials = set.materials.iter().map(|version| version.material_id).collect();
-    let report = RecoveryBody::ReportUnopened { key_id: id, added_at: set.holders[&region(HERE)].added_at, materials };
+    let report = RecoveryBody::ReportUnopened {
+        key_id: id,
+        added_at: set.holders[&region(HERE)].added_at,
+        materials,
+        checksum: None,
+    };
     assert!(after.propose(HERE, ControlBody::Recovery(report)));
     let damaged = SealedBox { source: region(HERE), bytes: vec![0; 8] };
     let boxes = set.materials.iter().map(|version| (version.material_id, damaged.clone())).collect();
@@ -541,9 +564,9 @@ async fn a_replica_that_the_control_log_has_lost_gets_its_import_back_once_it_is
     after.replicate(HERE, &key_id, THERE).await.unwrap();
     after.settle().await;
     // A folder has both replicas.
-    let (mut folder, mut offered) = (kms_core::restore::FolderMerge::default(), of_replica.1[0].clone());
+    let (mut folder, mut offered) = (kms_core::recovery::restore::FolderMerge::default(), of_replica.1[0].clone());
     for OfferedKey { key, .. } in [&offered, &back_up_at(&after, THERE).await[0]] {
-        folder.add(kms_core::merge::Cells::of_key(key, key.stamps.as_ref().unwrap()));
+        folder.add(kms_core::recovery::merge::Cells::of_key(key, key.stamps.as_ref().unwrap()));
         folder.add_key_set(key.set.clone().unwrap());
     }
     offered.key = folder.finish().keys.remove(0);

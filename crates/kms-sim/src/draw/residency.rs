@@ -2,7 +2,7 @@
 
 use super::{Draw, Flaw, Proposer};
 use crate::cast;
-use kms_core::control::{ControlBody, ControlState, PutResidencyRules, ResidencyRule};
+use kms_core::control::{ControlBody, ControlState, PutResidencyRules, ResidencyException, ResidencyRule};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Proposer {
@@ -29,6 +29,7 @@ impl Proposer {
         }
         // Every other time the operator accepts all present violations.
         let holders = sets.iter().flat_map(|set| set.holders.keys().map(|region| (set.key_id, region.clone())));
+        let holders = holders.map(|(key_id, region)| ResidencyException { key_id, region, rule: None });
         let accepted = if number.is_multiple_of(2) { holders.collect() } else { BTreeSet::new() };
         // Sometimes remove the rules, because otherwise hardly any later command would succeed.
         let rules = if number.is_multiple_of(5) && draw.flaw.is_none() { Vec::new() } else { vec![rule] };

@@ -2,7 +2,9 @@
 //! history from each kind of command, while the core derives it from the changes of the key set.
 
 use super::Model;
-use kms_core::control::{ControlBody, ControlCommand, HoldingEnd, InitialProperties, PutResidencyRules, ResidencyRule};
+use kms_core::control::{
+    ControlBody, ControlCommand, HoldingEnd, InitialProperties, PutResidencyRules, ResidencyException, ResidencyRule,
+};
 use kms_types::{AccountId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +29,7 @@ impl Holding {
 pub(super) struct Residency {
     version: u64,
     rules: Vec<ResidencyRule>,
-    accepted: BTreeSet<(KeyId, RegionName)>,
+    accepted: BTreeSet<ResidencyException>,
     accounts: BTreeMap<KeyId, AccountId>,
     /// Properties of resources that are being created.
     creating: BTreeMap<(KeyId, RegionName), InitialProperties>,
@@ -149,6 +151,7 @@ impl Model {
             | ControlBody::Membership(_)
             | ControlBody::RestoreKeySet(_)
             | ControlBody::MovePrimaries(_)
+            | ControlBody::ReplicasReady(_)
             | ControlBody::Operators(_)
             | ControlBody::ReportDestroyed(_)
             | ControlBody::Recovery(_)
@@ -165,13 +168,13 @@ impl Residency {
 
 fn allowed(
     rules: &[ResidencyRule],
-    accepted: &BTreeSet<(KeyId, RegionName)>,
+    accepted: &BTreeSet<ResidencyException>,
     account: &AccountId,
     key_id: &KeyId,
     tags: &[&BTreeMap<String, String>],
     region: &RegionName,
 ) -> bool {
-    if accepted.contains(&(*key_id, region.clone())) {
+    if accepted.contains(&ResidencyException { key_id: *key_id, region: region.clone(), rule: None }) {
         return true;
     }
     for rule in rules {

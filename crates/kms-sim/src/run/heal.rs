@@ -3,7 +3,7 @@
 use super::{Next, Run};
 use crate::world::{DECIDED_AFTER, Request, Sent, World};
 use kms_core::control::MemberStanding;
-use kms_core::copies::Departure;
+use kms_core::recovery::copies::Departure;
 
 /// Most runbooks that an operator follows, one after the other.
 const RUNBOOKS_MAX: usize = 30;
@@ -26,6 +26,7 @@ impl Run {
         self.restore_everything()?;
         self.world.converge()?;
         self.world.check_status()?;
+        self.world.check_health()?;
         self.world.check_pending_imports()?;
         for _ in 0..4 {
             self.world.now = self.world.now.plus(World::day().days(8));
@@ -65,6 +66,9 @@ impl Run {
         }
         self.world.check_changes()?;
         let mut sources = self.world.backups.clone();
+        let mut all = Vec::from_iter(sites.clone().filter_map(|at| self.world.read_folder(at)).chain(sources.clone()));
+        all.sort_by_cached_key(|_| self.random.number());
+        self.world.check_any_order(&all)?;
         for attempt in 0..ATTEMPTS {
             for at in sites.clone() {
                 self.world.return_all_set_aside(at);

@@ -3,7 +3,7 @@
 
 use super::{Next, Run};
 use crate::world::{Departing, Recovery, Request, Restoring};
-use kms_core::copies::Departure;
+use kms_core::recovery::copies::Departure;
 
 /// A command that takes several steps.
 #[derive(Clone, Debug)]
@@ -18,6 +18,7 @@ impl Run {
     /// Reads `status`, and runs the commands that the state of the cluster calls for.
     pub(super) fn inspect(&mut self) -> Result<(), String> {
         self.world.check_status()?;
+        self.world.check_health()?;
         self.recover()?;
         if let Some(at) = self.world.lost_member().filter(|_| self.random.percent(50)) {
             let command = self.give_up_on(at);
@@ -42,8 +43,22 @@ impl Run {
             }
         }
         self.back_up_or_restore(at);
+        self.try_folder(at)?;
         if self.random.percent(15) {
             self.change_members(at);
+        }
+        Ok(())
+    }
+
+    /// Mirrors a Region's folder, or tries what the folder or its mirror would return.
+    fn try_folder(&mut self, at: usize) -> Result<(), String> {
+        if self.random.percent(30) {
+            self.world.mirror_folder(at);
+        } else if self.random.percent(15) && self.world.read_folder(at).is_some() {
+            let partial = self.random.number();
+            let stale = self.random.pick(&[None, Some(u64::MAX), Some(partial)]).unwrap();
+            let is_noticed = self.world.try_folder(at, stale, self.random.percent(40))?;
+            self.count_if(is_noticed, "stale folder noticed");
         }
         Ok(())
     }

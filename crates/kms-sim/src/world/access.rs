@@ -3,7 +3,7 @@
 
 use super::stored::Addition;
 use super::{Excuse, World};
-use kms_core::regional::KeyRecord;
+use kms_core::regional::{KeyRecord, RegionalBody, Stamp};
 use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
 
 /// A change that makes a key less accessible.
@@ -97,6 +97,34 @@ impl World {
             if let (Withdrawal::Policy(policies), Withdrawal::Policy(new)) = (&mut earlier.what, new) {
                 policies.extend_from_slice(new);
             }
+        }
+    }
+
+    /// Records a request that a replica has acknowledged after a client has replicated the key to its Region again.
+    pub(super) fn note_former(&mut self, at: usize, key_id: KeyId, body: &RegionalBody) {
+        let holder = self.latest.state.key_set(&key_id).and_then(|set| set.holders.get(&self.sites[at].region));
+        let successor = holder.map(|holder| (at, key_id, holder.added_at));
+        let former = self.sites[at].disk.regional.key(&key_id).map(|record| record.created_at);
+        if let Some(successor) =
+            successor.filter(|it| self.ledger.first_policies.contains_key(it) && former < Some(it.2))
+        {
+            self.ledger().of_former.entry(successor).or_default().push(body.clone());
+        }
+    }
+
+    /// Checks that a new replica has no policy or grant that a former one has acknowledged.
+    pub(super) fn check_successor(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
+        let store = &self.sites[at].disk.regional;
+        let has = |request: &&RegionalBody| match request {
+            RegionalBody::PutKeyPolicy(_, policy, _) => **policy == *record.policy,
+            RegionalBody::CreateGrant(grant) => store.grant(&grant.key_id, &grant.grant_id).is_some(),
+            _ => false,
+        };
+        let mut requests = self.ledger.of_former.get(&(at, record.key_id, record.created_at)).into_iter().flatten();
+        // A replica whose backup the control log awaits is the former one.
+        match requests.find(has).filter(|_| store.stamps(record).base >= Stamp::at(record.created_at)) {
+            Some(request) => Err(format!("access: the new replica has {request:?} of the former one")),
+            None => Ok(()),
         }
     }
 

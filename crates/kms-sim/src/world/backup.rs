@@ -2,13 +2,14 @@
 
 use super::World;
 use super::directory::Saved;
+use super::health::Reached;
 use super::ledger::Version;
 use super::losses::versions;
 use super::told::Told;
-use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::control::HoldingEnd;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::restore::Source;
 use kms_core::regional::KeyRecord;
-use kms_core::restore::Source;
 use kms_proto::backup_codec::{decode_key, decode_removals, encode_key, encode_removals};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -34,6 +35,8 @@ pub(super) struct Signed {
     pub(super) told: Told,
     /// The files of a folder that it was read from, with their lengths.
     pub(super) files: BTreeMap<u64, usize>,
+    /// The positions that those files cover.
+    pub(super) reached: Reached,
 }
 
 /// Returns the versions that a key resource has, except imported material that waits for its rotation. That has
@@ -67,7 +70,8 @@ impl World {
     pub(crate) fn back_up(&mut self, at: usize) {
         let (cluster, origin, source) = (self.cluster, self.origin(at), self.full_backup(at));
         let (directories, told) = (vec![Saved::of(&self.sites[at].view)], self.sites[at].disk.told.clone());
-        let signed = Signed { cluster, origin, source, directories, told, files: BTreeMap::new() };
+        let signed =
+            Signed { cluster, origin, source, directories, told, files: BTreeMap::new(), reached: Reached::new() };
         self.backups.push(Arc::new(Backup { at, parts: vec![signed] }));
     }
 

@@ -59,6 +59,7 @@ impl World {
 
     fn check_resource(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         self.check_access(at, record)?;
+        self.check_successor(at, record)?;
         self.check_additions(at, record)?;
         if self.sites[at].witness {
             return Err("a witness has a key".to_owned());

@@ -75,7 +75,7 @@ impl World {
         for at in self.living_members() {
             self.now = self.now.plus(std::time::Duration::from_millis(1));
             self.follow(at, &latest);
-            busy |= self.work(at) | self.trust(at) | self.resolve_held_dates(at);
+            busy |= self.work(at) | self.trust(at) | (!self.is_unattended && self.resolve_held_dates(at));
             self.check_changes()?;
         }
         busy |= self.advance_removal();

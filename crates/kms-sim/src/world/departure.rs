@@ -1,13 +1,13 @@
 //! `meridian region remove` and `region replace`, step by step, so that other events happen in between. The decisions
-//! are those of `kms_core::copies` and `kms_core::orders`.
+//! are those of `kms_core::recovery::copies` and `kms_core::orders`.
 
 use super::World;
 use super::ledger::Consent;
 use kms_core::control::{
     ControlBody, ControlOutcome, MemberEntry, MemberStanding, MembershipBody, ProposalId, UpdatePrimary,
 };
-use kms_core::copies::{Copies, Departure, Loss, LossPlan};
 use kms_core::orders::{self, Asked, Order};
+use kms_core::recovery::copies::{Copies, Departure, Loss, LossPlan};
 
 /// Most attempts of one command to move primaries away and to pass the node's check.
 const ROUNDS_MAX: u8 = 10;

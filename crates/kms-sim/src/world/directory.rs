@@ -5,12 +5,12 @@
 
 use super::{Sent, View, World};
 use crate::cast;
-use kms_core::backup::SharedBackup;
 use kms_core::control::identity::{
     CreatePrincipal, IdentityBody, IdentityChange, IdentityState, PrincipalChange, RecipientBox, RecipientBoxes,
 };
 use kms_core::control::{ControlBody, ControlState, MemberStanding, Operators, RegionRole};
-use kms_core::restore::LostChanges;
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::restore::LostChanges;
 use kms_types::{AccessKeyId, IamName, IamPath, PrincipalId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,11 +1,12 @@
-//! The cases in which a check accepts what it would otherwise report. Each use is counted, so that a wide excuse shows.
+//! The cases in which a check accepts what it would otherwise report. Each has a ceiling, so that a fault which an excuse
+//! covers still shows as a higher count.
 
 use super::World;
 use std::collections::BTreeMap;
 
-/// Declares the enum together with the list of its variants.
+/// Declares the enum together with the list of its variants and their ceilings.
 macro_rules! excuses {
-    ($($(#[$doc:meta])+ $name:ident,)+) => {
+    ($($(#[$doc:meta])+ $name:ident: $ceiling:literal,)+) => {
         /// A reason for which a check does not fail.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Excuse {
@@ -15,49 +16,61 @@ macro_rules! excuses {
         impl Excuse {
             /// Every excuse.
             pub const ALL: &[Self] = &[$(Self::$name,)+];
+
+            /// Returns in how many of 1,000 runs the excuse may apply.
+            #[must_use]
+            pub const fn ceiling(self) -> usize {
+                match self {
+                    $(Self::$name => $ceiling,)+
+                }
+            }
         }
     };
 }
 
 excuses! {
     /// A fault or an agreed removal has destroyed the last copy of this version.
-    VersionLost,
+    VersionLost: 285,
     /// The operator who ordered this removal has agreed to lose this version.
-    Consent,
+    Consent: 440,
     /// That operator has agreed to lose the single-Region keys of a node that could not list them.
-    UnlistedKeys,
+    UnlistedKeys: 40,
     /// The copy that the plan of this removal counted on has vanished since the node checked the consent.
-    CopyLostAfterConsent,
-    /// Since that check, the node has lost the disk on which its store was closed, and has accepted new material.
-    FenceLost,
-    /// The Region's repeated report of a box that does not open has arrived after the new box, and is not withdrawn yet.
-    ReportOutdated,
+    CopyLostAfterConsent: 20,
+    /// Since that check, the node has lost the disk on which its store was closed, and has then got this version.
+    FenceLost: 10,
     /// A restore has returned this version since that check. The restore fails, and its backup must still return it.
-    RestoredAfterConsent,
-    /// A key was set aside for seven days, and no operator has returned it.
-    NotReturnedInTime,
+    RestoredAfterConsent: 10,
+    /// A key was set aside for seven days. Its runbook would have returned it, and no operator has followed that.
+    NotReturnedInTime: 10,
     /// No acknowledged ciphertext needs the material that is destroyed.
-    UnusedMaterial,
+    UnusedMaterial: 10,
     /// Nothing shows that the store is an older image, so it carries out a date that only the lost disk has lifted.
-    ImageNotNoticed,
+    ImageNotNoticed: 10,
     /// A source of a lost cluster shares no material with the key in the new one, so it could be made up.
-    NoSharedVersion,
+    NoSharedVersion: 10,
+    /// A Region that has left a key holds it again only if its source is the first to return the key or a lost import.
+    FormerHolderFirst: 45,
+    /// No source of a lost cluster shows the last primary Region, so the order of the restores decides.
+    PrimaryByOrder: 25,
+    /// A source lists an imported version whose material no source has. It returns only with the key set.
+    EmptyVersion: 50,
     /// A key that has lost a version cannot become ready in every Region that holds it.
-    KeyNotWhole,
+    KeyNotWhole: 80,
     /// A Region lacks the current version while it recovers from a lost disk or waits for new boxes.
-    HolderRecovers,
+    HolderRecovers: 665,
     /// An operator has completed the rotation without this Region.
-    ActivatedWithout,
+    ActivatedWithout: 135,
     /// An older copy serves its keys as they were until it has compared them with the control log.
-    NotReviewed,
+    NotReviewed: 650,
     /// The store that had this withdrawal is gone, and the present one has merged no source that has it.
-    WithdrawalOnLostDisk,
+    WithdrawalOnLostDisk: 690,
     /// A Region serves a replica until it learns that the replica was deleted.
-    FormerReplica,
+    FormerReplica: 35,
     /// A client has enabled the key after the deletion that a store carries out, so a later source may return it.
-    EnabledSinceDeletion,
+    EnabledSinceDeletion: 70,
     /// The control log has lost an import that waited for its rotation, and the key set has got another version since.
-    SecondPendingImport,
+    SecondPendingImport: 10,
 }
 
 /// How often each excuse has applied.

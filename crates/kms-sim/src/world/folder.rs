@@ -3,14 +3,15 @@
 
 use super::backup::{Backup, Signed, settled, vouched};
 use super::directory::Saved;
+use super::health::{Reached, reach};
 use super::ledger::Version;
 use super::told::Told;
 use super::{Disk, Restoring, SealingKey, World};
-use kms_core::backup::{BackupOrigin, KeyBackup, Vouchers};
-use kms_core::behind;
 use kms_core::control::KeySet;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup, Vouchers};
+use kms_core::recovery::behind;
+use kms_core::recovery::restore::{FolderMerge, Replay, keep_latest};
 use kms_core::regional::RegionalChange;
-use kms_core::restore::{FolderMerge, Replay, keep_latest};
 use kms_proto::folder_codec::{FolderChange, decode_change, encode_change};
 use kms_types::{KeyId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,10 @@ pub(crate) struct Folder {
     restores_itself: bool,
     /// Oldest first.
     files: Vec<File>,
+    /// The files at an earlier time, as a nightly mirror has them.
+    mirror: Option<Arc<[File]>>,
+    /// The generation of this run's changes that miss the folder.
+    missed: Option<u64>,
     /// Whether the node appends to the last file.
     pub(super) is_open: bool,
     /// Whether the node has surveyed the folder since its start.
@@ -60,6 +65,8 @@ struct File {
     vouchers: BTreeMap<KeyId, Vouchers>,
     directory: Saved,
     told: Told,
+    /// What its full backup covers.
+    reached: Reached,
 }
 
 /// How much of a file a store has.
@@ -97,6 +104,7 @@ impl Folder {
     /// Forgets what only the running node knew.
     pub(super) fn restart(&mut self) {
         (self.is_open, self.is_surveyed, self.merging, self.last_merge) = (false, false, None, None);
+        self.missed = None;
     }
 
     /// Notes that the open file has changes, because the store has them.
@@ -121,8 +129,20 @@ impl Folder {
             }
             let mut directories = Vec::new();
             files.iter().for_each(|file| keep_latest(&mut directories, file.directory.clone(), |it| &it.state));
+            let mut reached = Reached::new();
+            files
+                .iter()
+                .for_each(|it| reach(&mut reached, it.reached.clone().into_iter().chain([(it.id, it.length as u64)])));
             let files = files.iter().map(|file| (file.id, file.length)).collect();
-            Signed { cluster: last.cluster, origin: last.origin, source: merge.finish(), directories, told, files }
+            Signed {
+                cluster: last.cluster,
+                origin: last.origin,
+                source: merge.finish(),
+                directories,
+                told,
+                files,
+                reached,
+            }
         };
         let parts: Vec<Signed> = wanted.chunk_by(|a, b| a.signer == b.signer).rev().map(signed).collect();
         (!parts.is_empty()).then_some(Backup { at, parts })
@@ -146,6 +166,28 @@ impl World {
         true
     }
 
+    /// Copies a Region's folder to its mirror.
+    pub(crate) fn mirror_folder(&mut self, at: usize) {
+        self.sites[at].folder.iter_mut().for_each(|folder| folder.mirror = Some(folder.files.as_slice().into()));
+    }
+
+    /// Replaces a Region's folder with those files of its mirror that have a bit. Returns `false` if it has no mirror.
+    pub(super) fn put_folder_back(&mut self, at: usize, bits: u64) -> bool {
+        let Some(folder) = &mut self.sites[at].folder else { return false };
+        let Some(mirror) = &folder.mirror else { return false };
+        let kept = mirror.iter().zip((0..64).cycle()).filter(|(_, bit)| (bits >> bit) & 1 == 1);
+        (folder.files, folder.is_open) = (kept.map(|(file, _)| file.clone()).collect(), false);
+        true
+    }
+
+    /// Returns the generation of a Region's last change, with its batch unless it has missed the folder.
+    pub(super) fn generation(&mut self, at: usize) -> Option<(u64, Option<u64>)> {
+        let unused = self.sites[at].folder.is_some().then(|| self.draw())?;
+        let folder = self.sites[at].folder.as_mut()?;
+        let written = folder.open_file().map(|file| (file.id, Some(file.length as u64)));
+        Some(written.unwrap_or_else(|| (*folder.missed.get_or_insert(unused), None)))
+    }
+
     /// Does the node's work on its folder. Returns whether there was any.
     pub(super) fn keep_folder(&mut self, at: usize) -> bool {
         self.open_folder(at) | self.restore_itself(at)
@@ -160,11 +202,23 @@ impl World {
         }
         self.survey_folder(at);
         let (id, cluster, origin, source) = (self.draw(), self.cluster, self.origin(at), self.full_backup(at));
-        let told = self.sites[at].disk.told.clone();
+        let (told, reached) = (self.sites[at].disk.told.clone(), self.sites[at].disk.reached.clone());
         let (site, (replay, sets, last_sets, vouchers)) = (&mut self.sites[at], Default::default());
         let (signer, directory) = (site.disk.sealing, Saved::of(&site.view));
-        let mut file =
-            File { id, cluster, signer, origin, length: 1, replay, sets, last_sets, vouchers, directory, told };
+        let mut file = File {
+            id,
+            cluster,
+            signer,
+            origin,
+            length: 1,
+            replay,
+            sets,
+            last_sets,
+            vouchers,
+            directory,
+            told,
+            reached,
+        };
         source.keys.iter().for_each(|key| file.add_key(key));
         source.removals.into_iter().for_each(|(it, stamp)| file.replay.absorb(&RegionalChange::PutRemoval(it, stamp)));
         let (folder, disk) = (site.folder.as_mut().unwrap(), &mut site.disk);
@@ -297,6 +351,7 @@ impl World {
         let in_cluster = self.material_of_the_cluster();
         let site = &mut self.sites[at];
         let Some(folder) = site.folder.as_mut().filter(|_| !signed.files.is_empty()) else { return };
+        reach(&mut site.disk.reached, signed.reached.clone());
         folder.owed.extend(signed.versions());
         folder.owed.retain(|version| !in_cluster.contains(version));
         for (id, length) in &signed.files {

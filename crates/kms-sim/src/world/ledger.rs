@@ -3,9 +3,10 @@
 
 use super::World;
 use super::access::{Withdrawal, Withdrawn};
+use super::health::Change;
 use super::stored::Addition;
 use kms_core::control::{KeptProperties, ProposalId};
-use kms_core::copies::Loss;
+use kms_core::recovery::copies::Loss;
 use kms_core::regional::RegionalBody;
 use kms_types::{AccessKeyId, KeyId, KeyMaterialId, PrincipalId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,6 +69,12 @@ pub(crate) struct Ledger {
     pub(super) decided: BTreeMap<u64, Consent>,
     /// When a node last lost the disk on which its store was closed for a departure.
     pub(super) fence_lost: BTreeMap<u64, Timestamp>,
+    /// When the store of such a node has last got a version.
+    pub(super) unfenced: BTreeMap<(u64, Version), Timestamp>,
+    /// The policies and grants that a former replica has acknowledged, by the replica that had succeeded it.
+    pub(super) of_former: BTreeMap<Resource, Vec<RegionalBody>>,
+    /// The requests that a site with a folder has acknowledged for a key resource.
+    pub(super) changes: BTreeMap<(usize, KeyId), Vec<Change>>,
     /// Everything that clients have ever added to a key at a site.
     pub(super) added: BTreeSet<(usize, KeyId, Addition)>,
     /// The part of it that no client has removed, each with its key and its number.
@@ -102,12 +109,20 @@ impl World {
     pub(super) fn acknowledge(&mut self, at: usize, key_id: KeyId, body: RegionalBody) -> bool {
         let before = self.sites[at].disk.regional.key(&key_id).cloned();
         let was_waiting = before.as_ref().is_some_and(|record| record.lacks_import());
+        let is_former = before.is_some() && self.resource(at, &key_id).is_none();
         if !self.submit(at, body.clone()) {
             return false;
         }
-        let now = self.now;
-        self.note_additions(at, key_id, &body);
+        let (now, drawn, is_own_change) = (self.now, self.drawn, body.is_own_change());
+        self.note_additions(at, key_id, &body, is_former);
+        if is_former {
+            self.note_former(at, key_id, &body);
+        }
         match body {
+            // It binds no store: the replica's successor must not get it.
+            RegionalBody::PutKeyPolicy(_, policy, _) if is_former => {
+                self.withdraw(at, key_id, Withdrawal::Policy(vec![policy]));
+            }
             RegionalBody::CreateAlias(alias) | RegionalBody::UpdateAlias(alias) => {
                 self.move_alias(at, &alias.name, Some(key_id));
             }
@@ -147,6 +162,9 @@ impl World {
                 self.allow(at, key_id, |it| *it == Withdrawal::Import(material_id) || is_lifted(it));
             }
             _ => {}
+        }
+        if is_own_change {
+            self.note_position(at, key_id, drawn);
         }
         true
     }

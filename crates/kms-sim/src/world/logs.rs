@@ -82,6 +82,12 @@ impl World {
                 RegionalChange::DeleteGrant(key_id, _) => self.touched.extend([*key_id]),
                 // The alias may have left any key.
                 RegionalChange::PutAlias(_) | RegionalChange::DeleteAlias(..) => self.touched.extend(&self.keys),
+                RegionalChange::PutMaterial(key_id, material) => {
+                    let (node_id, now) = (self.sites[at].node_id, self.now);
+                    if self.ledger.fence_lost.contains_key(&node_id) {
+                        self.ledger().unfenced.insert((node_id, (*key_id, material.material_id)), now);
+                    }
+                }
                 RegionalChange::DeleteKey(key_id) => self.forget_resource(at, *key_id),
                 _ => {}
             }
@@ -91,7 +97,7 @@ impl World {
 
     /// Returns the time for the stamps of a request.
     pub(super) fn stamp_time(&self, at: usize, now: Timestamp) -> Timestamp {
-        kms_core::merge::stamp_time(now, &self.sites[at].region, &self.sites[at].view.state)
+        kms_core::recovery::merge::stamp_time(now, &self.sites[at].region, &self.sites[at].view.state)
     }
 
     /// Returns whether a Region accepts a command. It accepts no new material while it cannot write its backup folder,

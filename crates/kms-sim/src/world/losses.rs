@@ -111,9 +111,10 @@ impl World {
         }
         let consent = self.ledger.decided.get(node_id);
         let mut needed = lost.iter().filter(|version| self.ledger.ciphertexts.contains(version));
-        let is_covered = |consent: &Consent, version| {
+        let is_covered = |consent: &Consent, version: &Version| {
+            let is_unfenced = [self.ledger.fence_lost.get(node_id), self.ledger.unfenced.get(&(*node_id, *version))];
             self.covers(consent, version)
-                || self.excuse(Excuse::FenceLost, self.ledger.fence_lost.get(node_id) >= Some(&consent.checked_at))
+                || self.excuse(Excuse::FenceLost, is_unfenced.iter().all(|at| *at >= Some(&consent.checked_at)))
         };
         match needed.find(|version| !consent.is_some_and(|consent| is_covered(consent, version))) {
             Some((key_id, id)) => Err(format!("loss: {id} of {key_id} goes with node {node_id} without consent")),
@@ -122,7 +123,7 @@ impl World {
     }
 
     /// Returns whether a departure with this consent may lose a version.
-    fn covers(&self, consent: &Consent, version: &Version) -> bool {
+    pub(super) fn covers(&self, consent: &Consent, version: &Version) -> bool {
         let (Consent { loss, checked_at }, (key_id, material_id)) = (consent, version);
         let is_named = loss.single_region.contains(key_id)
             || loss.multi_region.get(key_id).is_some_and(|versions| versions.contains(material_id));

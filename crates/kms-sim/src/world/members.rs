@@ -88,6 +88,8 @@ impl World {
             since: self.now,
             set_aside: BTreeMap::new(),
             files: BTreeMap::new(),
+            own: Default::default(),
+            reached: BTreeMap::new(),
             told: BTreeSet::new(),
         }
     }

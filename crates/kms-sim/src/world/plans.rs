@@ -1,10 +1,10 @@
 //! The third invariant: what a plan or `status` calls safe survives the loss that it names. The real functions answer
 //! from the Regions' reports, and the checks look at the disks.
 
+use super::World;
 use super::losses::versions;
-use super::{Excuse, World};
 use kms_core::control::{KeySet, MemberStanding};
-use kms_core::copies::{self, Copies, Departure, Inventories, LossPlan};
+use kms_core::recovery::copies::{self, Copies, Departure, Inventories, LossPlan};
 use kms_types::{KeyMaterialId, RegionName};
 use std::collections::BTreeSet;
 
@@ -38,10 +38,7 @@ impl World {
                 let stays = |other: usize| !departing.contains(&other) && self.keeps(other, set, material_id);
                 let returns = departure == Departure::Disk && self.opens_with_root_key(at, set, material_id);
                 let is_named = plan.loss.multi_region.get(&set.key_id).is_some_and(|it| it.contains(material_id));
-                let is_missed = may_have && !(is_named || returns || (0..self.sites.len()).any(stays));
-                let is_installed = self.resource(at, &set.key_id).is_some_and(|it| it.has_material(material_id));
-                let is_reported = set.holders[&site.region].unopened.contains(material_id) && !is_installed;
-                if is_missed && !self.excuse(Excuse::ReportOutdated, is_reported && !site.is_dead) {
+                if may_have && !(is_named || returns || (0..self.sites.len()).any(stays)) {
                     return Err(format!("{material_id} of {} is not named, and has no other copy", set.key_id));
                 }
             }

@@ -274,6 +274,7 @@ impl<'a> Print<'a> {
             | ControlBody::DeclareAuditBreak(_)
             | ControlBody::RaiseFormat(_)
             | ControlBody::MovePrimaries(_)
+            | ControlBody::ReplicasReady(_)
             | ControlBody::Operators(_)
             | ControlBody::ReportDestroyed(_) => unreachable!("an exploration proposes no {body:?}"),
         }
@@ -292,7 +293,7 @@ impl<'a> Print<'a> {
                 self.region(region);
                 self.bytes(sealing_public_key);
             }
-            RecoveryBody::ReportUnopened { key_id, added_at, materials } => {
+            RecoveryBody::ReportUnopened { key_id, added_at, materials, .. } => {
                 self.put(23);
                 self.key(key_id);
                 self.time(*added_at);
@@ -314,7 +315,9 @@ impl<'a> Print<'a> {
             RecoveryBody::ReportDestructions(_) | RecoveryBody::WithdrawDestruction { .. } => {
                 unreachable!("an exploration has no single-Region keys")
             }
-            RecoveryBody::ReportFingerprints(_) => unreachable!("an exploration has no files"),
+            RecoveryBody::ReportFingerprints(_) | RecoveryBody::ReportPositions(_) => {
+                unreachable!("an exploration has no files")
+            }
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.put(25);
                 self.key(key_id);

@@ -2,8 +2,8 @@
 
 use super::{Site, View, World};
 use kms_core::control::{ControlBody, ControlOutcome, ControlState, MembershipBody};
-use kms_core::copies::Departure;
-use kms_core::survivors::{self, Answer, EntryId, Finding, Unclear};
+use kms_core::recovery::copies::Departure;
+use kms_core::recovery::survivors::{self, Answer, EntryId, Finding, Unclear};
 use std::collections::BTreeSet;
 
 /// What an operator has done about a missing majority.

@@ -7,9 +7,9 @@ use kms_core::RotationSchedule;
 use kms_core::control::{
     ActivateMaterial, AddReplica, ControlBody, KeySet, RestoreKeySet, SetRotation, StageMaterial, UpdatePrimary,
 };
-use kms_core::copies::Departure;
+use kms_core::recovery::copies::Departure;
+use kms_core::recovery::set_aside::is_held;
 use kms_core::regional::{KeyRecord, RegionalBody, ScheduleDeletion};
-use kms_core::set_aside::is_held;
 use kms_types::{KeyId, KeyMaterialId, KeyState, RotationType, limits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,14 +1,16 @@
 //! A restore by an operator or by the Region itself, step by step. Its order and its decisions are those of
-//! `kms_core::restore`.
+//! `kms_core::recovery::restore`.
 
 use super::backup::{Backup, Signed, signature};
 use super::client::wrapped;
 use super::{Keyring, Request, World};
 use crate::steps::Boxes as _;
-use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::control::ControlBody;
+use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::restore::{
+    Action, Batch, Consent, Fate, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms,
+};
 use kms_core::regional::{Removal, Stamp};
-use kms_core::restore::{Action, Batch, Consent, Fate, KeyPlan, Obstacle, Offer, Present, Restorer, Stamping, Terms};
 use kms_types::{GrantId, KeyId};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -175,7 +177,8 @@ impl World {
         let (regional, control) = (&*site.disk.regional, &*site.view.state);
         let has_signed = &|bytes: &[u8], given: &[u8]| given == signature(self.cluster, bytes);
         let now = self.stamp_time(at, self.wall(at));
-        let present = Present { regional, control, now, in_principals_file: &|_| false, has_signed };
+        let present =
+            Present { regional, control, now, in_principals_file: &|_| false, has_signed, is_revoked: &|_| false };
         let KeyPlan { report, step } = restorer.plan(offer, &present);
         self.trace(|world| format!("{}: restore of {:?}: {report:?}", world.sites[at].region, signed.origin.taken_at));
         let Some(step) = step.filter(|_| steps < STEPS_MAX) else {
@@ -185,7 +188,7 @@ impl World {
             if is_complete && (command.by != By::Region { is_certain: false } || !report.key_id.is_multi_region()) {
                 self.tell_of_key(at, report.key_id, &signed.told, false);
             }
-            if report.obstacle == Some(Obstacle::NotHeld) && command.by == By::Operator {
+            if report.obstacle == Some(Obstacle::NotHeld) && command.by == By::Operator && !self.is_unattended {
                 self.replicate_as_advised(at, report.key_id);
             }
             return false;

@@ -3,8 +3,8 @@
 
 use super::World;
 use super::access::Withdrawal;
-use kms_core::behind::{Baseline, Knowledge};
 use kms_core::control::HolderStatus;
+use kms_core::recovery::behind::{Baseline, Knowledge};
 use kms_core::regional::{KeyDate, RegionalBody, Resolution};
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 use super::requests::WINDOW_DAYS;
 use super::{Damage, Kind, Request, World};
 use crate::cast;
-use kms_core::copies::Departure;
+use kms_core::recovery::copies::Departure;
 use kms_core::regional::{RegionalBody, SetAlias};
 use kms_types::AliasName;
 use std::sync::Arc;
@@ -133,6 +133,34 @@ pub fn grant_of_a_destroyed_replica_that_returns() -> Result<(), String> {
     world.sites[2].is_dead = false;
     assert!(world.recover()?.is_some());
     (0..2).try_for_each(|at| world.depart(at, Departure::Disk))?;
+    world.converge()
+}
+
+/// An older copy has a deleted replica, and acknowledges a policy and a grant after the key was replicated again. They arrive
+/// at the new replica with the copy's store, or only with its folder and its backup if it `loses_disk`.
+pub fn requests_to_a_former_replica(loses_disk: bool) -> Result<(), String> {
+    let mut world = World::with_key(Kind::MultiRegion);
+    let key_id = world.keys[0];
+    world.configure_folders(true);
+    world.ask(0, Request::Replicate(1), 0);
+    world.copy_disk(1);
+    world.ask(1, Request::Delete, 0);
+    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
+    world.settle()?;
+    world.ask(0, Request::Replicate(1), 0);
+    assert!(world.put_copy_back(1));
+    for request in [Request::PutPolicy, Request::ChangeGrant, Request::ChangeAlias] {
+        assert!(world.request(1, request, Some(&key_id)));
+    }
+    assert!(!world.ledger.of_former.is_empty());
+    world.back_up(1);
+    if loses_disk {
+        world.lose_disk(1, Damage::Disk);
+    }
+    world.settle()?;
+    world.restore_backup(0)?;
+    assert!(world.restore_to_end(world.read_folder(1).unwrap())?);
+    assert_eq!(world.sites[1].disk.regional.aliases_of(&key_id).count(), 0);
     world.converge()
 }
 

@@ -1,11 +1,12 @@
 //! Keys that a Region has set aside, in the order of `kms-node/src/node/keys/set_aside.rs`, and the operator's runbook for them.
 
+use super::ledger::Version;
 use super::losses::versions;
 use super::{Excuse, World};
 use crate::steps::Boxes as _;
 use kms_core::control::MemberStanding;
-use kms_core::regional::RegionalBody;
-use kms_core::set_aside::{self, DAYS, Obstacle};
+use kms_core::recovery::set_aside::{self, DAYS, Obstacle};
+use kms_core::regional::{KeyRecord, RegionalBody};
 use kms_types::KeyId;
 
 impl World {
@@ -21,15 +22,49 @@ impl World {
             return self.return_set_aside(at, key_id) == Ok(true);
         }
         // `region remove` calls the node, which ends the days.
-        if end > self.earliest(at) && !self.is_leaving(at) {
+        if self.is_unattended || end > self.earliest(at) && !self.is_leaving(at) {
             return false;
         }
         let resource = (at, key_id, record.created_at);
-        if self.excuse(Excuse::NotReturnedInTime, !self.ledger.released.contains(&resource)) {
+        if !self.ledger.released.contains(&resource) {
+            if let Err(why) = self.check_way_back(at, &record) {
+                self.fail(format!(
+                    "loss: {key_id} is destroyed in {} after its days, and {why}",
+                    self.sites[at].region
+                ));
+            }
             self.ledger().released.insert(resource);
             self.ledger().lost.extend(versions(&record));
         }
         self.submit(at, destroy)
+    }
+
+    /// Checks that the runbook would have returned every needed version that only a resource which is set aside has.
+    fn check_way_back(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
+        let (key_id, in_cluster) = (record.key_id, self.material_of_the_cluster());
+        let is_needed = |it: &Version| self.ledger.ciphertexts.contains(it) && !self.has_ended(at, *it);
+        let last: Vec<Version> = versions(record).filter(|it| is_needed(it) && !in_cluster.contains(it)).collect();
+        if last.is_empty() || self.ledger.deleted.contains(&key_id) {
+            return Ok(());
+        }
+        if self.is_leaving(at) {
+            let consent = self.ledger.decided.get(&self.sites[at].node_id);
+            let is_covered = consent.is_some_and(|consent| last.iter().all(|version| self.covers(consent, version)));
+            return is_covered.then_some(()).ok_or_else(|| "the removal has no consent for it".to_owned());
+        }
+        let mut tried = self.unattended();
+        tried.connect_all();
+        // An owner may have to enable the key before replicating it.
+        for _ in 0..2 {
+            tried.settle()?;
+            tried.return_all_set_aside(at);
+        }
+        tried.settle()?;
+        let returned = tried.material_of_the_cluster();
+        let could_return = self.excuse(Excuse::NotReturnedInTime, last.iter().all(|it| returned.contains(it)));
+        could_return
+            .then_some(())
+            .ok_or_else(|| format!("its runbook would not have returned it{}", tried.lines_since(self)))
     }
 
     fn is_leaving(&self, at: usize) -> bool {

@@ -56,6 +56,7 @@ impl World {
             cluster: 0,
             backups: Vec::new(),
             self_restores: 0,
+            is_unattended: false,
             ledger: Arc::default(),
             excused: Default::default(),
             touched: BTreeSet::new(),

@@ -16,8 +16,9 @@ pub(super) enum Addition {
 }
 
 impl World {
-    /// Records what an acknowledged request adds to a key, or removes from it.
-    pub(super) fn note_additions(&mut self, at: usize, key_id: KeyId, body: &RegionalBody) {
+    /// Records what an acknowledged request adds to a key, or removes from it. The grants and aliases of a former replica
+    /// bind no store.
+    pub(super) fn note_additions(&mut self, at: usize, key_id: KeyId, body: &RegionalBody, is_former: bool) {
         let (addition, is_added) = match body {
             RegionalBody::CreateGrant(grant) => (Addition::Grant(grant.grant_id), true),
             RegionalBody::DeleteGrant { grant_id, .. } => (Addition::Grant(*grant_id), false),
@@ -34,6 +35,9 @@ impl World {
             return;
         }
         self.ledger().added.insert((at, key_id, addition.clone()));
+        if is_former && !matches!(addition, Addition::Import(_)) {
+            return;
+        }
         let number = self.draw();
         self.ledger().additions.insert((at, addition), (key_id, number));
         self.tell(at, key_id, &[number]);

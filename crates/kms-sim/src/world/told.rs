@@ -69,6 +69,7 @@ impl World {
             self.sites[at].disk.told.remove(&number);
         }
         self.forget_additions(at, key_id);
+        self.ledger().changes.remove(&(at, key_id));
     }
 
     /// Records the changes in properties that a Region proposes to the control log.

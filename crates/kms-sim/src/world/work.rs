@@ -2,8 +2,8 @@
 
 use super::{Keyring, World};
 use crate::steps::{Place, Task};
-use kms_core::behind::Knowledge;
 use kms_core::control::{ActivateMaterial, ControlBody};
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{Lifecycle, RegionalBody, Removal};
 use kms_core::schedule::{self, Due};
 use kms_types::{KeyId, RotationType};
@@ -15,8 +15,8 @@ const REQUEST_MAX: Duration = Duration::from_millis(700);
 impl World {
     /// Does one round of a node's work: one task for every key. Returns whether there was any.
     pub(crate) fn work(&mut self, at: usize) -> bool {
-        let mut busy = self.review(at) | self.renew_line(at) | self.keep_folder(at);
-        busy |= self.report_destroyed(at) | self.do_due(at, None);
+        let mut busy = self.review(at) | self.renew_line(at) | self.keep_folder(at) | self.report_positions(at);
+        busy |= self.report_destroyed(at) | (!self.is_unattended && self.do_due(at, None));
         for key in 0..self.keys.len() {
             let key_id = self.keys[key];
             busy |= key_id.is_multi_region() && self.step(at, &key_id);

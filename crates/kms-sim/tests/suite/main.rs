@@ -13,3 +13,7 @@ mod regional_log;
 mod residency;
 mod scenarios;
 mod seeds;
+
+// The simulations spend much of their time on copies of states.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

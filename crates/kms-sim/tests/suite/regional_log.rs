@@ -3,7 +3,7 @@
 //! A failing case prints its smallest input and saves its seed in `regional_log.proptest-regressions`. Commit that
 //! file, and run `cargo test -p kms-sim --test suite regional_log` to replay it.
 
-use kms_core::behind::Knowledge;
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{
     CreateKey, GrantConstraints, GrantPrincipal, ImportMaterial, LastUse, NewGrant, NewMaterial, RegionalApplied,
     RegionalBody, RegionalCommand, RegionalOutcome, RegionalState, ScheduleDeletion,

@@ -6,7 +6,7 @@ use kms_core::control::{
     ActivateMaterial, AddReplica, ControlBody, ControlCommand, ControlOutcome, ControlState, CreateKeySet, FormatLevel,
     Holder, InitialProperties, KeptProperties, KeySet, MaterialVersion, MembershipBody, NewMember,
     OfferImportedMaterial, ProposalId, PutResidencyRules, RecoveryBody, Refusal, RegionRole, RegisterRegion,
-    ResealMaterial, ResidencyRule, RestoreKeySet, RestoreMaterial, StageMaterial, UpdatePrimary,
+    ResealMaterial, ResidencyException, ResidencyRule, RestoreKeySet, RestoreMaterial, StageMaterial, UpdatePrimary,
 };
 use kms_sim::cast;
 use kms_sim::random::Random;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const WITNESS: usize = cast::HOLDING_REGIONS;
 /// The ways by which a Region gets material or the primary role.
-const WAYS: [&str; 7] = ["replicate", "rotate", "import", "reseal", "promote", "restore", "join"];
+const WAYS: [&str; 7] = ["create", "replicate", "rotate", "import", "reseal", "promote", "join"];
 
 type Replicas = BTreeSet<(KeyId, RegionName)>;
 
@@ -103,6 +103,11 @@ impl Run {
         })
     }
 
+    fn violations(&self) -> Replicas {
+        let held = self.state.key_sets().flat_map(|set| set.holders.keys().map(|it| (set.key_id, it.clone())));
+        held.filter(|(key_id, region)| !self.is_allowed(*key_id, region)).collect()
+    }
+
     fn draw_rules(&self, random: &mut Random) -> Drawn {
         let rule = ResidencyRule {
             name: "home".to_owned(),
@@ -112,7 +117,8 @@ impl Run {
             allow: (0..2).map(|_| any_region(random, WITNESS)).collect(),
         };
         let held = self.state.key_sets().flat_map(|set| set.holders.keys().map(|it| (set.key_id, it.clone())));
-        let accepted = held.filter(|_| random.percent(40)).collect();
+        let exception = |(key_id, region)| ResidencyException { key_id, region, rule: Some(rule.name.clone()) };
+        let accepted = held.filter(|_| random.percent(40)).map(exception).collect();
         let expected_version = self.state.residency().map_or(0, |rules| rules.version);
         let body = ControlBody::PutResidencyRules(PutResidencyRules { expected_version, rules: vec![rule], accepted });
         Drawn { way: "rules", proposer: any_region(random, WITNESS + 1), body, tags: None }
@@ -192,7 +198,8 @@ impl Run {
                 ("rotate", primary, ControlBody::StageMaterial(body), None)
             }
             5 | 6 if entry.unopened.is_empty() => {
-                let body = RecoveryBody::ReportUnopened { key_id, added_at, materials: ids().collect() };
+                let body =
+                    RecoveryBody::ReportUnopened { key_id, added_at, materials: ids().collect(), checksum: None };
                 ("report", holder, recovery(body), None)
             }
             5 | 6 if holder != primary => {
@@ -237,6 +244,7 @@ impl Run {
             Some(set) => self.draw_change(set, random),
             None => self.draw_key(key_id, random),
         };
+        let violations = self.violations();
         let outcome = self.apply(&proposer, body.clone());
         if outcome != ControlOutcome::Done {
             return (way, outcome);
@@ -248,13 +256,18 @@ impl Run {
             None => {}
         }
         if let ControlBody::PutResidencyRules(put) = &body {
-            self.rule = Some((put.rules[0].allow.clone(), put.accepted.clone()));
-            let mut held = self.state.key_sets().flat_map(|set| set.holders.keys().map(|it| (set.key_id, it)));
-            assert!(held.all(|(key_id, region)| self.is_allowed(key_id, region)), "seed {seed}: accepted {put:?}");
+            let accepted = put.accepted.iter().map(|it| (it.key_id, it.region.clone())).collect();
+            self.rule = Some((put.rules[0].allow.clone(), accepted));
+            assert_eq!(self.violations(), Replicas::new(), "seed {seed}: accepted {put:?}");
         }
+        // A tag that a Region has already, and the only copy of a key or a version, are facts and not requests.
+        let lacked = |set: &Arc<KeySet>| !set.is_external() || set.materials.iter().any(|it| it.imported_by.is_empty());
+        let is_fact = matches!(way, "tag" | "restore") || way == "join" && before.as_ref().is_some_and(lacked);
+        assert!(is_fact || self.violations().is_subset(&violations), "seed {seed}: {body:?} adds a violation");
         for region in (0..WITNESS).map(cast::region) {
             let (had, has) = (share(before.as_ref(), &region), share(self.state.key_set(&key_id), &region));
-            assert!(has.is_subset(&had) || self.is_allowed(key_id, &region), "seed {seed}: {region} gains by {body:?}");
+            let may_gain = way == "restore" || self.is_allowed(key_id, &region);
+            assert!(has.is_subset(&had) || may_gain, "seed {seed}: {region} gains by {body:?}");
             let is_confirmed = before.as_ref().is_none_or(|set| set.is_held_by(&proposer));
             assert!(has.is_empty() || !had.is_empty() || is_confirmed, "seed {seed}: {region} joins by {body:?}");
         }
@@ -279,5 +292,6 @@ fn a_region_gains_only_what_the_rules_allow_and_a_holder_confirms() {
     for way in WAYS {
         assert!(done.contains(way) && forbidden.contains(way), "{way} was not both accepted and forbidden");
     }
+    assert!(done.contains("restore") && !forbidden.contains("restore"), "a rule has kept out the only copy of a key");
     assert!(refusals.contains(&Refusal::Witness) && refusals.contains(&Refusal::NotConfirmed));
 }

@@ -37,3 +37,9 @@ fn a_destroyed_replica_returns_with_its_grant() -> Result<(), String> {
 fn an_import_returns_although_the_control_log_has_lost_it() -> Result<(), String> {
     scenarios::import_that_the_survivor_never_saw()
 }
+
+#[test]
+fn a_deleted_replica_gives_no_access_to_its_successor() -> Result<(), String> {
+    scenarios::requests_to_a_former_replica(false)?;
+    scenarios::requests_to_a_former_replica(true)
+}

@@ -8,6 +8,7 @@
 use kms_sim::run::{Counts, run, traced};
 use kms_sim::world::{Excuse, Excused};
 use std::collections::BTreeMap;
+use std::io::Write as _;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -77,18 +78,25 @@ fn clusters_keep_their_promises_through_all_faults() {
     }
     let seeds = seeds.len() as u64;
     say(&format!("{seeds} seeds: {counts:?}"));
-    say_excuses(&excuses);
+    let too_wide = report_excuses(&excuses);
+    assert!(too_wide.is_empty() || seeds < SEEDS, "{too_wide:?} apply in more runs than their ceilings allow");
     let rare: Vec<_> = NOTABLE.iter().filter(|what| counts.get(*what).is_none_or(|count| *count < 5)).collect();
     assert!(rare.is_empty() || seeds < SEEDS, "hardly any of {rare:?}");
 }
 
-/// Prints in how many runs each excuse has applied, and how often in all.
-fn say_excuses(runs: &[Excused]) {
-    say(&format!("{:<30} {:>7} {:>9}", "excuse", "seeds", "times"));
+/// Prints in how many runs each excuse has applied, and how often in all. Returns those above their ceilings.
+fn report_excuses(runs: &[Excused]) -> Vec<Excuse> {
+    let (mut table, mut too_wide) =
+        (format!("\n{:<24} {:>7} {:>7} {:>9}\n", "excuse", "seeds", "ceiling", "times"), Vec::new());
     for excuse in Excuse::ALL {
         let counts: Vec<usize> = runs.iter().filter_map(|run| run.get(excuse)).copied().collect();
-        say(&format!("{:<30} {:>7} {:>9}", format!("{excuse:?}"), counts.len(), counts.iter().sum::<usize>()));
+        let (ceiling, times) = (excuse.ceiling() * runs.len() / 1_000, counts.iter().sum::<usize>());
+        table += &format!("{:<24} {:>7} {ceiling:>7} {times:>9}\n", format!("{excuse:?}"), counts.len());
+        too_wide.extend((counts.len() > ceiling).then_some(excuse));
     }
+    // The test runner hides what the macros print in a test that passes.
+    std::io::stderr().write_all(table.as_bytes()).expect("standard error is open");
+    too_wide
 }
 
 /// Everything that must happen, because a run without faults or changes proves nothing.
@@ -140,6 +148,7 @@ const NOTABLE: &[&str] = &[
     "restore of a kept source",
     "root key lost",
     "self-restore",
+    "stale folder noticed",
 ];
 
 fn fail(seed: u64, broken: &str) -> ! {

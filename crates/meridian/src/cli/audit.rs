@@ -1,21 +1,28 @@
 //! `meridian audit`: reads, verifies and reconciles audit logs, from files or from the running Regions. `archive` asks
-//! the Regions to move closed days.
+//! the Regions to move closed days, and `mirror` copies their logs.
 
 mod archive;
 mod cloudtrail;
+mod follow;
+mod mirror;
+mod mirrored;
 mod online;
 mod places;
 mod progress;
 mod reconcile;
 mod records;
 mod remote;
+mod tail;
 mod verify;
+
+pub(super) use mirror::DevelopmentMirror;
 
 use super::cluster::ClusterArgs;
 use crate::exit::Failure;
 use crate::output::Format;
 use clap::{Args, Subcommand};
 use kms_client::keys::{aliases, is_alias};
+use mirrored::{MirrorArg, Mirrored};
 use std::path::PathBuf;
 
 /// Read audit logs, verify that they are unaltered, and reconcile all Regions.
@@ -32,6 +39,7 @@ Examples:
   meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
   meridian audit reconcile --key KEY                also lists every use of one key
   meridian audit archive --to /mnt/archive          move days older than 90 days
+  meridian audit mirror --to DIR --cluster prod     keep a verified copy on this machine
 
 With --cluster, --online or --follow, the commands ask the running Regions, which record these
 requests. verify and reconcile fetch the files and check hashes and signatures themselves.
@@ -77,7 +85,8 @@ enum AuditCommand {
         /// Most records of each Region.
         #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
         count: usize,
-        /// Continue with new records as they are written, until interrupted.
+        /// Continue with new records as they are written, until interrupted. Waits for Regions that are down, at most
+        /// for --timeout if all are.
         #[arg(short, long, conflicts_with = "data_dir")]
         follow: bool,
         #[command(flatten)]
@@ -95,21 +104,27 @@ enum AuditCommand {
         #[arg(long, conflicts_with = "output")]
         cloudtrail: bool,
         #[command(flatten)]
+        mirror: MirrorArg,
+        #[command(flatten)]
         filter: records::FilterArgs,
     },
     /// Verify the chain of each log, and list every record that was edited, removed, moved or inserted.
     #[command(after_help = "Examples:
   meridian audit verify --cluster prod
-  meridian audit verify --data-dir /var/lib/meridian")]
+  meridian audit verify --data-dir /var/lib/meridian
+  meridian audit verify --mirror DIR --cluster prod   also the records from before a lost disk
+  meridian audit verify --mirror DIR                  the mirror alone")]
     Verify {
         /// Files of one Region's log, in one directory; default: the logs of all Regions.
-        #[arg(value_name = "FILE", conflicts_with_all = ["data_dir", "from", "to"])]
+        #[arg(value_name = "FILE", conflicts_with_all = ["data_dir", "from", "to", "mirror"])]
         files: Vec<PathBuf>,
         /// Name of the cluster, if there is no witnesses.jsonl beside the files.
         #[arg(long, value_name = "ID")]
         cluster_id: Option<String>,
         #[command(flatten)]
         days: places::DaysArgs,
+        #[command(flatten)]
+        mirror: MirrorArg,
     },
     /// Compare the logs of all Regions with each other, with countersigned checkpoints and with the shared changes.
     #[command(after_help = "Examples:
@@ -124,11 +139,20 @@ enum AuditCommand {
         countersignatures: Option<usize>,
         #[command(flatten)]
         days: places::DaysArgs,
+        #[command(flatten)]
+        mirror: MirrorArg,
     },
     /// Move closed days to another folder, with a note that the Region signs.
     #[command(after_help = "Examples:
   meridian audit archive --to /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod")]
     Archive(archive::ArchiveArgs),
+    /// Keep a verified copy of every Region's log on this machine, until SIGTERM or Ctrl-C.
+    #[command(after_help = "Examples:
+  meridian audit mirror --to /var/lib/meridian-mirror --cluster mirror/cluster.toml
+
+It needs the right `read`, and resumes where it has stopped. The files only grow and their group can
+read them, so a log shipper can follow DIR/*/*/*.jsonl.")]
+    Mirror(mirror::MirrorArgs),
 }
 
 /// Replaces an alias in `--key` by the ID of its key. Only the running Regions know it.
@@ -138,7 +162,7 @@ fn resolve_alias(args: &mut AuditArgs) -> anyhow::Result<()> {
             (filter.region().map(str::to_owned), &mut filter.key)
         }
         AuditCommand::Reconcile { key, .. } => (None, key),
-        AuditCommand::Verify { .. } | AuditCommand::Archive(_) => return Ok(()),
+        AuditCommand::Verify { .. } | AuditCommand::Archive(_) | AuditCommand::Mirror(_) => return Ok(()),
     };
     let Some(alias) = key.as_mut().filter(|key| is_alias(key)) else { return Ok(()) };
     if args.data_dir.is_some() {
@@ -162,36 +186,58 @@ pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
     if args.data_dir.is_some() && args.cluster.has_option() {
         return Err(Failure::usage("--data-dir reads files, --cluster asks Regions: name one of them").into());
     }
+    let names_regions = asks || args.data_dir.is_some() || args.cluster.has_port();
     let source = places::Source { data_dir: args.data_dir, port: args.cluster.port(), archives: args.archives };
-    let logs =
-        |days| if asks { places::Logs::of_cluster(&client()?, &source.archives) } else { source.logs() }?.limited(days);
+    let logs = |days, named: MirrorArg| {
+        let spans = Mirrored::open(named.mirror.as_deref())?.spans()?;
+        let mut logs = if asks { places::Logs::of_cluster(&client()?, &source.archives) } else { source.logs() }?;
+        logs.mirror = mirrored::check(spans, Some(&logs), days)?;
+        logs.limited(days)
+    };
     match args.command {
         AuditCommand::Archive(asked) if asked.name_files() || source.data_dir.is_some() => {
             Err(Failure::usage("only a running Region archives its log; use --cluster or --port").into())
         }
         AuditCommand::Archive(asked) => archive::run(&client()?, &asked, args.output),
-        AuditCommand::Tail { count, follow: true, filter } => online::follow(&client()?, count, &filter, args.output),
+        AuditCommand::Mirror(_) if source.data_dir.is_some() => {
+            Err(Failure::usage("a mirror copies from running Regions; use --cluster or --port").into())
+        }
+        AuditCommand::Mirror(asked) => mirror::run(&args.cluster, asked),
+        AuditCommand::Tail { count, follow: true, filter } => tail::follow(&args.cluster, count, &filter, args.output),
         AuditCommand::Tail { count, filter, .. } if asks => online::tail(&client()?, count, &filter, args.output),
-        AuditCommand::Search { limit, cloudtrail: true, filter } => {
-            let limit = limit.unwrap_or(usize::MAX);
-            if asks { online::export(&client()?, limit, &filter) } else { records::export(&source, limit, &filter) }
-        }
-        AuditCommand::Search { limit, filter, .. } if asks => {
-            online::search(&client()?, limit.unwrap_or(LIMIT_DEFAULT), &filter, args.output)
-        }
         AuditCommand::Tail { count, filter, .. } => records::tail(&source, count, &filter, args.output),
-        AuditCommand::Search { limit, filter, .. } => {
-            records::search(&source, limit.unwrap_or(LIMIT_DEFAULT), &filter, args.output)
+        AuditCommand::Search { limit, cloudtrail, filter, mirror: MirrorArg { mirror } } => {
+            filter.filter()?;
+            let is_development = source.data_dir.is_none() && !args.cluster.names_file();
+            let mirrored = match &mirror {
+                None if is_development => {
+                    Mirrored::open(DevelopmentMirror::folder(source.port).as_deref()).unwrap_or_default()
+                }
+                named => Mirrored::open(named.as_deref())?,
+            };
+            let limit = limit.unwrap_or(if cloudtrail { usize::MAX } else { LIMIT_DEFAULT });
+            let files = || anyhow::Ok(if mirror.is_none() || names_regions { source.logs()?.logs } else { Vec::new() });
+            match (asks, cloudtrail) {
+                (true, true) => online::export(&client()?, &mirrored, limit, &filter),
+                (true, false) => online::search(&client()?, &mirrored, limit, &filter, args.output),
+                (false, true) => records::export(&files()?, &mirrored, limit, &filter),
+                (false, false) => records::search(&files()?, &mirrored, limit, &filter, args.output),
+            }
         }
-        AuditCommand::Verify { files, days, .. } if files.is_empty() => verify::run(&logs(days)?, args.output),
+        AuditCommand::Verify { days, mirror: MirrorArg { mirror: Some(directory) }, .. } if !names_regions => {
+            verify::of_mirror(&mirrored::check(Mirrored::open(Some(&directory))?.spans()?, None, days)?, args.output)
+        }
+        AuditCommand::Verify { files, days, mirror, .. } if files.is_empty() => {
+            verify::run(&logs(days, mirror)?, args.output)
+        }
         AuditCommand::Verify { .. } if args.online || args.cluster.has_option() => {
             Err(Failure::usage("name files, or ask the Regions with --cluster or --online, but not both").into())
         }
         AuditCommand::Verify { files, cluster_id, .. } => {
             verify::run(&places::of_files(&files, cluster_id.as_deref(), &source.archives)?, args.output)
         }
-        AuditCommand::Reconcile { key, countersignatures, days } => {
-            reconcile::run(&logs(days)?, key.as_deref(), countersignatures, args.output)
+        AuditCommand::Reconcile { key, countersignatures, days, mirror } => {
+            reconcile::run(&logs(days, mirror)?, key.as_deref(), countersignatures, args.output)
         }
     }
 }

@@ -34,8 +34,8 @@ Examples:
   meridian backup us-east-1 --to /var/backups/meridian --keep 14 --recipient recipient.pub
 
 A backup has every key of the Region with its material, aliases and grants, as they are at one
-moment. Only the private key of the recipient opens it. `meridian restore` checks it and brings keys
-back."
+moment. Only the private key of the recipient opens it. `meridian restore` checks it and restores
+keys from it."
 )]
 pub(crate) struct BackupArgs {
     #[command(subcommand)]

@@ -4,20 +4,21 @@ mod baseline;
 pub(super) mod client;
 mod floor;
 mod load;
-pub(super) mod node;
+mod node;
 mod report;
-pub(super) mod signature;
+
+pub(super) use kms_drill::signature;
 
 use super::cluster::{length_of_time, none_running, principal_files};
 use super::signals;
-use crate::dev::ports::DEFAULT_BASE;
-use crate::dev::runtime_file::{self, RuntimeFile};
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use baseline::Baselines;
 use clap::{Args, value_parser};
 use client::{Call, Operation, Protocol};
 use futures::FutureExt as _;
+use kms_dev::ports::default_base;
+use kms_dev::runtime_file::{self, RuntimeFile};
 use kms_node::config::NodeConfig;
 use kms_node::hardening;
 use kms_tls::{ClientTls, Credentials};
@@ -50,7 +51,7 @@ encrypts, without policies and audit log. The empty handler only answers. Reques
 first principal of the node's principals file, and each one adds a record to the audit log.")]
 pub(crate) struct BenchArgs {
     /// Base port of a development cluster on this machine.
-    #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE)]
+    #[arg(long, value_name = "BASE", default_value_t = default_base())]
     port: u16,
     /// Region of the development cluster [default: its first].
     #[arg(long, value_name = "REGION")]

@@ -1,16 +1,16 @@
 //! Finding the cluster that a command is about: a development cluster by its port, or any other by its cluster file.
 
-use crate::dev::ports::DEFAULT_BASE;
-use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
-use clap::{Args, ValueHint};
+use clap::{Args, CommandFactory as _, ValueHint};
+use kms_client::advice::Advice;
 use kms_client::cluster::file_at;
 use kms_client::{Client, Cluster};
+use kms_dev::ports::default_base;
+use kms_dev::runtime_file;
 use kms_node::config::parse_duration;
 use kms_tls::TlsFiles;
-use kms_types::{ClusterId, RegionName};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -25,7 +25,7 @@ static FILE_OF_VARIABLE: LazyLock<Option<PathBuf>> =
 /// Which cluster.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ClusterArgs {
-    /// Base port of a development cluster on this machine [default: 8700].
+    /// Base port of a development cluster on this machine [default: $MERIDIAN_DEV_PORT, or 8700].
     #[arg(long, value_name = "BASE", global = true)]
     port: Option<u16>,
     /// Cluster file written by `meridian init`, or its directory, instead of a development cluster [default:
@@ -48,12 +48,27 @@ pub(super) fn length_of_time(text: &str) -> Result<Duration, String> {
 impl ClusterArgs {
     /// Returns the base port of the development cluster. It counts only without a cluster file.
     pub(crate) fn port(&self) -> u16 {
-        self.port.unwrap_or(DEFAULT_BASE)
+        self.port.unwrap_or_else(default_base)
     }
 
     /// Returns whether the arguments or the environment name a cluster file.
     pub(crate) fn names_file(&self) -> bool {
         self.file().is_some()
+    }
+
+    /// Returns the arguments for the development cluster at this base port.
+    pub(crate) const fn at_port(port: u16) -> Self {
+        Self { port: Some(port), cluster: None, timeout: None }
+    }
+
+    /// Returns whether the command line has `--port`.
+    pub(crate) const fn has_port(&self) -> bool {
+        self.port.is_some()
+    }
+
+    /// Returns the time of `--timeout`.
+    pub(crate) const fn timeout(&self) -> Option<Duration> {
+        self.timeout
     }
 
     /// Returns whether the command line has `--cluster`.
@@ -71,10 +86,17 @@ impl ClusterArgs {
     /// # Errors
     /// Fails when no such development cluster runs, or the cluster file is wrong.
     pub(crate) fn find(&self) -> anyhow::Result<Cluster> {
-        match self.file() {
-            Some(path) => Ok(Cluster::from_file(path)?),
-            None => in_development(self.port()),
-        }
+        let cluster = match self.file() {
+            Some(path) => Cluster::from_file(path)?,
+            None => in_development(self.port())?,
+        };
+        output::set_cluster(cluster.cluster_id.as_str(), self.advice());
+        Ok(cluster)
+    }
+
+    /// Returns how printed commands name this cluster.
+    pub(crate) fn advice(&self) -> Advice {
+        advice(self.file(), self.port())
     }
 
     /// Returns a client for the present members of the cluster. The time of `--timeout` begins.
@@ -103,18 +125,36 @@ impl ClusterArgs {
     }
 }
 
+/// Returns how printed commands name a cluster. They may be pasted into a shell with another directory or environment,
+/// so the path is absolute, and the default port is named too.
+pub(super) fn advice(file: Option<&Path>, port: u16) -> Advice {
+    match file.map(|file| std::path::absolute(file).unwrap_or_else(|_| file.to_owned())) {
+        Some(file) => Advice::new("--cluster", file.display().to_string(), accepts),
+        None => Advice::new("--port", port.to_string(), accepts),
+    }
+}
+
+/// Returns whether `words` begin with a whole command that has this option.
+fn accepts(words: &[&str], option: &str) -> bool {
+    static COMMANDS: LazyLock<clap::Command> = LazyLock::new(super::Arguments::command);
+    let has = |command: &clap::Command, is_parent: bool| {
+        let mut arguments = command.get_arguments().filter(|it| it.is_global_set() || !is_parent);
+        arguments.any(|it| it.get_long() == option.strip_prefix("--"))
+    };
+    let (mut command, mut is_inherited) = (&*COMMANDS, false);
+    for word in words {
+        let Some(below) = command.find_subcommand(word) else { break };
+        (is_inherited, command) = (is_inherited || has(command, true), below);
+    }
+    !command.is_subcommand_required_set() && (is_inherited || has(command, false))
+}
+
 /// Finds the development cluster at this base port.
 ///
 /// # Errors
 /// Fails when none runs there.
 pub(super) fn in_development(port: u16) -> anyhow::Result<Cluster> {
-    let running = runtime_file::read(port)?.ok_or_else(|| none_running(port))?;
-    let endpoints = running.regions.into_iter().map(|it| anyhow::Ok((RegionName::parse(&it.region)?, it.grpc)));
-    Ok(Cluster {
-        endpoints: endpoints.collect::<anyhow::Result<_>>()?,
-        cluster_id: ClusterId::parse(&running.cluster_id)?,
-        tls: TlsFiles { ca: running.ca, cert: running.operator_cert, key: running.operator_key },
-    })
+    runtime_file::read(port)?.ok_or_else(|| none_running(port))?.for_operator()
 }
 
 /// Returns the files of the certificate that `--principal` names, or else those of the development cluster's principal.
@@ -144,6 +184,15 @@ pub(crate) fn none_running(port: u16) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_commands_that_take_the_option_get_it() {
+        let text = "`meridian region trust a`, `meridian chaos heal`, `meridian node --check`, `meridian drill`";
+        let completed = |file, port| advice(file, port).complete(text).replace("meridian ", "");
+        let expected = "`region trust a --cluster /p.toml`, `chaos heal`, `node --check`, `drill`";
+        assert_eq!(completed(Some(Path::new("/p.toml")), 1), expected);
+        assert_eq!(completed(None, 1), "`region trust a --port 1`, `chaos heal --port 1`, `node --check`, `drill`");
+    }
 
     #[test]
     fn the_key_of_a_principal_is_beside_its_certificate() {

@@ -29,7 +29,8 @@ pub(super) fn confirm(question: &str, yes: bool) -> anyhow::Result<()> {
     if !is_interactive() {
         return Err(Failure::usage("there is no terminal to ask at; add --yes to continue").into());
     }
-    output::note(format_args!("{question} Type yes to continue:"));
+    let cluster = output::cluster_id().map(|name| format!("Cluster {name}: ")).unwrap_or_default();
+    output::note(format_args!("{cluster}{question} Type yes to continue:"));
     let mut answer = String::new();
     input.lock().read_line(&mut answer)?;
     if answer.trim() == "yes" { Ok(()) } else { Err(Failure::failed("nothing was changed").into()) }

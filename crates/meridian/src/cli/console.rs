@@ -1,10 +1,8 @@
 //! `meridian console`: the web console, on this machine.
 
+use super::audit::DevelopmentMirror;
 use super::cluster::ClusterArgs;
 use super::{drill, signals};
-use crate::dev::chaos_socket::{self, ChaosReply, ChaosRequest};
-use crate::dev::ports::DEFAULT_BASE;
-use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
@@ -13,6 +11,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use kms_client::{Client, Cluster};
 use kms_console::{CheckedDrill, Console, Fault, Host, Options};
+use kms_dev::chaos_socket::{self, ChaosReply, ChaosRequest};
+use kms_dev::runtime_file;
 use kms_types::{RegionName, Rights};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -40,6 +40,9 @@ pub(crate) struct ConsoleArgs {
     /// Directory whose subdirectories have the reports of drills.
     #[arg(long, value_name = "DIR", default_value = ".")]
     reports: PathBuf,
+    /// Directory of `meridian audit mirror`, for the records from before a lost disk [default: that of `meridian dev`].
+    #[arg(long, value_name = "DIR")]
+    mirror: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -48,6 +51,7 @@ pub(crate) struct ConsoleArgs {
 struct Finder {
     file: Option<PathBuf>,
     port: u16,
+    mirror: Option<PathBuf>,
 }
 
 pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
@@ -57,7 +61,8 @@ pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
     if !args.reports.is_dir() {
         return Err(Failure::usage(format!("--reports: {} is not a directory", args.reports.display())).into());
     }
-    let finder = Finder { file: args.cluster.file().map(PathBuf::from), port: args.cluster.port() };
+    let finder =
+        Finder { file: args.cluster.file().map(PathBuf::from), port: args.cluster.port(), mirror: args.mirror };
     super::runtime()?.block_on(async {
         let signals = signals::listen()?;
         let console = finder.bind(args.listen.unwrap_or(ANY_PORT), args.allow_changes, args.reports).await?;
@@ -70,7 +75,7 @@ pub(crate) fn run(args: ConsoleArgs) -> anyhow::Result<()> {
 
 /// Creates the console of the development cluster at this base port.
 pub(super) async fn for_development(port: u16) -> anyhow::Result<Console> {
-    Finder { file: None, port }.bind(ANY_PORT, true, PathBuf::from(".")).await
+    Finder { file: None, port, mirror: None }.bind(ANY_PORT, true, PathBuf::from(".")).await
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, String> {
@@ -80,13 +85,11 @@ fn loopback(text: &str) -> Result<SocketAddr, String> {
 
 impl Finder {
     async fn bind(self, address: SocketAddr, allow_changes: bool, reports: PathBuf) -> anyhow::Result<Console> {
-        let cluster_arguments = match (&self.file, self.port) {
-            (Some(file), _) => vec!["--cluster".to_owned(), file.display().to_string()],
-            (None, DEFAULT_BASE) => Vec::new(),
-            (None, port) => vec!["--port".to_owned(), port.to_string()],
-        };
+        let advice = super::cluster::advice(self.file.as_deref(), self.port);
         let reports = std::path::absolute(&reports).unwrap_or(reports);
-        let options = Options { allow_changes, is_development: self.file.is_none(), cluster_arguments, reports };
+        let mirror =
+            self.mirror.clone().or_else(|| DevelopmentMirror::folder(self.port).filter(|_| self.file.is_none()));
+        let options = Options { allow_changes, is_development: self.file.is_none(), advice, reports, mirror };
         let console = Console::bind(address, Arc::new(self), options).await;
         console.with_context(|| format!("the console cannot listen at {address}"))
     }
@@ -102,18 +105,24 @@ impl Host for Finder {
 
     fn cause(&self, fault: Fault, region: RegionName) -> BoxFuture<'static, Result<String, String>> {
         let (socket, region) = (runtime_file::socket_path(self.port), region.to_string());
-        let request = match fault {
-            Fault::Kill => ChaosRequest::Kill { region },
-            Fault::Isolate => ChaosRequest::Isolate { region },
-            Fault::DestroyDisk => ChaosRequest::DestroyDisk { region },
-            Fault::Heal => ChaosRequest::Heal,
-            Fault::Restart => ChaosRequest::Restart { region },
-        };
         let call = async move {
-            match chaos_socket::call(&socket, &request).await.map_err(|error| format!("{error:#}"))? {
-                ChaosReply::Done { message } => Ok(message),
-                ChaosReply::Refused { message } => Err(message),
-                ChaosReply::Status { .. } | ChaosReply::Added { .. } => Err("unexpected answer".to_owned()),
+            let ask = async |request| match chaos_socket::call(&socket, &request).await {
+                Ok(ChaosReply::Done { message }) => Ok(message),
+                Ok(ChaosReply::Refused { message }) => Err(message),
+                Ok(ChaosReply::Status { .. } | ChaosReply::Added { .. }) => Err("unexpected answer".to_owned()),
+                Err(error) => Err(format!("{error:#}")),
+            };
+            match fault {
+                Fault::Kill => ask(ChaosRequest::Kill { region }).await,
+                Fault::Isolate => ask(ChaosRequest::Isolate { region }).await,
+                Fault::DestroyDisk => ask(ChaosRequest::DestroyDisk { region }).await,
+                Fault::Restart => ask(ChaosRequest::Restart { region }).await,
+                Fault::Calls(arguments) => ask(super::chaos::parse_request(&arguments)?).await,
+                Fault::Heal => {
+                    // Refused unless the Region is paused. If it stays paused, the next answer says so.
+                    let resumed = ask(ChaosRequest::Resume { region }).await.map(|message| message + " ");
+                    Ok(resumed.unwrap_or_default() + &ask(ChaosRequest::Heal).await?)
+                }
             }
         };
         call.boxed()

@@ -1,20 +1,36 @@
 //! `meridian dev`: a development cluster on this machine, and its environment for AWS tools.
 
+mod banner;
+
 use super::region::accept_copied_cluster;
-use super::{console, demo, signals};
-use crate::dev::ports::{DEFAULT_BASE, REGIONS_MAX};
-use crate::dev::{self, Commands, DevOptions, Requests, runtime_file};
-use crate::exit::Failure;
+use super::{console, signals};
+use crate::exit::{ExitOfProgram, Failure};
 use crate::output;
 use clap::{Args, Subcommand};
+use futures::FutureExt as _;
+use kms_client::{Client, restore};
+use kms_dev::environment::Environment;
+use kms_dev::ports::{DEFAULT_BASE, REGIONS_MAX, default_base};
+use kms_dev::program::{Launch, exit_code};
+use kms_dev::runtime_file::{self, RuntimeFile};
+use kms_dev::seed::Seed;
+use kms_dev::{DevOptions, Owner, Running, demo};
 use kms_node::config::{
-    IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, load_principals, parse_duration,
-    parse_quota,
+    IDENTITY_LEASE_MIN, LogConfig, LogFormat, OidcIssuer, is_otlp_endpoint, parse_duration, parse_quota,
 };
 use kms_node::logging;
 use kms_types::{DayLength, RegionName};
+use std::ffi::OsString;
+use std::io::{ErrorKind, IsTerminal as _};
 use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// Time for a program at a terminal to end after Ctrl-C, which has reached it too, before it gets SIGTERM.
+const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
 /// Run a whole cluster on this machine: three Regions, one endpoint for all, faults on demand.
 #[derive(Debug, Args)]
@@ -24,6 +40,7 @@ use tokio::time::Instant;
 Examples:
   meridian dev                                      three Regions, until Ctrl-C
   meridian dev --demo                               with keys and traffic, to try the console
+  meridian dev --seed keys.toml -- pytest           on free ports, for the length of one command
   meridian dev --data-dir ./cluster                 kept, and used again by the next start
   meridian dev --regions us-east-1,eu-west-1,ap-southeast-1,sa-east-1,eu-north-1
   meridian dev --latency 50 --day-length 1s         distant Regions; a year takes six minutes
@@ -36,14 +53,18 @@ pub(crate) struct DevArgs {
     #[command(subcommand)]
     command: Option<DevCommand>,
     /// Create example keys, a role and a residency rule, and call the keys a few times per second.
-    #[arg(long, conflicts_with_all = ["regions", "principals"])]
+    #[arg(long, conflicts_with_all = ["regions", "principals", "seed", "program"])]
     demo: bool,
+    /// Keys, users and roles that the cluster starts with.
+    #[arg(long, value_name = "FILE")]
+    seed: Option<PathBuf>,
     /// Keep the cluster here [default: a temporary directory, removed at the end].
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Base of all port numbers; other commands find the cluster by it.
-    #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE)]
-    port: u16,
+    /// Base of all port numbers, by which other commands find the cluster; 0 chooses free ports [default: 8700, or 0
+    /// with a COMMAND].
+    #[arg(long, value_name = "BASE")]
+    port: Option<u16>,
     /// The Regions, at most nine [default: us-east-1,eu-west-1,ap-southeast-1, or those of the cluster in --data-dir].
     #[arg(long, value_delimiter = ',', value_name = "A,B,C", value_parser = region)]
     regions: Vec<RegionName>,
@@ -73,6 +94,39 @@ pub(crate) struct DevArgs {
     /// Principals file instead of the development credentials.
     #[arg(long, value_name = "FILE")]
     principals: Option<PathBuf>,
+    #[command(flatten)]
+    environment: ProgramArgs,
+    /// Run this with the environment of `dev env`, then end the cluster, and exit with the same code.
+    #[arg(last = true, value_name = "COMMAND")]
+    program: Vec<OsString>,
+}
+
+/// The choices in the environment of a program.
+#[derive(Debug, Args)]
+pub(super) struct ProgramArgs {
+    /// Default Region in the environment [default: the cluster's first].
+    #[arg(long, value_name = "REGION")]
+    pub(super) region: Option<String>,
+    /// User of the seed file whose credentials the environment has [default: the administrator].
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+}
+
+impl ProgramArgs {
+    /// Checks that the seed has the user.
+    pub(super) fn check(&self, seed: Option<&Seed>) -> Result<(), Failure> {
+        match &self.user {
+            Some(user) if !seed.is_some_and(|seed| seed.has_user(user)) => {
+                Err(Failure::usage(format!("--user needs a --seed file with the user {user}")))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns the environment for the cluster at this base port.
+    pub(super) fn environment(&self, cluster: &RuntimeFile, port: u16) -> anyhow::Result<Environment> {
+        Environment::of(cluster, port, self.region.as_deref(), self.user.as_deref())
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -80,31 +134,26 @@ enum DevCommand {
     /// Print `export` lines with which AWS tools use the running development cluster.
     Env {
         /// Base port of the cluster.
-        #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE)]
+        #[arg(long, value_name = "BASE", default_value_t = default_base())]
         port: u16,
-        /// Region to use [default: the cluster's first].
-        #[arg(long, value_name = "REGION")]
-        region: Option<String>,
+        #[command(flatten)]
+        environment: ProgramArgs,
     },
 }
 
 pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
-    if let Some(DevCommand::Env { port, region }) = args.command {
-        return environment(port, region);
+    if let Some(DevCommand::Env { port, environment }) = args.command {
+        return print_environment(port, &environment);
     }
-    if args.regions.len() > REGIONS_MAX {
-        return Err(Failure::usage(format!("at most {REGIONS_MAX} Regions are possible")).into());
+    if args.program.is_empty() && (args.environment.region.is_some() || args.environment.user.is_some()) {
+        return Err(Failure::usage("--region and --user need a command after `--`, or `meridian dev env`").into());
     }
-    let mut sorted = args.regions.clone();
-    sorted.sort();
-    if let Some(twice) = sorted.windows(2).find(|pair| pair.first() == pair.last()).and_then(<[_]>::first) {
-        return Err(Failure::usage(format!("Region {twice} is named twice")).into());
-    }
-    let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
+    let seed = if args.demo { Some(demo::seed()?) } else { args.seed.as_deref().map(Seed::read).transpose()? };
+    args.environment.check(seed.as_ref())?;
     let options = DevOptions {
         data_dir: args.data_dir,
-        base_port: args.port,
-        regions: Some(args.regions).filter(|regions| !regions.is_empty()),
+        base_port: args.port.unwrap_or(if args.program.is_empty() { DEFAULT_BASE } else { 0 }),
+        regions: checked_regions(args.regions)?,
         latency_ms: args.latency,
         attestation_roots: args.attestation_roots,
         oidc_issuers: args.oidc_issuers,
@@ -113,47 +162,132 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         quotas: args.quotas,
         otlp_endpoint: args.otlp_endpoint,
         principals: args.principals,
+        seed,
     };
+    if args.program.is_empty() {
+        let seed = options.seed.as_ref();
+        let session = async |running, shutdown| serve(running, seed, args.demo, started, shutdown).await;
+        return with_cluster(&options, session).map(drop);
+    }
+    let code = with_cluster(&options, async |running: Running, shutdown| {
+        let environment = args.environment.environment(&running.cluster, running.base_port)?;
+        run_program(args.program, &environment, shutdown).await
+    })?;
+    match code.ok_or_else(|| Failure::failed("interrupted before the command was started"))? {
+        0 => Ok(()),
+        code => Err(ExitOfProgram(code).into()),
+    }
+}
+
+/// Checks the value of `--regions`. Returns `None` if it is absent.
+pub(super) fn checked_regions(regions: Vec<RegionName>) -> Result<Option<Vec<RegionName>>, Failure> {
+    if regions.len() > REGIONS_MAX {
+        return Err(Failure::usage(format!("at most {REGIONS_MAX} Regions are possible")));
+    }
+    let mut sorted = regions.clone();
+    sorted.sort();
+    if let Some(twice) = sorted.windows(2).find(|pair| pair.first() == pair.last()).and_then(<[_]>::first) {
+        return Err(Failure::usage(format!("Region {twice} is named twice")));
+    }
+    Ok(Some(regions).filter(|regions| !regions.is_empty()))
+}
+
+/// Runs a cluster for the length of `session`, whose token a signal cancels. Returns `None` if the signal came earlier.
+pub(super) fn with_cluster<T>(
+    options: &DevOptions,
+    session: impl AsyncFnOnce(Running, CancellationToken) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
     super::server_runtime()?.block_on(async {
         let signals = signals::listen()?;
-        let requests = Requests { shutdown: signals.shutdown, reloads: signals.reloads };
-        let commands = Commands {
-            accept_copy: |port| Box::pin(accept_copied_cluster(port)),
-            console: |port| Box::pin(console::for_development(port)),
-            demo: args.demo.then_some(|port| Box::pin(demo::prepare(port))),
+        let owner = Owner {
+            shutdown: signals.shutdown.clone(),
+            reloads: signals.reloads,
+            unblock: |port| unblock(port).boxed(),
+            note: output::note,
         };
-        dev::run(options, commands, requests, started).await
+        kms_dev::run(options, owner, async |running| session(running, signals.shutdown).await).await
     })
 }
 
-fn environment(port: u16, region: Option<String>) -> anyhow::Result<()> {
-    let cluster = runtime_file::read(port)?.ok_or_else(|| super::cluster::none_running(port))?;
-    let region = cluster.region_or_first(region.as_deref())?;
-    let principals = load_principals(&cluster.principals_file, None)?;
-    let principal = principals.first().ok_or_else(|| Failure::configuration("the principals file is empty"))?;
-    let exports = [
-        ("AWS_ENDPOINT_URL", cluster.front_door.as_str()),
-        ("AWS_ACCESS_KEY_ID", principal.access_key.as_str()),
-        ("AWS_SECRET_ACCESS_KEY", principal.secret_key.expose()),
-        ("AWS_REGION", region),
-        ("AWS_DEFAULT_REGION", region),
-    ];
-    for (name, value) in exports {
-        output::line(format_args!("export {name}={}", shell_quote(value)));
+/// Lets a cluster start whose directory is a copy, or whose stores were all deleted. Its owner has asked for that start.
+async fn unblock(port: u16) -> anyhow::Result<Option<&'static str>> {
+    if accept_copied_cluster(port).await? {
+        return Ok(Some("The cluster's directory is a copy; all Regions continue with its data."));
     }
-    // A session token of another account would be sent along with these keys.
-    output::line("unset AWS_SESSION_TOKEN AWS_PROFILE");
-    // Otherwise `aws` would use the development cluster, and `meridian` another one.
-    output::line(format_args!("unset {}", super::cluster::VARIABLE));
+    let client = Client::new(super::cluster::in_development(port)?)?;
+    let unfounded = restore::unfounded(&client).await?;
+    if unfounded.len() < client.regions().count() {
+        return Ok(None);
+    }
+    restore::found_again(&client, &unfounded).await?;
+    Ok(Some(
+        "All stores were empty, so this is a new cluster. `meridian restore --help` shows how to restore its keys.",
+    ))
+}
+
+/// Announces a cluster, and serves its console until a signal ends it.
+async fn serve(
+    running: Running,
+    seed: Option<&Seed>,
+    is_demo: bool,
+    started: Instant,
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    let mut tasks = JoinSet::new();
+    if is_demo {
+        tasks.spawn(demo::application(&running.cluster)?);
+    }
+    // Only now, so that its free port is none that a Region is about to take.
+    let console = console::for_development(running.base_port).await?;
+    let _mirror = super::audit::DevelopmentMirror::start(running.base_port);
+    banner::print(&running, &console.link(), seed, is_demo, started.elapsed())?;
+    output::set_cluster(&running.cluster.cluster_id, super::cluster::advice(None, running.base_port));
+    tasks.spawn(console.serve().map(drop).boxed());
+    shutdown.cancelled().await;
+    output::note("Stopping all Regions.");
+    Ok(())
+}
+
+/// Runs a program to its end, and returns its exit code as a shell would.
+async fn run_program(
+    command: Vec<OsString>,
+    environment: &Environment,
+    shutdown: CancellationToken,
+) -> anyhow::Result<u8> {
+    let is_interactive = std::io::stdin().is_terminal();
+    let launch = Launch { command, input: Stdio::inherit(), output: Stdio::inherit(), is_interactive };
+    let mut program = match launch.start(environment) {
+        Ok(program) => program,
+        Err(error) => {
+            output::note(format_args!("meridian: {error}"));
+            return Ok(if error.kind() == ErrorKind::NotFound { 127 } else { 126 });
+        }
+    };
+    if shutdown.run_until_cancelled(program.wait()).await.is_none() && is_interactive {
+        drop(tokio::time::timeout(INTERRUPT_GRACE, program.wait()).await);
+    }
+    Ok(exit_code(program.stop().await?))
+}
+
+fn print_environment(port: u16, args: &ProgramArgs) -> anyhow::Result<()> {
+    let cluster = runtime_file::read(port)?.ok_or_else(|| super::cluster::none_running(port))?;
+    let Environment { set, unset } = args.environment(&cluster, port)?;
+    for (name, value) in set {
+        output::line(format_args!("export {name}={}", shell_quote(&value)));
+    }
+    for name in unset {
+        output::line(format_args!("unset {name}"));
+    }
     Ok(())
 }
 
 fn shell_quote(value: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/' | ':');
+    let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '/' | ':' | ',');
     if value.chars().all(plain) { value.to_owned() } else { format!("'{}'", value.replace('\'', r"'\''")) }
 }
 
-fn region(value: &str) -> Result<RegionName, String> {
+pub(super) fn region(value: &str) -> Result<RegionName, String> {
     RegionName::parse(value).map_err(|_invalid| "not a Region name such as eu-west-1".to_owned())
 }
 

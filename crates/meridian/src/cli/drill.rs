@@ -1,46 +1,32 @@
-//! `meridian drill`: causes a disaster under load, leads through the recovery, and judges what clients saw.
-//!
-//! `load.rs` calls every Region and collects samples; `figures.rs`, `registers.rs` and `verdict.rs` compute from them
-//! whether the cluster kept its promises. `stage.rs` prepares a drill and cleans up after it, `fault.rs` causes the
-//! disaster, `steps.rs` has what the three drills share. `report.rs`, `page.rs` and `timeline.rs` write the report.
+//! `meridian drill`: the arguments of `kms-drill`, its question and its exit code.
 
-mod console;
-mod fault;
-mod figures;
-mod journal;
-mod load;
-mod page;
-mod region_loss;
-mod registers;
-mod report;
-mod restore;
-mod rotation;
-mod samples;
-mod stage;
-mod steps;
-mod timeline;
-mod users;
-mod verdict;
+mod host;
+mod show;
 mod verify;
 
-pub(super) use console::check as check_for_console;
+pub(super) use verify::for_console as check_for_console;
 
-use super::cluster::ClusterArgs;
+use super::cluster::{ClusterArgs, principal_files};
 use super::confirm::confirm;
 use super::signals;
 use crate::exit::Failure;
-use crate::output::Format;
-use clap::{Args, Subcommand};
-use fault::{Cut, Fault};
+use crate::output::{self, Format};
+use clap::{Args, Subcommand, ValueEnum};
+use host::Program;
+use kms_client::Cluster;
+use kms_console::DRILL_CHART;
+use kms_dev::{backups, runtime_file};
+use kms_drill::journal::Watcher;
+use kms_drill::{Asked, Backup, Drill, Scope};
 use kms_node::config::parse_duration;
 use kms_types::RegionName;
-use region_loss::Scope;
-use report::{Conducted, Report};
-use restore::single_region::Folder;
-use stage::Stage;
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Longest outage. A drill keeps a sample of every call in memory.
+const HOLD_MAX: Duration = Duration::from_secs(3_600);
 
 /// Practise a disaster under load, and check that the cluster keeps its promises.
 #[derive(Debug, Args)]
@@ -48,20 +34,18 @@ use std::time::Duration;
 Examples:
   meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 --report lost-region
   meridian drill region-loss --key alias/orders --from us-east-1 --to eu-west-1 \\
-      --cut isolate --all-keys
+      --cut pause --hold 5m --all-keys
   meridian drill rotation --key alias/orders
   meridian drill restore --key alias/orders --region eu-west-1
   meridian drill verify lost-region --cluster prod
 
 On a development cluster the drill cuts the Region off itself. On any other it asks the operator to
 do so, and waits until the cluster sees it. --principal then names a client certificate that may
-encrypt and decrypt with the key, and rotate it. Ctrl-C ends a drill and brings back what it has cut
-off.
+encrypt and decrypt with the key, and rotate it. With AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
+the drill also encrypts and decrypts through the AWS API; without them it checks that each endpoint
+answers. Ctrl-C ends a drill and brings back what it has cut off.
 
-Every call of a drill is in the audit log. A rotation counts as one of the key's rotations on
-demand.
-
-Exit codes: 0 every promise was kept   1 a promise was broken, or the drill could not be completed")]
+Exit codes: 0 no promise was broken   1 a promise was broken, or the drill could not be completed")]
 pub(crate) struct DrillArgs {
     #[command(subcommand)]
     command: DrillCommand,
@@ -82,9 +66,12 @@ enum DrillCommand {
         /// The Region to promote.
         #[arg(long, value_name = "REGION")]
         to: String,
-        /// How a development cluster loses the Region.
+        /// How the Region is lost.
         #[arg(long, value_enum, default_value_t)]
         cut: Cut,
+        /// Keep the Region lost for at least this long, up to 60m, so that applications and alerts react.
+        #[arg(long, value_name = "TIME", default_value = "0s", value_parser = hold)]
+        hold: Duration,
         /// Do not rotate the key.
         #[arg(long)]
         no_rotation: bool,
@@ -101,7 +88,7 @@ enum DrillCommand {
     },
     /// Lose the disk of a Region, wait until its multi-Region keys are back, and restore the rest from its backup folder.
     Restore {
-        /// The Region that loses its disk. Without a backup folder its single-Region keys are lost.
+        /// The Region that loses its disk, with its audit log. Without a backup folder its single-Region keys are lost.
         #[arg(long, value_name = "REGION")]
         region: String,
         /// The Region's backup folder, as this machine sees it, for `meridian restore` [default: the Region restores itself].
@@ -138,17 +125,27 @@ struct Settings {
     /// Time under load before anything happens.
     #[arg(long, value_name = "TIME", default_value = "5s", value_parser = length)]
     measure: Duration,
-    /// Callers that use the key, in each Region that holds it. Each makes up to 50 calls per second.
+    /// Callers that use the key over gRPC, in each Region that holds it. Each makes up to 50 calls per second.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u32).range(1..=100))]
     callers: u32,
     /// Longest wait for each step that an operator takes.
-    #[arg(long = "patience", value_name = "TIME", default_value = "10m", value_parser = length)]
-    step_timeout: Duration,
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = length)]
+    patience: Duration,
+    /// How long before the outage a principal's call counts as a use of the lost Region.
+    #[arg(long, value_name = "TIME", default_value = "5m", value_parser = length)]
+    look_back: Duration,
+    /// URL at which applications call a Region's AWS API; repeat per Region [default: the one that the Region reports].
+    #[arg(long = "endpoint", value_name = "REGION=URL", value_parser = endpoint)]
+    endpoints: Vec<(String, String)>,
+    /// Do not call the AWS API, because this machine cannot reach it. The report says so.
+    #[arg(long, conflicts_with = "endpoints")]
+    no_api: bool,
     /// Client certificate of the principal that uses the key: NAME.pem, with NAME-key.pem beside it [default: that of
     /// the development cluster].
     #[arg(long, value_name = "FILE")]
     principal: Option<PathBuf>,
-    /// Write the report into this directory: drill.json, drill.html and a Region's signature.
+    /// Write the report into this directory: drill.json, drill.html and a Region's signature. An earlier report moves
+    /// to DIR/earlier-N.
     #[arg(long, value_name = "DIR")]
     report: Option<PathBuf>,
     /// Do not ask for confirmation.
@@ -156,160 +153,110 @@ struct Settings {
     yes: bool,
 }
 
-impl Settings {
-    /// Returns how long a step is tried. Longer than it may take, so that the report has the real time.
-    fn give_up(&self) -> Duration {
-        self.within.saturating_mul(2).max(STEP_TIMEOUT)
+/// Shows a journal on standard error.
+#[derive(Debug)]
+pub(crate) struct Terminal;
+
+impl Watcher for Terminal {
+    fn say(&self, text: &str) {
+        output::note(text);
+    }
+
+    fn show(&self, text: &str) {
+        if std::io::stderr().is_terminal() {
+            output::live(text);
+        }
     }
 }
 
-/// Shortest time after which a step that does not succeed is given up.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// How a Region is lost.
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Cut {
+    /// Its process is killed (SIGKILL).
+    #[default]
+    Kill,
+    /// Its links to all other Regions are blocked. Its process continues.
+    Isolate,
+    /// Its process is frozen (SIGSTOP). It accepts connections and never answers.
+    Pause,
+}
 
 fn length(text: &str) -> Result<Duration, String> {
     parse_duration(text).ok_or_else(|| "must be a length of time such as 500ms, 30s or 2m".to_owned())
 }
 
+fn hold(text: &str) -> Result<Duration, String> {
+    length(text).and_then(|time| if time <= HOLD_MAX { Ok(time) } else { Err("must be at most 60m".to_owned()) })
+}
+
+fn endpoint(text: &str) -> Result<(String, String), String> {
+    let (region, url) = text.split_once('=').filter(|(_, url)| !url.is_empty()).ok_or("must be REGION=URL")?;
+    Ok((region.to_owned(), url.to_owned()))
+}
+
 pub(crate) fn run(args: DrillArgs) -> anyhow::Result<()> {
     let DrillArgs { command, cluster, output } = args;
+    let development = || if cluster.names_file() { Ok(None) } else { runtime_file::read(cluster.port()) };
     let (asked, settings) = match command {
         DrillCommand::Verify { directory, data_dir } => {
             return verify::run(&directory, data_dir.as_deref(), &cluster, output);
         }
-        DrillCommand::RegionLoss { from, to, cut, no_rotation, all_keys, settings } => {
-            (Asked::RegionLoss { from, to, cut, scope: Scope { is_rotating: !no_rotation, all_keys } }, settings)
+        DrillCommand::RegionLoss { from, to, cut, hold, no_rotation, all_keys, settings } => {
+            let cut = match cut {
+                Cut::Kill => kms_drill::Cut::Kill,
+                Cut::Isolate => kms_drill::Cut::Isolate,
+                Cut::Pause => kms_drill::Cut::Pause,
+            };
+            (Asked::RegionLoss { from, to, cut, scope: Scope { is_rotating: !no_rotation, all_keys, hold } }, settings)
         }
         DrillCommand::Rotation { settings } => (Asked::Rotation, settings),
         DrillCommand::Restore { region, backup, identity, settings } => {
-            (Asked::Restore { region, folder: backup.zip(identity) }, settings)
+            let named = backup.zip(identity).map(|(directory, identity)| Backup { directory, identity });
+            let usual = development()?.zip(RegionName::parse(&region).ok()).map(|(running, region)| Backup {
+                directory: backups::folder(&running.data_dir, &region),
+                identity: backups::identity(&running.data_dir),
+            });
+            (Asked::Restore { region, named, usual }, settings)
         }
     };
-    super::runtime()?.block_on(async {
-        let stage = Stage::connect(&cluster, &settings).await?;
-        let plan = plan(&stage, asked, &settings, &cluster).await?;
-        perform(&stage, &plan, &settings, output).await
-    })
+    let (program, yes) = (Program { development: development()?, advice: cluster.advice() }, settings.yes);
+    super::runtime()?
+        .block_on(async { perform(&prepare(&cluster, program, asked, settings).await?, yes, output).await })
 }
 
-/// A drill as asked for.
-enum Asked {
-    RegionLoss { from: String, to: String, cut: Cut, scope: Scope },
-    Rotation,
-    Restore { region: String, folder: Option<(PathBuf, PathBuf)> },
-}
-
-/// A drill that the cluster can bear and the operator has agreed to.
-enum Plan {
-    RegionLoss { fault: Fault, to: RegionName, scope: Scope },
-    Rotation,
-    Restore { fault: Fault, folder: Option<Folder> },
-}
-
-impl Plan {
-    const fn name(&self) -> &'static str {
-        match self {
-            Self::RegionLoss { .. } => "region-loss",
-            Self::Rotation => "rotation",
-            Self::Restore { .. } => "restore",
-        }
-    }
-
-    const fn fault(&self) -> Option<&Fault> {
-        match self {
-            Self::RegionLoss { fault, .. } | Self::Restore { fault, .. } => Some(fault),
-            Self::Rotation => None,
-        }
-    }
-
-    async fn conduct(&self, stage: &Stage, settings: &Settings) -> anyhow::Result<Conducted> {
-        match self {
-            Self::RegionLoss { fault, to, scope } => region_loss::conduct(stage, fault, to, *scope, settings).await,
-            Self::Rotation => Ok(rotation::conduct(stage, settings).await),
-            Self::Restore { fault, folder } => restore::conduct(stage, fault, folder.as_ref(), settings).await,
-        }
-    }
-}
-
-/// Checks what was asked for, and asks for confirmation where the drill concerns more than its own key. Changes
-/// nothing.
-async fn plan(stage: &Stage, asked: Asked, settings: &Settings, cluster: &ClusterArgs) -> anyhow::Result<Plan> {
-    let key = &stage.key;
-    let is_held = |region: &RegionName| {
-        let refused = || Failure::failed(format!("{region} holds no replica of {}", key.id()));
-        key.holders.contains(region).then_some(()).ok_or_else(refused)
+async fn prepare(cluster: &ClusterArgs, program: Program, asked: Asked, given: Settings) -> anyhow::Result<Drill> {
+    let operator = cluster.connect()?;
+    let found = operator.present_cluster();
+    let tls = principal_files(given.principal.as_deref(), program.development.as_ref(), &found.tls.ca)?;
+    let settings = kms_drill::Settings {
+        key: given.key,
+        within: given.within,
+        measure: given.measure,
+        callers: given.callers,
+        patience: given.patience,
+        look_back: given.look_back,
+        api: (!given.no_api).then(|| program.api(given.endpoints, &found.tls.ca)).transpose()?,
+        live_chart: given.report.as_ref().map(|directory| directory.join(DRILL_CHART)),
+        report: given.report,
+        advice: cluster.advice(),
     };
-    let fault = |region: RegionName, cut: Cut| {
-        let (development, journal) = (stage.development.clone(), Arc::clone(&stage.journal));
-        Fault::new(region, cut, development, settings.step_timeout, journal)
-    };
-    match asked {
-        Asked::Rotation => Ok(Plan::Rotation),
-        Asked::RegionLoss { from, to, cut, scope } => {
-            let (from, to) = (stage.operator.known(&from)?, stage.operator.known(&to)?);
-            if from != key.primary {
-                let primary = &key.primary;
-                let reason =
-                    format!("the primary Region of {} is {primary}, not {from}: use --from {primary}", key.id());
-                return Err(Failure::failed(reason).into());
-            }
-            if from == to {
-                return Err(Failure::usage("--from and --to must be different Regions").into());
-            }
-            is_held(&to)?;
-            stage.check_loss_of(&from).await?;
-            if stage.development.is_none() {
-                let keys = if scope.all_keys { ", and all keys leave it" } else { "" };
-                confirm(&format!("Begin a drill in which you cut {from} off from its clients{keys}?"), settings.yes)?;
-            }
-            Ok(Plan::RegionLoss { fault: fault(from, cut), to, scope })
-        }
-        Asked::Restore { region, folder } => {
-            let region = stage.operator.known(&region)?;
-            is_held(&region)?;
-            stage.check_loss_of(&region).await?;
-            let status = fault::status(&stage.operator, &region).await?.unwrap_or_default();
-            let folder = Folder::find(stage, (&region, &status), folder, cluster);
-            if let Some(folder) = &folder {
-                folder.check(&status).await.map_err(Failure::failed)?;
-            }
-            let single = status.single_region_key_count;
-            if (single > 0 && folder.is_none()) || stage.development.is_none() {
-                let fate = if folder.is_some() { "return from the backup folder" } else { "are lost then" };
-                let question =
-                    format!("Begin a drill in which {region} loses its disk? Its {single} single-Region keys {fate}.");
-                confirm(&question, settings.yes)?;
-            }
-            Ok(Plan::Restore { fault: fault(region, Cut::Kill), folder })
-        }
-    }
+    let principal = cluster.connect_to(Cluster { tls, ..found })?;
+    Box::pin(Drill::prepare(operator, principal, Arc::new(program), asked, settings)).await
 }
 
-/// Conducts a drill, cleans up after it however it ended, and reports.
-async fn perform(stage: &Stage, plan: &Plan, settings: &Settings, format: Format) -> anyhow::Result<()> {
-    let signals = signals::listen()?;
-    let conducted = async {
-        stage.set_up().await?;
-        Box::pin(plan.conduct(stage, settings)).await
-    };
-    let conducted = tokio::select! {
-        conducted = conducted => conducted,
-        never = console::draw(stage, settings.report.as_deref()) => match never {},
-        () = signals.shutdown.cancelled() => Err(Failure::failed("the drill was interrupted").into()),
-    };
-    if let Some(fault) = plan.fault()
-        && let Err(error) = fault.clear(&stage.operator).await
-    {
-        stage.journal.say(&format!("meridian: {} was not brought back: {error:#}", fault.region()));
+/// Says what the drill will do, asks, conducts it and reports.
+async fn perform(drill: &Drill, yes: bool, format: Format) -> anyhow::Result<()> {
+    output::note(format_args!("{}\n{}\n", output::plan_heading(0), drill.effects.join("\n")));
+    if let Some(question) = &drill.question {
+        confirm(question, yes)?;
     }
-    stage.load.stop().await;
-    stage.journal.end();
-    stage.remove_users().await;
-    let report = Report::of(plan.name(), stage, conducted?);
-    report.print(format)?;
-    if let Some(directory) = &settings.report {
-        report.save(stage, directory).await?;
+    let report = drill.perform(&signals::listen()?.shutdown).await?;
+    match format {
+        Format::Json => output::json(&report)?,
+        Format::Table => show::print(&report),
     }
-    let broken = report.promises.iter().filter(|promise| !promise.kept);
+    drill.save(&report).await?;
+    let broken = report.promises.iter().filter(|promise| promise.is_broken());
     let broken: Vec<String> =
         broken.map(|promise| format!("broken promise: {}. {}", promise.promise, promise.finding)).collect();
     if broken.is_empty() { Ok(()) } else { Err(Failure::failed(broken.join("\nmeridian: ")).into()) }

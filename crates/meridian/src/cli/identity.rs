@@ -143,10 +143,16 @@ impl IdentityCommand {
 /// Account that the first release used for every cluster. Its commands must still work in clusters that use it.
 const FORMER_DEFAULT: &str = "111122223333";
 
-/// Returns the account of the cluster, which the Region reads from its principals file.
+/// Returns the account of the cluster, which a Region reads from its principals file.
 async fn own_account(client: &Client, region: &RegionName) -> anyhow::Result<String> {
-    let status = client.status_of(region).await?;
-    Ok(choose_account(region, &status.accounts)?)
+    let mut accounts = client.status_of(region).await?.accounts;
+    // A witness has no principals.
+    for other in client.regions().filter(|other| *other != region) {
+        if accounts.is_empty() {
+            accounts = client.status_of(other).await.map(|status| status.accounts).unwrap_or_default();
+        }
+    }
+    Ok(choose_account(region, &accounts)?)
 }
 
 fn choose_account(region: &RegionName, accounts: &[String]) -> Result<String, Failure> {

@@ -1,19 +1,20 @@
 //! `meridian init`: everything that the nodes of a real cluster need, one directory per Region to copy to its machine.
 
 mod administrator;
-mod backups;
+pub(super) mod backups;
 mod members;
+pub(super) mod standby;
 
 use super::node_directory::{NodeDirectories, NodeSettings, systemd};
 use crate::exit::Failure;
 use crate::output;
-use crate::partition::partition_for;
 use administrator::Administrator;
 use anyhow::{Context as _, ensure};
 use backups::{BackupArgs, Backups};
 use clap::Args;
 use kms_client::cluster::{ClusterEndpoint, ClusterFile};
 use kms_core::control::RegionRole;
+use kms_dev::partition_for;
 use kms_files::files;
 use kms_node::config::Peer;
 use kms_tls::pki::{self, Authority};
@@ -76,6 +77,9 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
     let cluster_id = ClusterId::parse(&args.cluster_id)
         .map_err(|_invalid| Failure::usage("--cluster-id must be 1 to 64 characters of a-z, 0-9 and -"))?;
     let backups = args.backups.read(&args.settings)?;
+    let moving =
+        members.iter().filter(|_| args.settings.standby).map(|it| Ok((&it.node.region, standby::address(&it.host)?)));
+    let moving = moving.collect::<Result<Vec<_>, Failure>>()?;
     files::create_private_directory(&args.out).with_context(|| format!("cannot create {}", args.out.display()))?;
     ensure!(std::fs::read_dir(&args.out)?.next().is_none(), "{} is not empty", args.out.display());
 
@@ -101,6 +105,7 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
         directories.write(&directory, node, names, node.node_id == 1)?;
         backups.map_or(Ok(()), |backups| backups.write(&directory))?;
     }
+    moving.into_iter().try_for_each(|(region, address)| standby::write(&args.out.join(region.as_str()), address))?;
     authority.issue_operator()?.write(&args.out, "operator")?;
     write_cluster_file(args, &members)?;
     let aws_config = administrator.aws_config(&members, &ca_directory.canonicalize()?.join(pki::CA_CERTIFICATE));
@@ -138,7 +143,8 @@ fn report(args: &InitArgs, members: &[Member], backups: Option<&Backups>) -> any
     let fit = output::Fit { optional: &["ROLE", "PEER ADDRESS"], least: &[("COPY TO ITS MACHINE", 24)] };
     output::line(fit.table(&["REGION", "ROLE", "PEER ADDRESS", "COPY TO ITS MACHINE", "ENDPOINT"], rows));
     let installation = args.settings.installation();
-    output::line(backups.map_or_else(|| installation.clone(), |backups| backups.added_to(&installation)));
+    let installation = backups.map_or_else(|| installation.clone(), |backups| backups.added_to(&installation));
+    output::line(if args.settings.standby { standby::INSTALL } else { &installation });
     output::line(format_args!(
         "From here         meridian status --cluster {out}/cluster.toml\n\
          AWS tools         export AWS_CONFIG_FILE='{}'\n\

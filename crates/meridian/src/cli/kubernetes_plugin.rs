@@ -3,12 +3,12 @@
 use super::cluster::{in_development, length_of_time, principal_files};
 use super::node::logged;
 use super::signals;
-use crate::dev::ports::DEFAULT_BASE;
-use crate::dev::runtime_file;
 use crate::exit::Failure;
 use clap::Args;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
 use kms_client::Cluster;
+use kms_dev::ports::default_base;
+use kms_dev::runtime_file;
 use kms_kubernetes::{Config, Key, PluginError, socket_path};
 use kms_node::config::{LogConfig, LogFormat};
 use kms_node::hardening;
@@ -48,7 +48,7 @@ pub(crate) struct PluginArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "port")]
     cluster: Option<PathBuf>,
     /// Base port of a development cluster on this machine.
-    #[arg(long, value_name = "BASE", default_value_t = DEFAULT_BASE)]
+    #[arg(long, value_name = "BASE", default_value_t = default_base())]
     port: u16,
     /// A principal's certificate NAME.pem, with NAME-key.pem beside it [default: the one in the cluster file].
     #[arg(long, value_name = "FILE")]

@@ -48,7 +48,7 @@ pub(crate) struct NodeArgs {
     /// Do not ask for confirmation.
     #[arg(long, requires = "destroy")]
     yes: bool,
-    /// Process that owns this node; the node is killed when that process ends.
+    /// The `meridian dev` that owns this node; the node is killed when that process ends.
     #[arg(long, hide = true, value_name = "PID")]
     parent_pid: Option<i32>,
 }
@@ -70,6 +70,7 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     let signals = runtime.block_on(async { signals::listen() })?;
     let written = Written::read(args.config.as_deref(), Variables::of_process())?;
     let mut config = written.check().map_err(|error| refuse(&written, error.into()))?;
+    config.is_development = args.parent_pid.is_some();
     let log = Log::start(&config.log, Some(config.region.clone()))?;
     let variables = written.variables().names().join(", ");
     if !variables.is_empty() {
@@ -78,10 +79,16 @@ pub(crate) fn run(args: NodeArgs) -> anyhow::Result<()> {
     hardening::harden_process();
     listen::fit(&mut config.limits, hardening::raise_descriptor_limit());
     let reload = Reload::new(written, &config, log.filter(), signals.reloads);
-    let outcome = runtime.block_on(node::run(config, env!("BUILT_COMMIT"), reload, signals.shutdown));
+    let outcome = runtime.block_on(node::run(config, env!("BUILT_COMMIT"), reload, signals.shutdown, end_at_once));
     // The parts of the node may still log while they are dropped.
     drop(runtime);
     outcome.map_err(|error| logged(&log, &error.into()))
+}
+
+/// Ends the process without an orderly stop, which would wait for a disk that hangs.
+#[expect(clippy::exit, reason = "another machine may be about to take over the Region")]
+fn end_at_once() -> ! {
+    std::process::exit(Exit::Internal as i32)
 }
 
 /// Backs up or destroys the data of a node that does not serve.

@@ -2,7 +2,9 @@
 
 pub(super) mod systemd;
 
+use super::init::standby;
 use clap::Args;
+use kms_core::control::RegionRole;
 use kms_files::files;
 use kms_node::config::{self, BackupTemplate, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
 use kms_tls::pki::{self, Authority};
@@ -30,6 +32,7 @@ pub(super) const DEFAULTS: NodeSettings = NodeSettings {
     latency: 175,
     systemd: false,
     containers: false,
+    standby: false,
 };
 
 /// Ports and timing, which are usually the same in every Region.
@@ -58,6 +61,10 @@ pub(super) struct NodeSettings {
     /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
     #[arg(long, conflicts_with = "systemd")]
     pub(super) containers: bool,
+    /// Write for Regions that Pacemaker moves between machines with a replicated volume (docs/standby.md). Each host must
+    /// be the IP address that moves with its Region.
+    #[arg(long, requires_all = ["systemd", "backup_recipient"], conflicts_with = "backup_directory")]
+    pub(super) standby: bool,
 }
 
 impl NodeSettings {
@@ -69,6 +76,7 @@ impl NodeSettings {
     /// Returns the data directory of a node.
     pub(super) const fn data_dir(&self) -> &'static str {
         match (self.systemd, self.containers) {
+            (true, _) if self.standby => standby::DATA_DIR,
             (true, _) => systemd::DATA_DIR,
             (false, true) => CONTAINER_DATA_DIR,
             (false, false) => "data",
@@ -77,7 +85,9 @@ impl NodeSettings {
 
     /// Returns what to do on a Region's machine, in the copied directory.
     pub(super) fn installation(&self) -> String {
-        if self.systemd {
+        if self.standby {
+            standby::INSTALL.to_owned()
+        } else if self.systemd {
             format!("\nOn each machine, as root, in the copied directory:\n{}", systemd::INSTALL)
         } else if self.containers {
             "\nIn each container mount the directory at /etc/meridian and a volume at /var/lib/meridian (docs/containers.md)"
@@ -115,12 +125,13 @@ impl NodeDirectories<'_> {
         Ok(files::replace(&directory.join(NODE_TOML), self.node_toml(node, founds).as_bytes(), 0o600)?)
     }
 
-    /// Writes new certificates, and the principals unless the directory has some.
+    /// Writes new certificates, and the principals unless the directory has some. A witness gets none.
     ///
     /// # Errors
     /// Fails when a file cannot be written.
     pub(super) fn write_credentials(&self, directory: &Path, node: &Peer, names: &[String]) -> anyhow::Result<()> {
-        let &Self { authority, principals, .. } = self;
+        let authority = self.authority;
+        let principals = if node.role == RegionRole::Witness { config::NO_PRINCIPALS } else { self.principals };
         files::create_private_directory(directory)?;
         files::replace(&directory.join(pki::CA_CERTIFICATE), authority.certificate_pem().as_bytes(), 0o644)?;
         authority.issue_region(&node.region, names)?.replace(directory, "node")?;
@@ -147,6 +158,7 @@ impl NodeDirectories<'_> {
             founds_at_once: false,
             data_dir: settings.data_dir(),
             api_listen: anywhere(settings.api_port),
+            api_url: None,
             api_tls: Some(("node.pem", "node-key.pem")),
             grpc_listen: anywhere(settings.grpc_port),
             ops_listen: SocketAddr::new(settings.ops_address.unwrap_or(usual_ops), settings.ops_port),
@@ -165,7 +177,8 @@ impl NodeDirectories<'_> {
             log_format: "json",
             peers,
         };
-        template.render()
+        let watch = settings.standby.then(|| format!("\n[limits]\ndisk_watch_ms = {}\n", standby::WATCH_MS));
+        template.render() + &watch.unwrap_or_default()
     }
 }
 

@@ -17,7 +17,7 @@ Examples:
   meridian promote mrk-1234abcd12ab34cd56ef1234567890ab --to eu-west-1 --yes
   meridian promote alias/orders --to eu-west-1 --plan       only shows the plan
   meridian promote --from us-east-1                         moves every key away from that Region
-  meridian promote --back-to us-east-1                      returns exactly those keys
+  meridian promote --back-to us-east-1                      moves exactly those keys back
 
 Works while the present primary Region is down, as long as a majority of Regions is up. Nothing that
 was acknowledged is lost; the old primary Region becomes a replica automatically when it is back.")]
@@ -31,7 +31,7 @@ pub(crate) struct PromoteArgs {
     /// Move every key whose primary Region this is.
     #[arg(long, value_name = "REGION", conflicts_with = "key")]
     from: Option<String>,
-    /// Return the keys that --from has moved away from this Region.
+    /// Move back the keys that --from has moved away from this Region.
     #[arg(long, value_name = "REGION", conflicts_with_all = ["key", "to", "from"])]
     back_to: Option<String>,
     /// Do not ask for confirmation.
@@ -51,11 +51,13 @@ pub(crate) fn run(args: PromoteArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
     let (Some(key), Some(to)) = (&args.key, &args.to) else { return whole_region::run(&client, &args) };
     let (to, runtime) = (client.known(to)?, super::runtime()?);
-    let outcome = if args.yes {
+    let mut outcome = if args.yes {
         runtime.block_on(promote::unreviewed(&client, key, &to))?
     } else {
         Outcome::Planned(runtime.block_on(promote::plan(&client, key, &to))?)
     };
+    let (Outcome::Planned(plan) | Outcome::Done(Promotion { plan, .. })) = &mut outcome;
+    runtime.block_on(plan.add_aliases(&client));
     let (Outcome::Planned(plan) | Outcome::Done(Promotion { plan, .. })) = &outcome;
     // In JSON, the result includes the plan.
     let is_blocked = matches!(outcome, Outcome::Planned(_)) && !plan.obstacles.is_empty();
@@ -77,7 +79,7 @@ fn show_plan(plan: &Plan, format: Format) -> anyhow::Result<()> {
     if format == Format::Json {
         return output::plan_json(plan);
     }
-    output::line(output::facts(14, &plan.facts()));
+    output::line(output::plan(14, &plan.facts()));
     Ok(())
 }
 

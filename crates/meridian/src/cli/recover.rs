@@ -19,7 +19,7 @@ Without a majority, cryptography continues, but keys cannot be replicated, rotat
 the missing Regions can be started again with their data, do that instead: nothing is lost then, and
 this command has nothing to do. Otherwise the surviving Regions form a new group. The lost ones must
 never return with their old data, because they could form a group of their own. Regions that run
-with an empty disk are not given up: the new leader fills them.")]
+with an empty disk are not given up: the new leader brings them up to date.")]
 pub(crate) struct RecoverArgs {
     #[command(subcommand)]
     command: RecoverCommand,
@@ -54,7 +54,7 @@ pub(crate) fn run(args: RecoverArgs) -> anyhow::Result<()> {
     let runtime = super::runtime()?;
     match args.command {
         RecoverCommand::Plan => match (runtime.block_on(recover::plan(&client))?, args.output) {
-            (finding, Format::Json) => output::sorted_json(&finding)?,
+            (finding, Format::Json) => output::advice_json(&output::plan_value(&finding)?)?,
             (Finding::Majority(majority), Format::Table) => show::majority(&majority),
             (Finding::Planned(plan), Format::Table) => show::plan(&plan),
         },

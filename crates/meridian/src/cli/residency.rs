@@ -135,7 +135,7 @@ async fn in_force(client: &Client) -> anyhow::Result<pb::GetResidencyRulesRespon
     }
 }
 
-/// Asks every Region. Answers what violates the rules, what is kept out, and which Regions did not answer.
+/// Asks every Region. Answers what violates the rules, what is kept out, and which Regions cannot be checked.
 async fn violations(
     client: &Client,
     rules: Option<&[pb::Rule]>,
@@ -165,16 +165,19 @@ async fn violations(
                     // Several Regions may report the same violation.
                     for violation in page.violations {
                         let holder = RegionName::parse(&violation.region).unwrap_or_else(|_own| region.clone());
-                        found.insert((holder, violation.key_id.clone()), violation);
+                        found.insert((holder, violation.key_id.clone(), violation.rule.clone()), violation);
                     }
                     refused.extend(page.refused.into_iter().map(|violation| (region.clone(), violation)));
                 }
-                Err(failure) if failure.is_unavailable() => silent.push(region.clone()),
+                Err(failure) if failure.is_unavailable() => {
+                    output::note(format_args!("meridian: {failure}"));
+                    silent.push(region.clone());
+                }
                 Err(failure) => return Err(failure.into()),
             }
         }
     }
-    Ok((found.into_iter().map(|((region, _), violation)| (region, violation)).collect(), refused, silent))
+    Ok((found.into_iter().map(|((region, ..), violation)| (region, violation)).collect(), refused, silent))
 }
 
 /// Shows what changes and asks; answers the version that may be replaced.
@@ -197,10 +200,10 @@ async fn put(
         let names: Vec<_> = silent.iter().map(RegionName::as_str).collect();
         let names = names.join(", ");
         if !accept_existing {
-            let message = format!("keys in Regions that do not answer cannot be checked: {names}");
+            let message = format!("the keys in these Regions cannot be checked: {names}");
             return Err(Failure::unavailable(message).into());
         }
-        output::note(format_args!("meridian: keys with tags in {names} were not checked; run `residency check` later"));
+        output::note(format_args!("meridian: the keys in {names} were not checked; run `residency check` later"));
     }
     if found.len() > ACCEPTED_MAX {
         let message = format!("{} keys violate the rules, and at most {ACCEPTED_MAX} can be accepted", found.len());
@@ -212,9 +215,11 @@ async fn put(
             "existing keys violate the rules, nothing was changed; --accept-existing leaves them where they are";
         return Err(Failure::failed(message).into());
     }
-    let accepted = found
-        .iter()
-        .map(|(region, violation)| pb::AcceptedKey { key_id: violation.key_id.clone(), region: region.to_string() });
+    let accepted = found.iter().map(|(region, violation)| pb::AcceptedKey {
+        key_id: violation.key_id.clone(),
+        region: region.to_string(),
+        rule: violation.rule.clone(),
+    });
     let request = pb::PutResidencyRulesRequest { expected_version, rules, accepted: accepted.collect() };
     let region = any_region(client).await?;
     let mut service = client.residency(&region)?;
@@ -231,7 +236,9 @@ async fn put(
 async fn show(client: &Client, format: Format) -> anyhow::Result<()> {
     let rules = in_force(client).await?;
     if format == Format::Json {
-        let accepted = rules.accepted.iter().map(|a| json!({ "key_id": a.key_id, "region": a.region }));
+        let accepted = rules.accepted.iter().map(
+            |a| json!({ "key_id": a.key_id, "region": a.region, "rule": Some(&a.rule).filter(|it| !it.is_empty()) }),
+        );
         return output::json(&json!({
             "version": rules.version,
             "put_at_ms": rules.put_at_ms,
@@ -253,9 +260,10 @@ async fn show(client: &Client, format: Format) -> anyhow::Result<()> {
     let least = &[("RULE", 16), ("ACCOUNTS", 12), ("TAG", 14), ("KEYS", 14)];
     let header = ["RULE", "ACCOUNTS", "TAG", "KEYS", "ALLOWED REGIONS"];
     output::line(output::Fit { least, optional: &[] }.table(&header, rows));
-    output::lines(
-        rules.accepted.iter().map(|accepted| format!("Accepted: {} in {}", accepted.key_id, accepted.region)),
-    );
+    output::lines(rules.accepted.iter().map(|pb::AcceptedKey { key_id, region, rule }| {
+        let rule = if rule.is_empty() { "every rule" } else { rule };
+        format!("Accepted: {key_id} in {region}, against {rule}")
+    }));
     Ok(())
 }
 
@@ -266,6 +274,7 @@ async fn check(client: &Client, rules: Option<Vec<pb::Rule>>, format: Format) ->
         Format::Json => {
             output::json(&json!({ "violations": as_json(&found), "refused": as_json(&refused), "unreachable": names }))?
         }
+        Format::Table if found.is_empty() && !names.is_empty() => {}
         Format::Table if found.is_empty() => output::line("No key violates the rules."),
         Format::Table => output::line(table(&found)),
     }
@@ -273,7 +282,9 @@ async fn check(client: &Client, rules: Option<Vec<pb::Rule>>, format: Format) ->
         output::lines(refused.iter().map(|(region, it)| format!("{region} keeps out {}: rule {}", it.key_id, it.rule)));
     }
     if !names.is_empty() {
-        return Err(Failure::unavailable(format!("these Regions do not answer: {}", names.join(", "))).into());
+        return Err(
+            Failure::unavailable(format!("the keys in these Regions cannot be checked: {}", names.join(", "))).into()
+        );
     }
     if refused.is_empty() && found.iter().all(|(_, violation)| violation.accepted) {
         return Ok(());

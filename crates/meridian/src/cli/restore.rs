@@ -10,6 +10,7 @@ use crate::output::{self, Format};
 use anyhow::Context as _;
 use clap::Args;
 use kms_backup::{Backup, Folder, FolderReader, ReadError, RegionFiles, with_identity};
+use kms_client::Client;
 use kms_client::restore::{self, FolderFacts, Input, Options};
 use kms_crypto::BackupIdentity;
 use kms_node::config::read_private_text;
@@ -19,7 +20,7 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
-/// Check a backup, or bring back from it what its Region has lost.
+/// Check a backup, or restore from it what its Region has lost.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -34,7 +35,7 @@ keys from the other Regions. The restore then merges the backup into it. For eac
 and grant the later change wins, and key material only grows. Keys that were destroyed after the
 backup are skipped. Files and folders can be restored in any order. The plan names what may have
 been revoked since the backup. Repeat the command after an interruption: it continues. It ends with
-0 only if everything has returned that could.")]
+0 only if everything that can be restored is restored.")]
 pub(crate) struct RestoreArgs {
     /// The backup: a file, or a backup folder.
     file: PathBuf,
@@ -50,13 +51,14 @@ pub(crate) struct RestoreArgs {
     /// Restore single-Region keys only, without aliases and grants.
     #[arg(long)]
     keys_only: bool,
-    /// Bring back a single-Region key although it was destroyed after the backup, or a multi-Region key that an earlier
-    /// version recorded as deleted when its Region was removed. Also brings back imported material that the plan
-    /// skips as deleted. May be repeated.
+    /// Restore a single-Region key although it was destroyed after the backup, or a multi-Region key that an earlier
+    /// version recorded as deleted when its Region was removed. Also restores imported material that the plan
+    /// skips as deleted, and a lost key that waits for the backup of a Region that its residency rule allows. May be
+    /// repeated.
     #[arg(long, value_name = "KEY-ID", value_parser = key_id)]
     destroyed: Vec<KeyId>,
     /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and
-    /// residency rules return too.
+    /// residency rules are restored too.
     #[arg(long)]
     new_cluster: bool,
     /// Do not ask for confirmation.
@@ -81,6 +83,9 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     let file = (!args.file.is_dir()).then(|| read_file(&args.file, &identity)).transpose()?;
     let (client, runtime) = (args.cluster.connect()?, super::runtime()?);
     let region = client.known(to)?;
+    if args.new_cluster {
+        runtime.block_on(found_again(&client, args.yes))?;
+    }
     let input = if let Some(backup) = file {
         Input::File(Box::new(backup))
     } else {
@@ -107,11 +112,21 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
         let others = Some(report.obstacles.len() - 1).filter(|more| *more > 0);
         let others = others.map(|more| format!(" (and {more} more)")).unwrap_or_default();
         return Err(
-            Failure::failed(format!("the restore is incomplete: {name} has not returned: {reason}{others}")).into()
+            Failure::failed(format!("the restore is incomplete: {name} was not restored: {reason}{others}")).into()
         );
     }
     let FolderFacts { damage, locked, .. } = plan.folder.unwrap_or_default();
     Ok(unreadable("only the readable part of the folder was restored: ", &damage, &locked)?)
+}
+
+/// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.
+pub(super) async fn found_again(client: &Client, yes: bool) -> anyhow::Result<()> {
+    let regions = restore::unfounded(client).await?;
+    if !regions.is_empty() {
+        confirm("All stores are empty. Found a new cluster? The former data volumes can never join it.", yes)?;
+        restore::found_again(client, &regions).await?;
+    }
+    Ok(())
 }
 
 fn verify_folder(args: &RestoreArgs, identity: &BackupIdentity) -> anyhow::Result<()> {

@@ -20,8 +20,8 @@ Examples:
   meridian status --cluster prod --wide             with positions, uptimes and versions
   meridian status --output json | jq '.regions[] | select(.reachable | not) | .region'
 
-The exit code is 0 when every Region answers, one leads and reaches all others in one group, none
-waits for `meridian region trust`, and none lacks key material that it is to install; 69 otherwise.
+The exit code is 0 when every Region answers and serves, lacks no change that the cluster knows of,
+and one leads and reaches all others. Otherwise it is 69, and the output says why and what to do.
 It is 1 when the Regions refuse the operator, whose certificate may be revoked.")]
 pub(crate) struct StatusArgs {
     #[command(flatten)]
@@ -43,7 +43,7 @@ pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
                 runtime.block_on(ways_back(&client, &status)).iter().for_each(output::line);
             }
         }
-        Format::Json => output::sorted_json(&status)?,
+        Format::Json => output::advice_json(&status)?,
     }
     match &status.problem {
         None => Ok(()),

@@ -75,7 +75,7 @@ pub(crate) fn run(args: UpgradeArgs) -> anyhow::Result<()> {
 async fn finish(client: &Client, without: &[RegionName], yes: bool, format: Format) -> anyhow::Result<()> {
     let plan = upgrade::plan(client, without).await?;
     if !plan.finished {
-        output::note(text(&plan));
+        output::note(format_args!("{}\n\n{}", output::plan_heading(0), text(&plan)));
         plan.check()?;
         confirm(plan.question(), yes)?;
     }

@@ -5,6 +5,9 @@
 #       static_configs:
 #         - targets: ["us-east-1.kms.example:8731", "eu-west-1.kms.example:8731", "ap-southeast-1.kms.example:8731"]
 #
+# Targets may have further labels. If one is `region`, Prometheus renames a metric's own to `exported_region`, and
+# `label_replace` takes that back. If one Prometheus has several clusters, give each target the label `kms_cluster`.
+#
 # `promtool test rules *.test.yml` tests when each alert fires.
 groups:
   - name: meridian-cluster
@@ -16,42 +19,56 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           description: "The Region's node is down or cannot be reached. The other Regions still work; `meridian status` shows how many more can fail."
+          runbook: "docs/failover.md"
+      - alert: MeridianRegionUnhealthy
+        expr: meridian_finding{job="meridian"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not healthy: {{ $labels.finding }}"
+          description: "`meridian status` names the cause and the next step."
+          runbook: "docs/health.md#{{ $labels.finding }}"
       - alert: MeridianNoLeader
-        expr: max(meridian_raft_is_leader{job="meridian"}) == 0
+        expr: max by (kms_cluster) (meridian_raft_is_leader{job="meridian"}) == 0
         for: 30s
         labels: {severity: critical}
         annotations:
           summary: "the control log has no leader"
           description: "Cryptography still works in every Region. Replication, rotation, promotion and other shared changes need a majority of Regions."
+          runbook: "docs/outages.md"
       - alert: MeridianPeerUnreachable
-        expr: meridian_peer_reachable{job="meridian"} == 0
+        expr: label_replace(meridian_peer_reachable{job="meridian"}, "region", "$1", "exported_region", "(.+)") == 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not reach Region {{ $labels.region }}"
           description: "If the Region itself answers, check the network between the two."
+          runbook: "docs/alerts.md#two-regions-do-not-reach-each-other"
       - alert: MeridianPrimaryRegionUnreachable
         # A Region that reaches no other one would report all of them, and itself as reachable.
-        expr: min by (region) (meridian_keys_with_unreachable_primary{job="meridian"} and on (instance) (sum by (instance) (meridian_peer_reachable{job="meridian"}) > 0)) > 0
+        expr: min by (kms_cluster, region) (label_replace(meridian_keys_with_unreachable_primary{job="meridian"}, "region", "$1", "exported_region", "(.+)") and on (kms_cluster, instance) (sum by (kms_cluster, instance) (meridian_peer_reachable{job="meridian"}) > 0)) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} keys have their primary Region in {{ $labels.region }}, which is unreachable"
           description: "Their replicas work, but the keys cannot be rotated, replicated or deleted. `meridian promote --from {{ $labels.region }}` moves them."
+          runbook: "docs/failover.md"
       - alert: MeridianClocksDiffer
-        expr: abs(meridian_peer_clock_ahead_seconds{job="meridian"}) > 1
+        expr: abs(label_replace(meridian_peer_clock_ahead_seconds{job="meridian"}, "region", "$1", "exported_region", "(.+)")) > 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "the clocks of {{ $labels.instance }} and {{ $labels.region }} differ by {{ $value }} s"
           description: "Check the time synchronisation of both. If they differ by more than five minutes, one of them refuses correctly signed requests."
+          runbook: "docs/clocks.md#monitoring"
       - alert: MeridianRegionBehind
-        expr: scalar(max(meridian_raft_committed_index{job="meridian"})) - meridian_raft_applied_index{job="meridian"} > 100
+        expr: max by (kms_cluster) (meridian_raft_committed_index{job="meridian"}) - on (kms_cluster) group_right meridian_raft_applied_index{job="meridian"} > 100
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is {{ $value }} changes behind"
           description: "It cannot be promoted until it has caught up, and answers KeyUnavailableException for material that it lacks."
+          runbook: "docs/alerts.md#a-region-is-behind"
       - alert: MeridianUpgradeNotFinished
         expr: meridian_format_level{job="meridian"} < meridian_readable_format_level{job="meridian"}
         for: 7d
@@ -59,21 +76,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has had a new version for a week, and the upgrade is not finished"
           description: "Format level {{ $value }} is in force, so the cluster cannot use what the new version adds. `meridian upgrade status` shows what is missing, and `meridian upgrade finish` switches it on."
+          runbook: "docs/upgrades.md#3-finish"
       - alert: MeridianStoreFailed
         expr: meridian_store_failed{job="meridian"} == 1
         labels: {severity: critical}
         annotations:
           summary: "the store of {{ $labels.instance }} has failed"
           description: "Its disk is full or failing, or its data cannot be read; ReportFault in the audit log has the cause. Repair the disk and restart the node. The other Regions still work."
+          runbook: "docs/alerts.md#a-store-has-failed"
   - name: meridian-keys
     rules:
       - alert: MeridianReplicationSlow
-        expr: max by (region) (meridian_replication_lag_milliseconds{job="meridian"}) > 60000
+        expr: max by (kms_cluster, region) (label_replace(meridian_replication_lag_milliseconds{job="meridian"}, "region", "$1", "exported_region", "(.+)")) > 60000
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "keys have waited for Region {{ $labels.region }} for more than a minute"
           description: "It is down, or has not installed new material. meridian_key_replication_lag_milliseconds has the keys, and `meridian keys describe KEY` shows what each waits for."
+          runbook: "docs/alerts.md#a-region-is-behind"
       - alert: MeridianKeysBehind
         expr: meridian_keys_behind{job="meridian"} > 0
         for: 1m
@@ -81,24 +101,28 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks the newest material of {{ $value }} multi-Region keys"
           description: "The Region cannot encrypt with these keys, so cryptography with them depends on the other Regions. The node's log has the cause; `meridian keys describe KEY` shows which Regions have the material."
+          runbook: "docs/health.md#missing-material"
       - alert: MeridianRotationHeldUp
-        expr: max(meridian_rotation_oldest_stage_seconds{job="meridian"}) > 3600
+        expr: max by (kms_cluster) (meridian_rotation_oldest_stage_seconds{job="meridian"}) > 3600
         labels: {severity: warning}
         annotations:
           summary: "a rotation has been in progress for more than an hour"
           description: "A Region that holds the key is down. Wait for it, or exclude it with `meridian rotation activate KEY --without REGION`."
+          runbook: "docs/alerts.md#a-rotation-waits"
       - alert: MeridianImportedMaterialExpires
         expr: meridian_imported_material_expires_seconds{job="meridian"} < 7 * 86400
         labels: {severity: warning}
         annotations:
           summary: "imported material in {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "The key then changes to PendingImport. Import the same material again with a later expiry."
+          runbook: "docs/alerts.md#imported-material-expires"
       - alert: MeridianResidencyRefused
         expr: meridian_residency_refused_keys{job="meridian"} > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refuses {{ $value }} keys that a residency rule forbids there"
           description: "`meridian residency check` lists the keys and the rules."
+          runbook: "docs/residency.md#keys-that-violate-a-rule"
   - name: meridian-audit
     rules:
       - alert: MeridianAuditRefusesRequests
@@ -107,12 +131,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses requests because they cannot be recorded"
           description: "The disk of the audit log is full or has failed. Operators' commands still work, in reserved space. Free space in the data directory's audit/."
+          runbook: "docs/health.md#audit-log"
       - alert: MeridianAuditGap
         expr: meridian_audit_unrecorded_requests{job="meridian"} > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has answered {{ $value }} requests without a record"
           description: "This is allowed by danger_go_on in its configuration. A signed gap record will have their number."
+          runbook: "docs/alerts.md#requests-were-not-recorded"
       - alert: MeridianAuditQueueLong
         expr: meridian_audit_queue{job="meridian"} > 2000
         for: 30s
@@ -120,48 +146,80 @@ groups:
         annotations:
           summary: "{{ $value }} audit records are waiting in {{ $labels.instance }}"
           description: "The disk is too slow for the number of requests. With more than 4,096 waiting records, requests are refused."
+          runbook: "docs/alerts.md#requests-are-slow"
+      - alert: MeridianAuditMirrorBehind
+        expr: meridian_audit_mirror_lag_seconds{job="meridian"} > 30
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the audit mirror has fallen behind {{ $labels.instance }}"
+          description: "A lost disk would take the records that it lacks. The log of `meridian audit mirror` has the cause."
+          runbook: "docs/audit.md#the-mirror"
+      - alert: MeridianAuditFileTaken
+        expr: increase(meridian_audit_files_taken{job="meridian"}[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "another program has deleted, renamed or truncated the audit file of {{ $labels.instance }}"
+          description: "The Region continues in a new file. `meridian audit verify` shows whether records are missing."
+          runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
       - alert: MeridianAuditDayDamaged
         expr: meridian_audit_damaged_day{job="meridian"} == 1
         labels: {severity: warning}
         annotations:
           summary: "the audit log of {{ $labels.day }} in {{ $labels.instance }} is damaged"
           description: "Events and key metrics lack what cannot be read. `meridian audit verify` shows what is missing. Put a copy of the file back and restart the node."
+          runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
   - name: meridian-requests
     rules:
       - alert: MeridianServerErrors
         expr: |
-          sum by (instance) (rate(meridian_requests_total{job="meridian", outcome=~"KMSInternalException|DependencyTimeoutException|KeyUnavailableException|ServiceUnavailableException"}[5m]))
-            / sum by (instance) (rate(meridian_requests_total{job="meridian"}[5m])) > 0.01
+          sum by (kms_cluster, instance) (rate(meridian_requests_total{job="meridian", outcome=~"KMSInternalException|DependencyTimeoutException|KeyUnavailableException|ServiceUnavailableException"}[5m]))
+            / sum by (kms_cluster, instance) (rate(meridian_requests_total{job="meridian"}[5m])) > 0.01
         for: 2m
         labels: {severity: critical}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail with server errors"
           description: "The node's log has the causes."
+          runbook: "docs/alerts.md#requests-fail"
       - alert: MeridianSlow
         expr: |
-          histogram_quantile(0.99, sum by (instance, le) (rate(meridian_request_seconds_bucket{job="meridian", operation=~"Encrypt|Decrypt|GenerateDataKey"}[5m]))) > 0.25
+          histogram_quantile(0.99, sum by (kms_cluster, instance, le) (rate(meridian_request_seconds_bucket{job="meridian", operation=~"Encrypt|Decrypt|GenerateDataKey"}[5m]))) > 0.25
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "the p99 latency of data requests to {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: "Cryptography itself takes microseconds. Check the disk of the audit log and the load."
+          runbook: "docs/alerts.md#requests-are-slow"
       - alert: MeridianXksSlow
         expr: |
-          1 - sum by (instance) (rate(meridian_xks_request_seconds_bucket{job="meridian", le="0.25"}[5m]))
-            / sum by (instance) (rate(meridian_xks_request_seconds_count{job="meridian"}[5m])) > 0.001
+          1 - sum by (kms_cluster, instance) (rate(meridian_xks_request_seconds_bucket{job="meridian", le="0.25"}[5m]))
+            / sum by (kms_cluster, instance) (rate(meridian_xks_request_seconds_count{job="meridian"}[5m])) > 0.001
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls of AWS KMS to {{ $labels.instance }} take over 250 ms"
           description: "AWS KMS has failed these requests. Check the disk of the audit log and the load."
+          runbook: "docs/alerts.md#requests-are-slow"
+      - alert: MeridianXksRefused
+        # By operation, so that AWS's health checks hide nothing. Unsigned requests of scanners are `Unknown`.
+        expr: |
+          sum by (kms_cluster, instance, operation) (rate(meridian_xks_requests_total{job="meridian", operation!="Unknown", outcome!="Success"}[5m]))
+            / sum by (kms_cluster, instance, operation) (rate(meridian_xks_requests_total{job="meridian"}[5m])) > 0.05
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} refuses {{ $value | humanizePercentage }} of the {{ $labels.operation }} calls of AWS KMS"
+          description: "Services of AWS that use these keys fail. `meridian audit search --outcome failure` shows the causes."
+          runbook: "docs/alerts.md#requests-fail"
       - alert: MeridianManyDenials
         expr: |
-          sum by (instance) (rate(meridian_requests_total{job="meridian", outcome="AccessDeniedException"}[5m])) > 5
+          sum by (kms_cluster, instance) (rate(meridian_requests_total{job="meridian", outcome="AccessDeniedException"}[5m])) > 5
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} denies {{ $value | humanize }} requests a second"
           description: "`meridian audit search --outcome denied` shows the callers and actions; `meridian explain-access` shows the reason."
+          runbook: "docs/policies.md#why-is-this-denied"
   - name: meridian-principals
     rules:
       - alert: MeridianIdentityLeaseOver
@@ -171,6 +229,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses the access keys of the directory"
           description: "It has not reached a majority of Regions for longer than its lease. Principals of the principals file still have access."
+          runbook: "docs/outages.md#a-long-outage-of-the-other-regions"
   - name: meridian-backups
     rules:
       - alert: MeridianBackupFolderFailed
@@ -180,6 +239,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its backup folder and refuses new key material"
           description: "Its other changes are on one disk only. `meridian status` names the cause. The node catches up automatically."
+          runbook: "docs/health.md#folder-failed"
       - alert: MeridianBackupFolderBehind
         expr: meridian_backup_folder_behind{job="meridian"} == 1
         for: 15m
@@ -187,6 +247,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not completed a full backup in its backup folder"
           description: "The folder may lack changes. `meridian status` names the cause; the volume needs room for three full backups."
+          runbook: "docs/health.md#full-backup-failed"
       - alert: MeridianBackupFolderNotRestored
         expr: meridian_backup_folder_unrestored_generations{job="meridian"} > 0
         for: 15m
@@ -194,12 +255,14 @@ groups:
         annotations:
           summary: "the backup folder of {{ $labels.instance }} has changes that its store lacks"
           description: "The Region has lost its disk or runs on an older copy. Run `meridian restore` with the folder."
+          runbook: "docs/health.md#incomplete"
       - alert: MeridianBackupOld
         expr: meridian_backup_age_seconds{job="meridian"} > 2 * 86400
         labels: {severity: warning}
         annotations:
           summary: "the last backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old"
           description: "If the Region loses its disk now, keys that only it has are lost since then. Check the timer meridian-backup@REGION and its log."
+          runbook: "docs/backups.md#back-up-every-day"
       - alert: MeridianNoBackup
         expr: meridian_single_region_keys{job="meridian"} > 0 and meridian_backup_age_seconds{job="meridian"} < 0
         for: 2d
@@ -207,11 +270,16 @@ groups:
         annotations:
           summary: "{{ $value }} keys exist in {{ $labels.instance }} only, and in no backup"
           description: "They are lost with the Region's disk. `meridian backup --help` shows how to make a backup."
+          runbook: "docs/backups.md#keep-a-backup-folder"
   - name: meridian-certificates
     rules:
       - alert: MeridianCertificateExpires
-        expr: meridian_certificate_expires_seconds{job="meridian"} < 30 * 86400
+        # A short-lived certificate is renewed when a third of its time is left.
+        expr: |
+          meridian_certificate_expires_seconds{job="meridian"} < 30 * 86400
+            unless meridian_certificate_expires_seconds{job="meridian"} > meridian_certificate_lifetime_seconds{job="meridian"} / 4
         labels: {severity: warning}
         annotations:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
+          runbook: "docs/install.md#renew-certificates"

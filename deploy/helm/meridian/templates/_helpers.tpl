@@ -59,6 +59,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- define "meridian.environment" -}}
 {{- $keys := dict "data_dir" "/var/lib/meridian/data" "limits.shutdown_drain_ms" 5000 }}
 {{- $keys = merge $keys (dict "api.listen" "0.0.0.0:8710" "grpc.listen" "0.0.0.0:8720" "ops.listen" "0.0.0.0:8730") }}
+{{- if not (dig "audit" "danger_go_on" false .Values.settings) }}
+{{- $_ := set $keys "limits.disk_watch_ms" 10000 }}
+{{- end }}
 {{- if .Values.backups.enabled }}
 {{- $_ := set $keys "backup.directory" "/var/backups/meridian" }}
 {{- end }}
@@ -68,6 +71,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if include "meridian.tlsSecret" . }}
 {{- $keys = merge $keys (dict "tls.cert" "/run/meridian/tls/tls.crt" "tls.key" "/run/meridian/tls/tls.key") }}
 {{- $keys = merge $keys (dict "api.cert" "/run/meridian/tls/tls.crt" "api.key" "/run/meridian/tls/tls.key") }}
+{{- end }}
+{{- if (.Values.xks).enabled }}
+{{- $_ := set $keys "xks.listen" "0.0.0.0:8750" }}
+{{- if (.Values.xks).existingSecret }}
+{{- $keys = merge $keys (dict "xks.cert" "/run/meridian/xks/tls.crt" "xks.key" "/run/meridian/xks/tls.key") }}
+{{- end }}
 {{- end }}
 {{- range $name, $value := .Values.settings }}
 {{- if kindIs "map" $value }}

@@ -20,6 +20,10 @@ spec:
         - ipBlock: {cidr: {{ quote . }}}
         {{- end }}
     {{- end }}
+    {{- if (.Values.xks).enabled }}
+    - ports: [{port: 8750}]
+      from: {{ toJson $policy.xksFrom }}
+    {{- end }}
     - ports: [{port: 8720}]
       from: {{ toJson $policy.peerFrom }}
     - ports: [{port: 8730}]

@@ -1,4 +1,6 @@
-{{- range $port, $suffix := dict "api" "" "peer" "-peer" }}
+{{- $suffixes := dict "api" "" "peer" "-peer" }}
+{{- if (.Values.xks).enabled }}{{ $_ := set $suffixes "xks" "-xks" }}{{ end }}
+{{- range $port, $suffix := $suffixes }}
 {{- $service := (get $.Values $port).service }}
 apiVersion: v1
 kind: Service

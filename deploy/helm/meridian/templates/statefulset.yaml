@@ -63,6 +63,9 @@ spec:
             - {name: api, containerPort: 8710}
             - {name: peer, containerPort: 8720}
             - {name: metrics, containerPort: 8730}
+            {{- if (.Values.xks).enabled }}
+            - {name: xks, containerPort: 8750}
+            {{- end }}
           # The port answers after the store is loaded, which takes minutes for a large Region on a slow disk.
           startupProbe:
             httpGet: {path: /healthz, port: metrics}
@@ -100,10 +103,13 @@ spec:
             {{- if .Values.api.existingSecret }}
             - {name: api, mountPath: /run/meridian/api, readOnly: true}
             {{- end }}
+            {{- if (.Values.xks).existingSecret }}
+            - {name: xks, mountPath: /run/meridian/xks, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
         {{- with .Values.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
-        {{- range $name, $secret := dict "region" .Values.existingSecret "tls" $tlsSecret "api" .Values.api.existingSecret }}
+        {{- range $name, $secret := dict "region" .Values.existingSecret "tls" $tlsSecret "api" .Values.api.existingSecret "xks" (.Values.xks).existingSecret }}
         {{- if $secret }}
         - name: {{ $name }}
           secret:

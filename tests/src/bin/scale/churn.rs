@@ -67,7 +67,7 @@ fn keys(cluster: &Cluster, region: &str) -> usize {
     page.matches("KeyArn").count()
 }
 
-fn mib(directory: &Path) -> f64 {
+pub(crate) fn mib(directory: &Path) -> f64 {
     let bytes: u64 = search::files(directory).iter().filter_map(|file| Some(file.metadata().ok()?.len())).sum();
     bytes as f64 / f64::from(1 << 20)
 }

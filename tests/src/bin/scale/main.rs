@@ -5,6 +5,7 @@
     reason = "a tool for developers: a failed step ends it, and its figures go to standard output"
 )]
 
+mod age;
 mod backup_folder;
 mod churn;
 mod control;
@@ -23,6 +24,7 @@ async fn main() -> ExitCode {
         Some("keys") => region::keys(count(1_000_000)).await,
         Some("versions") => region::versions(count(10_000)).await,
         Some("grants") => region::grants(count(100_000)).await,
+        Some("age") => age::compare(count(1_000_000)).await,
         Some("churn") => churn::measure(count(100_000)).await,
         Some("principals") => control::principals(count(10_000)).await,
         Some("absence") => control::absence(count(100_000)).await,
@@ -35,7 +37,7 @@ async fn main() -> ExitCode {
         Some("idle") => control::idle().await,
         _ => {
             println!(
-                "usage: scale keys|versions|grants|churn|principals|absence|lost-disk|overload|backup-folder|self-restore [COUNT]\n       scale latency|changes|idle"
+                "usage: scale keys|versions|grants|age|churn|principals|absence|lost-disk|overload|backup-folder|self-restore [COUNT]\n       scale latency|changes|idle"
             );
             return ExitCode::from(2);
         }
@@ -46,7 +48,11 @@ async fn main() -> ExitCode {
 /// Returns the value of a metric without labels.
 async fn metric(cluster: &Cluster, region: &str, name: &str) -> f64 {
     let text = String::from_utf8(http1::get(&cluster.operations(region), "/metrics").await.body).unwrap();
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap().parse().unwrap()
+    value_in(&text, name)
+}
+
+fn value_in(metrics: &str, name: &str) -> f64 {
+    metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')).unwrap().parse().unwrap()
 }
 
 async fn cpu_seconds(cluster: &Cluster, region: &str) -> f64 {

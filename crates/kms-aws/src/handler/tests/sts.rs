@@ -371,3 +371,48 @@ proptest! {
         prop_assert!(answer.body.starts_with(b"<ErrorResponse xmlns="));
     }
 }
+
+#[tokio::test]
+async fn a_path_is_normalised_before_it_is_routed_and_verified() {
+    let stage = Stage::new();
+    // Vault's AWS login sends a request that was signed for `/` to `//`.
+    for (path, is_root) in [("//", true), ("/./", true), ("/a/..", true), ("//a", false)] {
+        for mut request in [Draft::form(WHO).sign(), Draft::new("TrentService.ListKeys", b"{}").sign()] {
+            *request.uri_mut() = format!("https://example.net{path}").parse().unwrap();
+            assert_eq!(send(&stage.api, request).await.status == 200, is_root, "{path}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn http_2_may_sign_its_authority() {
+    let stage = Stage::new();
+    for (host, status) in [("kms.us-east-1.amazonaws.com", 200), ("example.net", 400)] {
+        let mut draft = Draft::new("TrentService.ListKeys", b"{}");
+        (draft.headers[0].0, draft.signed[0]) = (":authority".to_owned(), ":authority");
+        let (signature, names) = (draft.signature(""), draft.signed.join(";"));
+        let scope = format!("{}/{}/us-east-1/kms/aws4_request", draft.access_key, &draft.stamp[..8]);
+        draft.headers.remove(0);
+        draft.set(
+            "authorization",
+            &format!("AWS4-HMAC-SHA256 Credential={scope}, SignedHeaders={names}, Signature={signature}"),
+        );
+        assert_eq!(send(&stage.api, draft.unsigned(&format!("https://{host}/"))).await.status, status, "{host}");
+    }
+}
+
+#[tokio::test]
+async fn a_service_that_meridian_lacks_is_refused_by_name_in_its_protocol() {
+    let stage = Stage::new();
+    let text = |name: &str| {
+        format!(
+            "Meridian does not have the service '{name}'. It has kms, sts, iam, cloudtrail, monitoring and tagging."
+        )
+    };
+    let secrets = Draft { service: "secretsmanager", ..Draft::new("secretsmanager.ListSecrets", b"{}") };
+    let expected = json!({"__type": "UnknownOperationException", "message": text("secretsmanager")});
+    assert_eq!(send(&stage.api, secrets.sign()).await.json(), expected);
+    let ec2 = Draft { service: "ec2", ..Draft::form("Action=DescribeRegions&Version=2016-11-15") };
+    let expected = (400, "InvalidAction".into(), text("ec2").replace('\'', "&apos;"));
+    assert_eq!(failure(&send(&stage.api, ec2.sign()).await), expected);
+}

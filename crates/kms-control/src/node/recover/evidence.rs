@@ -1,7 +1,7 @@
 //! Whether members may be given up, judged by the members that answered.
 
 use crate::types::LogId;
-use kms_core::survivors::{can_elect, rank};
+use kms_core::recovery::survivors::{can_elect, rank};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A member that answered.

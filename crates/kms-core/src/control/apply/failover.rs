@@ -1,13 +1,13 @@
 //! Moves the primary Region of many keys in one command, and remembers the Regions that they have left.
 
 use super::Step;
-use crate::control::{ControlChange, ControlState, MOVES_MAX, MovePrimaries, Refusal, UpdatePrimary};
+use crate::control::{ControlChange, ControlState, KEYS_PER_COMMAND_MAX, MovePrimaries, Refusal, UpdatePrimary};
 use kms_types::KeyId;
 
 impl ControlState {
     /// Moves each key that a command of its own would move, and skips the others.
     pub(super) fn move_primaries(&self, body: &MovePrimaries) -> Step {
-        if body.epochs.len() > MOVES_MAX {
+        if body.epochs.len() > KEYS_PER_COMMAND_MAX {
             return Err(Refusal::Malformed);
         }
         let (mut changes, mut effects) = (Vec::new(), Vec::new());

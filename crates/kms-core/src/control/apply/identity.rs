@@ -22,7 +22,7 @@ const CERTIFICATE_BYTES_MAX: usize = 2_048;
 
 type Changes = Result<Vec<IdentityChange>, Refusal>;
 
-/// Returns whether a command is among those of [`crate::restore::LostChanges`].
+/// Returns whether a command is among those of [`crate::recovery::restore::LostChanges`].
 fn is_withdrawal(body: &IdentityBody) -> bool {
     match body {
         IdentityBody::Restore(IdentityChange::PutSwitch(switch)) => switch.position != Position::On,

@@ -2,9 +2,10 @@
 
 use super::{Step, put, signing_keys};
 use crate::control::fingerprints::FINGERPRINT_BYTES_MAX;
+use crate::control::positions::POSITIONS_MAX;
 use crate::control::{
     ControlChange, ControlState, DestroyedKey, FileKind, FormatLevel, KeptProperties, RecoveryBody, Refusal,
-    RegionEntry, RegionRole, RegisterRegion, ResealMaterial, UnconfirmedKeys,
+    RegionEntry, RegionRole, RegisterRegion, ReportPositions, ResealMaterial, UnconfirmedKeys,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,12 +31,13 @@ impl ControlState {
                     self.destroyed.get(&DestroyedKey { at: *reported_at, key_id: *key_id, region: region.clone() });
                 Ok((known.cloned().map(ControlChange::DeleteDestroyedKey).into_iter().collect(), Vec::new()))
             }
-            RecoveryBody::ReportUnopened { key_id, added_at, materials } => {
-                self.report_unopened(region, key_id, *added_at, materials)
+            RecoveryBody::ReportUnopened { key_id, added_at, materials, checksum } => {
+                self.report_unopened(region, key_id, *added_at, materials, *checksum)
             }
             RecoveryBody::ResealMaterial(body) => self.reseal_material(region, body),
             RecoveryBody::RestoreMaterial(body) => self.restore_material(region, at, body),
             RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, report),
+            RecoveryBody::ReportPositions(report) => self.report_positions(region, report),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)
             }
@@ -94,6 +96,16 @@ impl ControlState {
         put_line(old, entry)
     }
 
+    fn report_positions(&self, region: &RegionName, report: &ReportPositions) -> Step {
+        if report.reached.len().max(report.retired.len()) > POSITIONS_MAX {
+            return Err(Refusal::Malformed);
+        }
+        let old = self.full_line(region)?;
+        let mut entry = old.clone();
+        entry.recovery.positions = old.recovery.positions.after(report);
+        put_line(old, entry)
+    }
+
     fn trust_keys(&self, region: &RegionName, at: Timestamp, sealing: &[u8], signing: &[u8]) -> Step {
         let old = self.line(region)?;
         let mut entry = old.clone();
@@ -123,6 +135,7 @@ impl ControlState {
         key_id: &KeyId,
         added_at: Timestamp,
         materials: &BTreeSet<KeyMaterialId>,
+        checksum: Option<u64>,
     ) -> Step {
         let line = self.full_line(region)?;
         // A new signing key alone does not change what the Region can open.
@@ -133,6 +146,9 @@ impl ControlState {
         let mut set = self.set(key_id)?;
         if set.is_external() || !materials.iter().all(|id| set.material(id).is_some()) {
             return Err(Refusal::MaterialNotFound);
+        }
+        if checksum.is_some_and(|reported| reported != set.checksum_of_boxes(region, materials)) {
+            return Err(Refusal::BoxesMismatch);
         }
         let holder = set.holders.get_mut(region).filter(|h| h.added_at == added_at).ok_or(Refusal::NoReplica)?;
         holder.unopened.extend(materials);

@@ -4,7 +4,8 @@ use super::Step;
 use crate::control::history::Cause;
 use crate::control::{
     ACCEPTED_MAX, ControlBody, ControlChange, ControlEffect, ControlState, FormatLevel, HolderStatus, KeyHistory,
-    KeySet, Mark, PutResidencyRules, Refusal, ResidencyRule, ResidencyRules, Subject,
+    KeySet, Mark, Placement, PutResidencyRules, RecoveryBody, Refusal, ResidencyException, ResidencyRule,
+    ResidencyRules, Subject,
 };
 use kms_types::{AccountId, KeyId, RegionName, Timestamp};
 use std::collections::BTreeMap;
@@ -32,9 +33,10 @@ impl ControlState {
             for (region, holder) in &set.holders {
                 let subject = Subject::of(set);
                 let rule = match &holder.status {
-                    _ if self.binds_whole_keys() => {
-                        self.violated(&rules, &subject, region).filter(|_| !rules.accept(&subject, region))
-                    }
+                    _ if self.binds_whole_keys() => self
+                        .violated(&rules, &subject, region)
+                        .into_iter()
+                        .find(|it| !rules.excuse(&subject, region, it)),
                     HolderStatus::Creating(it) => rules.forbidding(&Subject { tags: &[&it.tags], ..subject }, region),
                     HolderStatus::Ready => rules.forbidding(&subject, region),
                 };
@@ -45,6 +47,58 @@ impl ControlState {
         let waiting = self.key_sets.values().filter(|set| set.holders.values().any(|it| !it.unopened.is_empty()));
         let effects = waiting.map(|set| ControlEffect::Reconcile(set.key_id)).collect();
         Ok((vec![ControlChange::PutResidencyRules(Arc::new(rules))], effects))
+    }
+
+    /// Refuses the result of any command if it adds a violation, and ends the exceptions of the replicas that it removes.
+    pub(super) fn within_rules(
+        &self,
+        body: &ControlBody,
+        (mut changes, effects): (Vec<ControlChange>, Vec<ControlEffect>),
+    ) -> Step {
+        let Some(rules) = self.residency.as_ref().filter(|_| self.format_level >= FormatLevel::EVIDENCE) else {
+            return Ok((changes, effects));
+        };
+        let mut changed = BTreeMap::new();
+        for change in &changes {
+            if let ControlChange::PutKeySet(new) = change {
+                self.check_result(body, new)?;
+                changed.insert(new.key_id, Some(new));
+            } else if let ControlChange::DeleteKeySet(key_id) = change {
+                changed.insert(*key_id, None);
+            }
+        }
+        let has_ended = |ResidencyException { key_id, region, .. }: &ResidencyException| {
+            let Some(new) = changed.get(key_id) else { return false };
+            let had = self.key_sets.get(key_id).is_some_and(|old| old.is_held_by(region));
+            let has = new.is_some_and(|new| new.is_held_by(region));
+            // Earlier versions have kept the exceptions of deleted replicas. A new replica must not inherit one.
+            had != has && (had || matches!(body, ControlBody::AddReplica(_)))
+        };
+        if !changed.is_empty() && rules.accepted.iter().any(has_ended) {
+            let mut rules = ResidencyRules::clone(rules);
+            rules.accepted.retain(|exception| !has_ended(exception));
+            changes.push(ControlChange::PutResidencyRules(Arc::new(rules)));
+        }
+        Ok((changes, effects))
+    }
+
+    fn check_result(&self, body: &ControlBody, new: &KeySet) -> Result<(), Refusal> {
+        let old = self.key_sets.get(&new.key_id);
+        let returns = match body {
+            // A Region reports tags that it has already. Refusing the report would only hide the violation.
+            ControlBody::Recovery(RecoveryBody::KeepProperties { .. }) => return Ok(()),
+            // The backup may have the only copy of the key, or of a version.
+            ControlBody::RestoreKeySet(_) => return Ok(()),
+            ControlBody::Recovery(RecoveryBody::RestoreMaterial(offer)) => {
+                if old.is_some_and(|old| old.needs_backup_with(&offer.versions)) {
+                    return Ok(());
+                }
+                true
+            }
+            _ => false,
+        };
+        let before = old.map_or_else(|| Placement::nowhere(&new.account, Some(&new.key_id)), |old| Placement::of(old));
+        refuse(self.added_violation(&before, &Placement::of(new), returns).map(|(_, rule)| rule))
     }
 
     /// Refuses a new holder that a rule forbids. `tags` are those in the command.

@@ -22,7 +22,10 @@ impl ControlState {
         }
         let Some(holder) = set.holders.get_mut(region) else { return Err(Refusal::Malformed) };
         let HolderStatus::Creating(initial) = &holder.status else { return Err(Refusal::Malformed) };
-        self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
+        // No rule keeps a key's only copy from returning.
+        if self.format_level < FormatLevel::EVIDENCE {
+            self.check_residency(&set.account, &set.key_id, &[&initial.tags], region)?;
+        }
         // A Region that still has its key resource names the time of that, so that the resource stays as it is.
         if self.format_level < FormatLevel::STAMPS || holder.added_at.millis() == 0 {
             holder.added_at = at;

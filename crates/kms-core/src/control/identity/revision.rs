@@ -2,8 +2,8 @@
 //! The time of a file cannot: a Region that was down writes an old directory into a new file.
 
 use super::{IdentityBody, IdentityChange};
-use crate::backup::SharedBackup;
 use crate::control::{ControlBody, ControlChange, ControlState, FormatLevel};
+use crate::recovery::backup::SharedBackup;
 use kms_types::{NameEpoch, Timestamp};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! plan shows the same rows.
 
 use super::{Step, put};
-use crate::merge::{Cell, Cells, KeyCells, is_destroyed, keep_greater};
+use crate::recovery::merge::{Cell, Cells, KeyCells, is_destroyed, keep_greater};
 use crate::regional::{
     GrantRange, GrantRecord, KeyRecord, Lifecycle, Merge, NewMaterial, Property, RegionalChange, RegionalRefusal,
     RegionalState, Removal, Stamp,

@@ -1,11 +1,22 @@
-//! A new resource of a multi-Region key in place of one that is [set aside](crate::set_aside), or of one that a caller has
+//! A new resource of a multi-Region key in place of one that is [set aside](crate::recovery::set_aside), or of one that a caller has
 //! changed after the new replica began.
 
 use super::{Step, put};
-use crate::regional::{CreateReplica, KeyRecord, Lifecycle, RegionalChange, RegionalState, Stamp};
+use crate::recovery::merge::{Cells, Replica, may_give_access};
+use crate::regional::{
+    CreateReplica, KeyRecord, KeyStamps, Lifecycle, RegionalBody, RegionalChange, RegionalState, Removal, Stamp,
+};
 use kms_types::Timestamp;
 
+/// Most tombstones in one command, whose rows the store writes as one batch.
+const TOMBSTONES_PER_COMMAND: usize = 1_000;
+
 impl CreateReplica {
+    /// Returns when this replica began, if it succeeds a resource with these stamps.
+    fn succession(&self, former: &KeyRecord, stamps: &KeyStamps) -> Option<Stamp> {
+        Replica { created_at: self.created_at, base: self.stamps.base }.succession(Replica::of(former, stamps))
+    }
+
     /// Returns whether this is the replica of a former resource, which the control log has added again. Any other replica
     /// begins after that resource.
     pub(crate) fn is_return_of(&self, former: &KeyRecord) -> bool {
@@ -14,8 +25,34 @@ impl CreateReplica {
 }
 
 impl RegionalState {
+    /// Returns the next command that undoes the access which a former replica has given since the `new` one began. The former
+    /// replica's policy has authorised those requests.
+    pub(crate) fn closing(&self, former: &KeyRecord, new: &CreateReplica) -> Option<RegionalBody> {
+        let (key_id, began) = (former.key_id, new.succession(former, &self.stamps(former))?);
+        let aliases = self.aliases_of(&key_id).filter_map(|name| self.alias(&former.account, name));
+        let aliases = aliases.map(|it| (Removal::Alias(it.account, it.name.clone()), it.updated_at));
+        let grants = self.grants_of(&key_id, None).map(|it| (Removal::Grant(key_id, it.grant_id), it.created_at));
+        let later = aliases.chain(grants).filter(|(_, at)| Stamp::at(*at) > began).take(TOMBSTONES_PER_COMMAND);
+        let removals: Vec<_> = later.map(|(removal, at)| (removal, Stamp::at(at).next_step())).collect();
+        if !removals.is_empty() {
+            return Some(Cells::of_removals(removals).into());
+        }
+        let renewal = || RegionalBody::RenewReplica { created_at: former.created_at, new: Box::new(new.clone()) };
+        self.closed_stamps(former, new).map(|_| renewal())
+    }
+
+    /// Returns a former replica's stamps without the later ones that may give access, if it has any. Those properties then
+    /// lose against the `new` replica's.
+    fn closed_stamps(&self, former: &KeyRecord, new: &CreateReplica) -> Option<KeyStamps> {
+        let mut stamps = self.stamps(former).into_owned();
+        let (began, count) = (new.succession(former, &stamps)?, stamps.own.len());
+        let state = if stamps.waits_disabled { Lifecycle::Disabled } else { former.lifecycle };
+        stamps.own.retain(|property, stamp| *stamp <= began || !may_give_access(property, state));
+        (stamps.own.len() < count).then_some(stamps)
+    }
+
     /// Returns whether a caller has changed a former replica after the new replica `began`. An older copy of the store accepts
-    /// such requests. Both replicas have the same ARN, so the requests apply to the new one.
+    /// such requests. Both replicas have the same ARN, so what [`Self::closing`] leaves of them applies to the new one.
     pub(crate) fn has_requests_after(&self, former: &KeyRecord, began: Stamp) -> bool {
         let (key_id, stamps) = (&former.key_id, self.stamps(former));
         let aliases = self.aliases_of(key_id).filter_map(|name| self.alias(&former.account, name));
@@ -28,9 +65,13 @@ impl RegionalState {
 
     /// A replica that returns keeps everything, and so does a resource that has merged the cells of its successor. Any other
     /// one passes on only its material and the key's rotation schedule; with very many grants, the command deletes only some of them.
+    /// As a step of [`Self::closing`], it changes only the stamps.
     pub(super) fn renew_replica(&self, created_at: Timestamp, new: &CreateReplica) -> Step {
         let former = self.record(&new.key_id)?;
         let mut changes = self.destroy_replica(&new.key_id, created_at)?;
+        if let Some(stamps) = self.closed_stamps(&former, new) {
+            return Ok(vec![RegionalChange::PutStamps(new.key_id, stamps.into())]);
+        }
         let listed = self.stamps(&former).listed;
         if new.is_return_of(&former) || listed == new.stamps.listed && listed > Stamp::at(former.created_at) {
             // Without a row, the stamps would follow from the new creation time.

@@ -1,12 +1,12 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
 use super::*;
-use kms_core::backup::{BackupOrigin, KeyBackup};
-use kms_core::behind::Baseline;
 use kms_core::control::{FormatLevel, KeptProperties, OfferImportedMaterial, RecoveryBody};
 use kms_core::reconcile::{Place, Task};
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::behind::Baseline;
+use kms_core::recovery::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
 use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
-use kms_core::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
 
 /// A time after every date of these tests.
@@ -163,6 +163,7 @@ impl Site {
         let (regional, control) = (&self.state, &self.log.state);
         let restorer = Restorer::new(&a(), Terms { brought_back: [single()].into(), ..terms }, control);
         let present = Present {
+            is_revoked: &|_| false,
             regional,
             control,
             now: at(self.log.now),

@@ -4,7 +4,7 @@ use super::{Log, a, activate, b, key, material};
 use kms_core::control::{
     ControlBody, ControlChange, FormatLevel, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
 };
-use kms_core::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
+use kms_core::recovery::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
 use kms_types::{KeyId, Origin, RegionName, RotationType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

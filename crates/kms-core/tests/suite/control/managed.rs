@@ -2,13 +2,13 @@
 
 use super::directory::name;
 use super::{Log, a, at, b, move_primary};
-use kms_core::backup::{BackupOrigin, SharedBackup};
 use kms_core::control::identity::{
     CreatePrincipal, DirectoryEdit, IdentityBody, IdentityChange, ManagedPolicies, Meant, PolicyEntry, PolicyId,
     PolicyVersion, PrincipalChange, PrincipalEntry, ProfileEntry,
 };
 use kms_core::control::{ControlBody, ControlOutcome, FormatLevel, JOURNAL_MAX, Refusal};
-use kms_core::restore::{Restorer, SharedFate, SharedItem, Stamping, Terms};
+use kms_core::recovery::backup::{BackupOrigin, SharedBackup};
+use kms_core::recovery::restore::{Restorer, SharedFate, SharedItem, Stamping, Terms};
 use kms_types::{AccessKeyId, IamPath, NameEpoch};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use super::directory::register;
 use super::{Log, a, at, b, key, material, sealed};
 use kms_core::control::{
     ControlBody, FormatLevel, HolderStatus, KeptProperties, RecoveryBody, Refusal, RegionRole, RegisterRegion,
-    ResealMaterial,
+    ResealMaterial, SealedBox,
 };
 use kms_core::reconcile::{Step, next_step, withdrawn_report};
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,7 +111,8 @@ fn unopened_boxes_are_sealed_again_only_for_the_key_in_force() {
     let mut log = log();
     let added_at = log.state.key_set(&key()).unwrap().holders[&b()].added_at;
     let materials = BTreeSet::from([material(1)]);
-    let report = ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials });
+    let report =
+        ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None });
     log.does(&b(), register(&[9], RegionRole::Full));
     log.refuses(&b(), report.clone(), Refusal::SealingKeyMismatch);
     log.does(&a(), trust(&[9]));
@@ -130,11 +131,28 @@ fn unopened_boxes_are_sealed_again_only_for_the_key_in_force() {
 }
 
 #[test]
+fn a_repeated_report_leaves_a_new_box_alone() {
+    let mut log = log();
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::EVIDENCE));
+    let set = log.state.key_set(&key()).unwrap();
+    let report = set.report_unopened(&b(), BTreeSet::from([material(1)]), FormatLevel::EVIDENCE).unwrap();
+    log.does(&b(), report.clone());
+    let (registered_at, new) =
+        (log.state.region(&b()).unwrap().registered_at, SealedBox { bytes: vec![9; 9], ..sealed() });
+    let body = ResealMaterial { key_id: key(), region: b(), registered_at, boxes: [(material(1), new)].into() };
+    log.does(&a(), ControlBody::Recovery(RecoveryBody::ResealMaterial(body)));
+    log.refuses(&b(), report, Refusal::BoxesMismatch);
+}
+
+#[test]
 fn a_region_withdraws_the_report_of_a_box_that_opens() {
     let mut log = log();
     let added_at = log.state.key_set(&key()).unwrap().holders[&b()].added_at;
     let materials = BTreeSet::from([material(1)]);
-    log.does(&b(), ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials }));
+    log.does(
+        &b(),
+        ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None }),
+    );
     let withdrawal = |log: &Log, opens: bool| {
         withdrawn_report(log.state.region(&b()).unwrap(), log.state.key_set(&key()).unwrap(), |_, _| opens)
     };
@@ -154,7 +172,10 @@ fn a_region_whose_signing_key_awaits_confirmation_can_report_unopened_boxes() {
     assert!(log.state.region(&b()).unwrap().recovery.unconfirmed.is_some());
     let added_at = log.state.key_set(&key()).unwrap().holders[&b()].added_at;
     let materials = BTreeSet::from([material(1)]);
-    log.does(&b(), ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials }));
+    log.does(
+        &b(),
+        ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None }),
+    );
 }
 
 #[test]

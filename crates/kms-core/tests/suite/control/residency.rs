@@ -2,7 +2,8 @@
 
 use super::*;
 use kms_core::control::{
-    FormatLevel, HOLDINGS_MAX, HoldingEnd, KeptProperties, Mark, PutResidencyRules, RecoveryBody, ResidencyRule,
+    FormatLevel, HOLDINGS_MAX, HoldingEnd, KeptProperties, Mark, PutResidencyRules, RecoveryBody, ResidencyException,
+    ResidencyRule,
 };
 use kms_core::reconcile::forbidden_step;
 
@@ -17,7 +18,10 @@ fn rule(allow: &[RegionName]) -> ResidencyRule {
 }
 
 fn put(expected_version: u64, rules: Vec<ResidencyRule>, accepted: &[RegionName]) -> ControlBody {
-    let accepted = accepted.iter().map(|region| (key(), region.clone())).collect();
+    let accepted = accepted
+        .iter()
+        .map(|region| ResidencyException { key_id: key(), region: region.clone(), rule: None })
+        .collect();
     ControlBody::PutResidencyRules(PutResidencyRules { expected_version, rules, accepted })
 }
 
@@ -151,4 +155,77 @@ fn another_regions_tag_counts_in_the_log_once_the_upgrade_is_finished_and_yields
     for body in commands {
         log.does(&a(), body);
     }
+}
+
+/// Returns rules with an exception for the replica in `b()` from the rule `here only`.
+fn put_with_exception(rules: Vec<ResidencyRule>) -> ControlBody {
+    let accepted = [ResidencyException { key_id: key(), region: b(), rule: Some("here only".to_owned()) }].into();
+    ControlBody::PutResidencyRules(PutResidencyRules { expected_version: 0, rules, accepted })
+}
+
+fn add_replica(log: &Log, tags: &[(&str, &str)]) -> ControlBody {
+    let set = log.state.key_set(&key()).unwrap();
+    let boxes = set.materials.iter().map(|m| (m.material_id, sealed())).collect();
+    let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let (initial, primary_tags) = (InitialProperties { tags, ..Default::default() }, BTreeMap::new());
+    ControlBody::AddReplica(AddReplica {
+        key_id: key(),
+        expected_epoch: set.epoch,
+        replica: b(),
+        boxes,
+        initial,
+        primary_tags,
+    })
+}
+
+fn at_level(level: FormatLevel, replica: bool) -> Log {
+    let mut log = Log::with_key(replica);
+    log.does(&a(), ControlBody::RaiseFormat(level));
+    log
+}
+
+#[test]
+fn a_new_replicas_tag_must_not_forbid_a_present_holder_once_the_upgrade_is_finished() {
+    let rules = vec![ResidencyRule { tag: Some(("data".to_owned(), "b".to_owned())), ..rule(&[b()]) }];
+    let (mut earlier, mut log) = (at_level(FormatLevel::STAMPS, false), at_level(FormatLevel::EVIDENCE, false));
+    earlier.does(&a(), put(0, rules.clone(), &[]));
+    earlier.does(&a(), add_replica(&earlier, &[("data", "b")]));
+    log.does(&a(), put(0, rules, &[]));
+    log.refuses(&a(), add_replica(&log, &[("data", "b")]), forbidden());
+    log.does(&a(), add_replica(&log, &[("data", "other")]));
+}
+
+#[test]
+fn an_exception_is_for_one_rule_and_ends_with_its_replica() {
+    at_level(FormatLevel::STAMPS, true).refuses(&a(), put_with_exception(vec![rule(&[a()])]), Refusal::Malformed);
+    let mut log = at_level(FormatLevel::EVIDENCE, true);
+    let both = vec![rule(&[a()]), ResidencyRule { name: "second".to_owned(), ..rule(&[a()]) }];
+    log.refuses(&a(), put_with_exception(both), Refusal::ResidencyForbidden { rule: "second".to_owned() });
+    log.does(&a(), put_with_exception(vec![rule(&[a()])]));
+    log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
+    assert_eq!(log.state.residency().unwrap().accepted, BTreeSet::new());
+    log.refuses(&a(), add_replica(&log, &[]), forbidden());
+}
+
+#[test]
+fn a_new_replica_cannot_use_the_exception_that_an_earlier_version_has_left() {
+    let mut log = at_level(FormatLevel::STAMPS, true);
+    log.does(&a(), put(0, vec![rule(&[a()])], &[b()]));
+    log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
+    assert_eq!(log.state.residency().unwrap().accepted.len(), 1);
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::EVIDENCE));
+    log.refuses(&a(), add_replica(&log, &[]), forbidden());
+}
+
+#[test]
+fn a_forbidden_holder_installs_material_only_if_no_allowed_holder_has_it() {
+    let install = Step::Install { materials: vec![material(1)], complete: true };
+    let mut log = with_late_tag(FormatLevel::EVIDENCE);
+    assert!(forbidden_step(&b(), &log.state, None, &key(), &install).is_some());
+    let (added_at, materials) = (log.added_at(&a()), [material(1)].into());
+    log.does(
+        &a(),
+        ControlBody::Recovery(RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None }),
+    );
+    assert_eq!(forbidden_step(&b(), &log.state, None, &key(), &install), None);
 }

@@ -8,8 +8,8 @@ use super::*;
 use crate::regional::grants;
 use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
+use kms_core::recovery::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, ScheduleDeletion, SetAlias};
-use kms_core::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_types::{AliasName, DayLength, ImportType, KeyState};
 
 /// One Region, and the control log.

@@ -1,7 +1,7 @@
 //! The order of due work, when more is due than one round can do.
 
 use super::*;
-use kms_core::behind::Knowledge;
+use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{CreateKey, ImportMaterial};
 use kms_types::ImportType;
 

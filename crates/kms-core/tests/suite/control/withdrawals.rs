@@ -3,10 +3,10 @@
 use super::directory::name;
 use super::managed::create;
 use super::{Log, a, operators};
-use kms_core::backup::SharedBackup;
 use kms_core::control::identity::{DirectoryEdit, IdentityBody, Meant, NameId, PrincipalChange};
 use kms_core::control::{ControlBody, FormatLevel, OperatorBody};
-use kms_core::restore::{LostChanges, SharedItem, keep_latest};
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::restore::{LostChanges, SharedItem, keep_latest};
 use kms_types::{IamPath, Rights, SerialNumber};
 
 fn cluster_at(level: FormatLevel) -> Log {

@@ -5,16 +5,16 @@ use super::{
     Region, account, alias, at, create, create_alias, create_replica, delete_at, imports, install, key, material,
     multi, policy, rotate, tag, update_alias,
 };
-use kms_core::backup::{BackupOrigin, KeyBackup};
-use kms_core::backup_folder::keys_without_backup;
 use kms_core::control::{ControlState, FormatLevel, KeptProperties};
-use kms_core::merge::Cells;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::backup_folder::keys_without_backup;
+use kms_core::recovery::merge::Cells;
+use kms_core::recovery::restore::{Consent, FolderMerge, KeyReport, Replay, Stamping, Terms};
+use kms_core::recovery::unstamped::Generation;
 use kms_core::regional::{
     CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, NewGrant, RegionalBody, RegionalChange,
     RegionalState, Stamp,
 };
-use kms_core::restore::{Consent, FolderMerge, KeyReport, Replay, Stamping, Terms};
-use kms_core::unstamped::Generation;
 use kms_types::{ImportType, KeyId, KeyState, Origin, RotationType};
 
 /// A Region whose changes go into a folder.

@@ -3,11 +3,11 @@
 use super::grants::{grant, grant_id, new_grant};
 use super::restored::{Backup, back_up, restore_all, rows};
 use super::*;
-use kms_core::backup::KeyBackup;
 use kms_core::control::{FormatLevel, KeptProperties};
-use kms_core::merge::{Cells, is_destroyed};
+use kms_core::recovery::backup::KeyBackup;
+use kms_core::recovery::merge::{Cells, is_destroyed};
+use kms_core::recovery::restore::Consent;
 use kms_core::regional::{NewGrant, Property, Resolution};
-use kms_core::restore::Consent;
 use kms_types::ImportType;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -123,7 +123,7 @@ impl History {
         let of_file = |level| {
             let source = back_up(region, level).source;
             let of_key = |key: &KeyBackup| {
-                let unstamped = || kms_core::unstamped::stamps(&key.record, at(region.now), at(0));
+                let unstamped = || kms_core::recovery::unstamped::stamps(&key.record, at(region.now), at(0));
                 Cells::of_key(key, &key.stamps.clone().unwrap_or_else(unstamped))
             };
             source.keys.iter().map(of_key).fold(Cells::of_removals(source.removals.clone()), merged)

@@ -1,17 +1,17 @@
 //! Keys that return from a backup, and the record of destroyed keys.
 
 use super::{Region, account, alias, at, create, create_alias, delete_at, imports, key, material, policy};
-use kms_core::backup::{BackupOrigin, KeyBackup};
 use kms_core::control::{ControlChange, ControlState, FormatLevel};
-use kms_core::merge::Cells;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::merge::Cells;
+use kms_core::recovery::restore::{
+    Action, Batch, Consent, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Source, Stamping, Terms,
+};
+use kms_core::recovery::unstamped::StoreHistory;
 use kms_core::regional::{
     GrantConstraints, GrantPrincipal, GrantRecord, Lifecycle, RegionalBody, RegionalChange, RegionalRefusal as Refusal,
     RegionalState, Resolution, RotateMaterial,
 };
-use kms_core::restore::{
-    Action, Batch, Consent, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Source, Stamping, Terms,
-};
-use kms_core::unstamped::StoreHistory;
 use kms_types::{
     GrantId, GrantOperation, ImportType, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, RotationType,
 };
@@ -94,6 +94,7 @@ pub(super) fn restore_with(
                 assert!(round < 5, "the steps do not end");
                 let (regional, now) = (&region.state, at(region.now));
                 let present = Present {
+                    is_revoked: &|_| false,
                     regional,
                     control: &control,
                     now,
@@ -230,7 +231,12 @@ fn a_backup_without_stamps_changes_nothing_in_the_store_that_made_it() {
     let before = region.state.clone();
     assert_eq!((restore(&mut region, &older).fate, &region.state), (Fate::Exists, &before));
     let mut without = Region::with_keys(0);
-    assert_eq!(restore(&mut without, &older).fate, Fate::Destroyed);
+    let skipped = restore(&mut without, &older);
+    assert_eq!(
+        (skipped.obstacle, without.state.key_count()),
+        (Some(Obstacle::Unexplained), 0),
+        "absence proves nothing"
+    );
     older.terms.brought_back.insert(key(1));
     assert_eq!((restore(&mut without, &older).fate, without.state.grant_count_of(&key(1))), (Fate::Returns, 250));
 }

@@ -3,8 +3,8 @@
 use super::restored::{back_up, grant, restore};
 use super::*;
 use kms_core::control::{ControlState, FormatLevel};
-use kms_core::restore::Restorer;
-use kms_core::unstamped::stamp_store;
+use kms_core::recovery::restore::Restorer;
+use kms_core::recovery::unstamped::stamp_store;
 use kms_types::ImportType;
 
 impl Region {
@@ -114,9 +114,9 @@ fn a_source_that_is_older_than_the_dropped_tombstones_returns_keys_only() {
     region.does(RegionalBody::DeleteAlias(account(), alias("deleted")));
     assert!(!restore(&mut region.clone(), &old).is_outdated);
 
-    region.does(RegionalBody::DropTombstones(at(11)));
+    region.does(RegionalBody::DropTombstones(at(11), Vec::new()));
     assert_eq!(region.state.removals().count(), 2, "none is old enough");
-    region.does(RegionalBody::DropTombstones(at(13)));
+    region.does(RegionalBody::DropTombstones(at(13), Vec::new()));
     assert_eq!(region.state.removals().collect::<Vec<_>>(), [(&Removal::Tombstones, Stamp::at(at(12)))]);
     assert!(restore(&mut region, &old).is_outdated);
     let state = &region.state;
@@ -128,10 +128,10 @@ fn the_tombstone_of_a_key_stays_until_the_control_log_has_its_destruction() {
     let mut region = Region::with_keys(1);
     region.does(delete_at(key(1), Some(0)));
     region.does(RegionalBody::DestroyKey(key(1)));
-    region.does(RegionalBody::DropTombstones(at(100)));
+    region.does(RegionalBody::DropTombstones(at(100), Vec::new()));
     assert!(region.state.removal(&Removal::Key(key(1))).is_some());
     region.does(RegionalBody::ForgetDestroyed(BTreeSet::from([key(1)])));
-    region.does(RegionalBody::DropTombstones(at(100)));
+    region.does(RegionalBody::DropTombstones(at(100), Vec::new()));
     assert_eq!(region.state.removal(&Removal::Key(key(1))), None);
 }
 
@@ -209,7 +209,7 @@ fn a_tag_that_is_set_again_outlasts_its_tombstone_also_if_the_clock_has_gone_bac
 #[test]
 fn a_source_that_is_older_than_the_dropped_tombstones_adds_no_tag_and_no_pending_import() {
     let (before, mut region) = before_and_after_many_removals();
-    region.does(RegionalBody::DropTombstones(at(region.now)));
+    region.does(RegionalBody::DropTombstones(at(region.now), Vec::new()));
     let expected = region.clone();
     assert!(restore(&mut region, &back_up(&before, FormatLevel::STAMPS)).is_outdated);
     assert_eq!(region.key(1), expected.key(1));

@@ -21,6 +21,7 @@ pub(super) struct RawLimits {
     pub(super) store_cache_bytes: Option<u64>,
     pub(super) shutdown_drain_ms: Option<u64>,
     pub(super) shutdown_grace_ms: Option<u64>,
+    pub(super) disk_watch_ms: Option<u64>,
 }
 
 /// Bounds on what clients may ask for at once.
@@ -54,6 +55,8 @@ pub struct Limits {
     pub(crate) shutdown_drain: Duration,
     /// Longest time that requests in progress are given at shutdown.
     pub(crate) shutdown_grace: Duration,
+    /// Time without a successful sync of the data directory after which the process ends; `None` for no limit.
+    pub(crate) disk_watch: Option<Duration>,
 }
 
 impl Checker {
@@ -85,6 +88,10 @@ impl Checker {
             grpc_idle_timeout: millis("grpc_idle_timeout_ms", raw.grpc_idle_timeout_ms, 300_000, 1_000..=86_400_000),
             shutdown_drain: millis("shutdown_drain_ms", raw.shutdown_drain_ms, 0, 0..=120_000),
             shutdown_grace: millis("shutdown_grace_ms", raw.shutdown_grace_ms, 5_000, 0..=60_000),
+            disk_watch: raw
+                .disk_watch_ms
+                .filter(|ms| *ms > 0)
+                .map(|ms| millis("disk_watch_ms", Some(ms), ms, 2_000..=120_000)),
             grpc_connections_max: grpc_connections,
             grpc_handshakes_max: self.count("limits.grpc_handshakes_max", raw.grpc_handshakes_max, 64, 1..=4_096),
             store_cache_bytes: self.count(

@@ -1,7 +1,7 @@
 //! One read of the audit log: from files to pages, off the async threads.
 
 use crate::node::audit::RegionAudit;
-use kms_audit::{Cursor, Filter, Found, Page, PageBounds, Search, tail_while};
+use kms_audit::{Cursor, Filter, Followed, Follower, Found, Head, Page, PageBounds, Search, tail_while};
 use kms_proto::cluster::v1 as pb;
 use std::io;
 use std::sync::Arc;
@@ -15,8 +15,23 @@ use tonic::Status;
 pub(super) const DEADLINE: Duration = Duration::from_secs(20);
 /// Time between two polls for new records.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same for a mirror, which syncs its disk for each page.
+const MIRROR_INTERVAL: Duration = Duration::from_millis(250);
+/// Longest time between two pages for a follower that asks for positions.
+const HEARTBEAT: Duration = Duration::from_millis(2_500);
 /// A page is far smaller than 4 MiB, the default limit of gRPC clients, even with one more record.
 const PAGE: PageBounds = PageBounds { records: 200, bytes: 1024 * 1024, lines: 20_000 };
+/// A mirror's pages are limited by their size alone.
+const MIRROR_PAGE: PageBounds = PageBounds { records: PAGE.lines, bytes: 2 * PAGE.bytes, ..PAGE };
+
+/// What a follower asks for.
+#[derive(Debug)]
+pub(super) struct Following {
+    /// Records after which to continue; `None` begins with the last records.
+    pub(super) known: Option<Vec<Head>>,
+    pub(super) has_positions: bool,
+    pub(super) is_mirror: bool,
+}
 
 /// See the module. Holds a permit among the readers until it ends.
 pub(super) struct Reader {
@@ -64,8 +79,8 @@ impl Reader {
     }
 
     /// Sends the last records and, if asked for, what comes afterwards.
-    pub(super) async fn tail(self, last: usize, follow: bool) {
-        let ended = self.send_last(last, follow).await;
+    pub(super) async fn tail(self, last: usize, following: Option<Following>) {
+        let ended = self.send_tail(last, following).await;
         self.close(ended).await;
     }
 
@@ -92,51 +107,52 @@ impl Reader {
         }
     }
 
-    async fn send_last(&self, last: usize, follow: bool) -> Result<(), End> {
+    async fn send_tail(&self, last: usize, following: Option<Following>) -> Result<(), End> {
+        let Some(Following { known, has_positions, is_mirror }) = following else {
+            return self.send_last(last, false).await.map(drop);
+        };
+        let known = match known {
+            Some(known) => known,
+            None => vec![self.send_last(last, has_positions).await?],
+        };
+        let (log, filter) = (Arc::clone(&self.log), (!is_mirror).then(|| self.filter.clone()));
+        let follower = off_thread(move || Follower::after(&log.files()?, filter, &known)).await?;
+        self.follow(follower, has_positions, is_mirror).await
+    }
+
+    /// Sends the last matching records. Returns the record up to which the log was searched.
+    async fn send_last(&self, last: usize, has_positions: bool) -> Result<Head, End> {
         // Before the log is read, so that no record in between is missed.
-        let seen = self.log.status().head.sequence;
+        let seen = self.log.status().head;
         let (log, filter) = (Arc::clone(&self.log), self.filter.clone());
-        // One at least, for the place from which to follow.
         let deadline = Instant::now() + DEADLINE;
         let in_time = move || Instant::now() < deadline;
-        let found = off_thread(move || tail_while(&log.files()?, &filter, last.max(1), &in_time)).await?;
-        for page in found.get(found.len().saturating_sub(last)..).unwrap_or_default().chunks(PAGE_OF_TAIL) {
-            self.send(page, None).await?;
+        let found = off_thread(move || tail_while(&log.files()?, &filter, last, &in_time)).await?;
+        for page in found.chunks(PAGE_OF_TAIL) {
+            let position = page.last().filter(|_| has_positions).map(|found| position(found.event.head));
+            self.send_page(pb::AuditPage { records: texts(page), next: None, position }).await?;
         }
-        if follow { self.follow(found.last().map(Found::end), seen).await } else { Ok(()) }
+        Ok(found.last().map_or(seen, |found| seen.max(found.event.head)))
     }
 
-    /// Sends the records after a position, and new ones, until the caller disconnects.
-    async fn follow(&self, mut place: Option<Cursor>, mut seen: u64) -> Result<(), End> {
+    /// Sends the durable records after a position, and new ones, until the caller disconnects.
+    async fn follow(&self, mut follower: Follower, has_positions: bool, is_mirror: bool) -> Result<(), End> {
+        let (bounds, pause) = if is_mirror { (MIRROR_PAGE, MIRROR_INTERVAL) } else { (PAGE, LOOK_INTERVAL) };
+        let (mut page, mut heartbeat, mut read_to) = (Followed::default(), Instant::now(), 0);
         loop {
-            let mut search = self.open_at_end(place).await?;
-            let mut ended = false;
-            while !ended {
-                let page;
-                (search, page) = read(search, PAGE).await?;
-                ended = page.ended;
-                if !page.found.is_empty() {
-                    self.send(&page.found, None).await?;
-                }
-                if self.pages.is_closed() {
-                    return Err(Gone.into());
-                }
+            if !page.lines.is_empty() || has_positions && Instant::now() >= heartbeat {
+                let (records, position) =
+                    (std::mem::take(&mut page.lines), has_positions.then(|| position(follower.position())));
+                self.send_page(pb::AuditPage { records, next: None, position }).await?;
+                heartbeat = Instant::now() + HEARTBEAT;
             }
-            place = search.cursor().or(place);
-            seen = self.grown(seen).await?;
-        }
-    }
-
-    /// Waits until the log has grown beyond a sequence.
-    async fn grown(&self, seen: u64) -> Result<u64, Gone> {
-        loop {
-            let now = self.log.status().head.sequence;
-            if now != seen {
-                return Ok(now);
+            if self.pages.is_closed() || page.ended && tokio::time::timeout(pause, self.pages.closed()).await.is_ok() {
+                return Err(Gone.into());
             }
-            tokio::select! {
-                () = self.pages.closed() => return Err(Gone),
-                () = tokio::time::sleep(LOOK_INTERVAL) => {}
+            let (log, durable) = (Arc::clone(&self.log), self.log.status().head.sequence);
+            if !page.ended || durable != read_to {
+                let read = move || follower.read(&log.files()?, durable, bounds).map(|page| (follower, page));
+                ((follower, page), read_to) = (off_thread(read).await?, durable);
             }
         }
     }
@@ -150,20 +166,12 @@ impl Reader {
         .await
     }
 
-    /// Opens the log to continue at a position, or at the newest file if nothing was found before.
-    async fn open_at_end(&self, place: Option<Cursor>) -> io::Result<Search> {
-        if place.is_some() {
-            return self.open(place).await;
-        }
-        let log = Arc::clone(&self.log);
-        let newest = off_thread(move || Ok(log.files()?.days().last().copied())).await?;
-        self.open(newest.map(|day| Cursor { day, offset: 0 })).await
+    async fn send(&self, found: &[Found], next: Option<Cursor>) -> Result<(), Gone> {
+        let next = next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset });
+        self.send_page(pb::AuditPage { records: texts(found), next, position: None }).await
     }
 
-    async fn send(&self, found: &[Found], next: Option<Cursor>) -> Result<(), Gone> {
-        let records = found.iter().map(|found| found.text.clone()).collect();
-        let next = next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset });
-        let page = pb::AuditPage { records, next };
+    async fn send_page(&self, page: pb::AuditPage) -> Result<(), Gone> {
         match tokio::time::timeout(DEADLINE, self.pages.send(Ok(page))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Gone),
@@ -184,6 +192,14 @@ impl Reader {
 
 /// Records of a tail in one page: as many as fit below the limit of a message, were all of the greatest size.
 const PAGE_OF_TAIL: usize = 16;
+
+fn texts(found: &[Found]) -> Vec<String> {
+    found.iter().map(|found| found.text.clone()).collect()
+}
+
+fn position(head: Head) -> pb::AuditPosition {
+    pb::AuditPosition { sequence: head.sequence, hash: head.hash.to_string() }
+}
 
 /// Reads one page on a thread that may wait for the disk.
 async fn read(mut search: Search, bounds: PageBounds) -> io::Result<(Search, Page)> {

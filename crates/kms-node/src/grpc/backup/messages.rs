@@ -1,9 +1,9 @@
 //! Converts the content of a restore's requests and responses.
 
 use crate::grpc::status::check_count;
-use kms_core::backup::SharedBackup;
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
 use kms_core::regional::{Removal, Stamp};
-use kms_core::restore::{Consent, Fate, KeyReport, Obstacle, SharedFate};
 use kms_proto::backup_codec::{decode_key, decode_removals, decode_shared};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{Materials, OfferedKey, RestoredItem};

@@ -5,7 +5,7 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::restore::{Stamping, Terms};
+use kms_core::recovery::restore::{Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
@@ -44,7 +44,11 @@ pub(super) async fn restore(
         runtime.block_on(async {
             let restore = handles.service.restore_from(terms(&handles, &request).await?);
             let restored = restore_content(&restore, &request, &Content::of(&request)?, &details).await;
-            restored.map_err(|error| status::from_kms(&error))
+            let restored = restored.map_err(|error| status::from_kms(&error))?;
+            if let Some(folder) = handles.backups.folder.as_ref().filter(|_| changed_keys(&restored).next().is_some()) {
+                folder.note_present_state(handles.clock.now()).map_err(|error| Status::internal(error.to_string()))?;
+            }
+            Ok(restored)
         })
     });
     restoring.await.unwrap_or_else(|error| Err(Status::internal(format!("the restore ended: {error}"))))
@@ -80,13 +84,17 @@ pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     }
 }
 
-/// Returns what has returned or changed, for the record of the call.
-pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> {
+fn changed_keys(response: &pb::RestoreKeysResponse) -> impl Iterator<Item = &pb::RestoredKey> {
     let has_returned = |key: &&pb::RestoredKey| {
         key.obstacle.is_empty()
             && (key.materials > 0 || matches!(key.fate(), pb::KeyFate::Returns | pb::KeyFate::Completes))
     };
-    let returned = response.keys.iter().chain(&response.removed).filter(has_returned).map(|key| key.key_id.clone());
+    response.keys.iter().chain(&response.removed).filter(has_returned)
+}
+
+/// Returns what has returned or changed, for the record of the call.
+pub(super) fn answered(response: &pb::RestoreKeysResponse) -> Elements<'static> {
+    let returned = changed_keys(response).map(|key| key.key_id.clone());
     let answered = Elements::new().texts(Member::KEY_IDS, returned.collect::<Vec<_>>());
     let has_changed = |item: &&pb::RestoredItem| {
         item.obstacle.is_empty()
@@ -120,6 +128,8 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         Some(_) => Stamping::Recorded,
         None if request.is_current => Stamping::Folder,
         None if handles.backups.made.history().missed_until(&header.origin).is_some() => Stamping::Missed,
+        // The header is that of the last file. Earlier ones can be from a store that was lost.
+        None if request.is_folder => Stamping::Folder,
         None => Stamping::Own,
     };
     Ok(Terms {

@@ -3,7 +3,7 @@
 use super::survey::{BARRIER_DEADLINE, Survey};
 use crate::node::handles::Handles;
 use kms_core::control::{MembershipBody, Refusal};
-use kms_core::copies::{Copies, Departure, Loss, LossPlan};
+use kms_core::recovery::copies::{Copies, Departure, Loss, LossPlan};
 use kms_service::ControlLog as _;
 use kms_types::RegionName;
 use sha2::{Digest as _, Sha256};

@@ -4,7 +4,7 @@
 use crate::node::handles::Handles;
 use kms_control::PeerProbe;
 use kms_core::control::{ControlState, KeySet};
-use kms_core::copies::{Availability, Report, availability};
+use kms_core::recovery::copies::{Availability, Report, availability};
 use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 

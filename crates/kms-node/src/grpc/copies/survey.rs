@@ -2,7 +2,7 @@
 
 use crate::node::handles::Handles;
 use kms_core::control::{ControlState, RegionRole};
-use kms_core::copies::{Copies, Inventories};
+use kms_core::recovery::copies::{Copies, Inventories};
 use kms_proto::cluster::v1 as pb;
 use kms_service::ControlLog as _;
 use kms_types::RegionName;

@@ -4,8 +4,8 @@ use crate::grpc::cluster::{description, summary, summary_of_set};
 use crate::grpc::copies::texts;
 use crate::grpc::status::{check_count, invalid};
 use crate::node::handles::Handles;
-use kms_core::backup_folder::is_without_backup;
 use kms_core::control::{ControlState, KeySet, Subject};
+use kms_core::recovery::backup_folder::is_without_backup;
 use kms_core::regional::{GrantPrincipal, GrantRecord, KeyRecord, RegionalState};
 use kms_proto::cluster::v1 as pb;
 use kms_service::FoundKey;
@@ -76,6 +76,7 @@ pub(super) fn inspect(handles: &Handles, found: &FoundKey) -> pb::InspectKeyResp
             grants: regional.grants_of(id, None).take(GRANTS_MAX).map(|it| grant(it)).collect(),
             grant_count: regional.grant_count_of(id) as u64,
             material_ids: texts(present.map(|material| material.material_id)),
+            is_imported: found.set.as_ref().is_some_and(|set| set.is_external()),
             last_used_at_ms: regional.last_use(id).map(|used| used.at.millis()),
             last_operation: regional.last_use(id).map(|used| used.operation.to_string()).unwrap_or_default(),
         }

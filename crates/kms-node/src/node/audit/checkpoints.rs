@@ -257,7 +257,7 @@ pub(crate) fn known_of_all_logs(control: &ControlNode, cluster_id: &ClusterId) -
 }
 
 /// Collects everything but the journal, which is long.
-fn without_journal(state: &ControlState, cluster_id: &ClusterId) -> CheckpointCopy {
+pub(crate) fn without_journal(state: &ControlState, cluster_id: &ClusterId) -> CheckpointCopy {
     let mut known = CheckpointCopy::new(cluster_id.clone());
     for line in state.present_and_former_regions() {
         for key in line.former_signing_keys.iter().chain([&line.signing_public_key]) {

@@ -3,12 +3,13 @@
 //!
 //! A row for each key and Region holds what has been recorded. This task compares the rows with the published state,
 //! records what is new, and then updates the row. After a crash in between it compares again: the ID of a record
-//! follows from its event, and the task searches the log for that ID first. So each event is recorded once.
+//! follows from its event, and the task searches the end of the log for that ID first. So each event is recorded once.
 
 mod changes;
 mod members;
 mod noted;
 mod rotations;
+mod settled;
 mod shared;
 
 use super::RegionAudit;
@@ -17,7 +18,8 @@ use crate::error::NodeError;
 use crate::node::keys::reconciler::PendingKeys;
 use crate::node::process::beat;
 use changes::Changes;
-use kms_audit::{Acknowledgement, Filter, Search, ServiceEvent, Uuid, derived_id};
+use futures::future::join_all;
+use kms_audit::{Acknowledgement, ServiceEvent, Uuid, derived_id};
 use kms_control::ControlNode;
 use kms_core::control::KeySet;
 use kms_service::{Clock, KeyEntry, PublishedState, Service};
@@ -26,6 +28,7 @@ use kms_types::{AccountId, ClusterId, KeyArn, KeyId, KeyMaterialId, RotationType
 use noted::Noted;
 use parking_lot::Mutex;
 use rotations::{between, versions};
+use settled::Settled;
 use shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,6 +53,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Rows that are made durable together.
 const NOTES_AT_ONCE: usize = 1000;
+/// Keys whose records share a sync.
+const KEYS_AT_ONCE: usize = 100;
 
 /// Updates of rows whose events are recorded.
 #[derive(Debug, Default)]
@@ -79,6 +84,9 @@ pub(crate) struct Events {
     recorded_to: RecordedTo,
     /// The IDs of the events in the log, for each name that was searched. Emptied when no more searches are expected.
     in_log: Mutex<BTreeMap<String, BTreeSet<Uuid>>>,
+    /// Held during a search, so that concurrent keys share it.
+    searching: tokio::sync::Mutex<()>,
+    settled: Settled,
 }
 
 impl std::fmt::Debug for Events {
@@ -92,7 +100,8 @@ impl Events {
     /// Fails when the store does.
     pub(crate) fn new(parts: EventParts, store: Arc<dyn Store>, recorded_to: RecordedTo) -> anyhow::Result<Self> {
         let since = since(store.as_ref(), parts.clock.now())?;
-        Ok(Self { parts, store, since, recorded_to, in_log: Mutex::default() })
+        let (settled, in_log, searching) = (Settled::read(&store)?, Mutex::default(), tokio::sync::Mutex::default());
+        Ok(Self { parts, store, since, recorded_to, in_log, searching, settled })
     }
 
     pub(crate) async fn run(self, shutdown: CancellationToken) {
@@ -108,7 +117,7 @@ impl Events {
                 }
             };
         // The first poll may find events that were recorded before a crash.
-        let mut ask_log = true;
+        let (mut ask_log, mut has_all_rows) = (true, true);
         let mut news = self.parts.pending.changes();
         loop {
             news.mark_unchanged();
@@ -116,7 +125,7 @@ impl Events {
             // A replay of the control log repeats events that the audit log may have although the store has no rows of
             // them. Those of the whole cluster wait for its end, and the log is searched until then.
             let may_be_behind = self.parts.service.published().may_be_behind();
-            let (mut left, mut is_complete) = (BTreeSet::new(), true);
+            let mut is_complete = true;
             if !may_be_behind && let Err(error) = self.record_changes(&mut changes).await {
                 tracing::debug!(%error, "a change of shared properties could not be recorded yet");
                 is_complete = false;
@@ -125,25 +134,16 @@ impl Events {
                 tracing::debug!(%error, "a change of the members could not be recorded yet");
                 is_complete = false;
             }
-            let mut notes = Notes::default();
-            for (number, key_id) in waiting.into_iter().enumerate() {
-                if let Err(error) = self.record_key(&key_id, ask_log, &mut notes).await {
-                    tracing::debug!(%key_id, %error, "an event could not be recorded yet");
-                    left.insert(key_id);
-                }
-                if number % NOTES_AT_ONCE == NOTES_AT_ONCE - 1 {
-                    self.keep(std::mem::take(&mut notes)).await;
-                }
-                if shutdown.is_cancelled() {
-                    break;
-                }
-            }
-            self.keep(notes).await;
-            waiting = left;
+            let is_kept;
+            (waiting, is_kept) = self.record_keys(waiting, ask_log, &shutdown).await;
             is_complete &= waiting.is_empty();
+            has_all_rows &= is_kept;
             ask_log &= may_be_behind || !is_complete;
             if !ask_log {
                 self.in_log.lock().clear();
+            }
+            if !ask_log && is_complete && has_all_rows && !may_be_behind && !shutdown.is_cancelled() {
+                self.settled.advance(self.parts.audit.status().head).await;
             }
             let next = async {
                 if is_complete {
@@ -159,26 +159,47 @@ impl Events {
         }
     }
 
-    /// Makes rows durable. After a failure the next start writes them again and searches the log first.
-    async fn keep(&self, notes: Notes) {
+    /// Records the events of keys. Returns the keys that have to be tried again, and whether all rows are durable.
+    async fn record_keys(
+        &self,
+        keys: BTreeSet<KeyId>,
+        ask_log: bool,
+        shutdown: &CancellationToken,
+    ) -> (BTreeSet<KeyId>, bool) {
+        let (mut left, mut is_kept) = (BTreeSet::new(), true);
+        for many in Vec::from_iter(keys).chunks(NOTES_AT_ONCE) {
+            let notes = Mutex::new(Notes::default());
+            for some in many.chunks(KEYS_AT_ONCE).take_while(|_| !shutdown.is_cancelled()) {
+                let outcomes = join_all(some.iter().map(|key_id| self.record_key(key_id, ask_log, &notes))).await;
+                for (key_id, error) in some.iter().zip(outcomes).filter_map(|(id, outcome)| Some((id, outcome.err()?)))
+                {
+                    tracing::debug!(%key_id, %error, "an event could not be recorded yet");
+                    left.insert(*key_id);
+                }
+            }
+            is_kept &= self.keep(notes.into_inner()).await;
+        }
+        (left, is_kept)
+    }
+
+    /// Makes rows durable, and returns whether they are. After a failure the next start writes them again and searches the
+    /// log first.
+    async fn keep(&self, notes: Notes) -> bool {
         let batches = [(Keyspace::Node, notes.keys), (Keyspace::Regional, notes.deleted)];
         let batches = batches.into_iter().filter(|(_, batch)| !batch.is_empty()).collect::<Vec<_>>();
         if batches.is_empty() {
-            return;
+            return true;
         }
         let store = Arc::clone(&self.store);
         let kept = spawn_blocking(move || {
             batches.into_iter().try_for_each(|(keyspace, batch)| store.write(keyspace, batch))?;
             store.barrier()
         });
-        match kept.await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(%error, "the rows of recorded events could not be written"),
-            Err(error) => tracing::error!(%error, "the rows of recorded events could not be written"),
-        }
+        let kept = kept.await.map_err(anyhow::Error::from).and_then(|kept| Ok(kept?));
+        kept.inspect_err(|error| tracing::error!(%error, "the rows of recorded events could not be written")).is_ok()
     }
 
-    async fn record_key(&self, key_id: &KeyId, ask_log: bool, notes: &mut Notes) -> anyhow::Result<()> {
+    async fn record_key(&self, key_id: &KeyId, ask_log: bool, notes: &Mutex<Notes>) -> anyhow::Result<()> {
         let row = [KEY_PREFIX, key_id.as_bytes()].concat();
         let before = self.store.get(Keyspace::Node, &row)?.map(|row| Noted::parse(&row)).transpose()?;
         let entry = self.parts.service.published().key(key_id);
@@ -187,7 +208,7 @@ impl Events {
         let deletions = deleted_keys(self.store.as_ref(), Some(key_id))?;
         for deleted in &deletions {
             self.record_deletion(deleted, ask_log).await?;
-            notes.deleted.remove(deleted.row().0);
+            notes.lock().deleted.remove(deleted.row().0);
         }
         let shared = entry.as_deref().and_then(|entry| Some((entry, Shared::of(entry.set.as_ref()?))));
         self.record_shared(key_id, shared, before.is_none(), ask_log, notes).await?;
@@ -210,8 +231,8 @@ impl Events {
             (Some(_) | None, None) | (None, Some(_)) => {}
         }
         match after {
-            Some(after) => notes.keys.put(row, after.to_bytes()),
-            None => notes.keys.remove(row),
+            Some(after) => notes.lock().keys.put(row, after.to_bytes()),
+            None => notes.lock().keys.remove(row),
         }
         Ok(())
     }
@@ -238,8 +259,12 @@ impl Events {
         let was = before.and_then(|noted| noted.current);
         let not_before = self.since.max(entry.record.created_at);
         // The rotations of material that was missing for a while are recorded already.
-        let ask_log = ask_log || (before.is_some() && was.is_none());
+        let has_returned = before.is_some() && was.is_none();
+        let ask_log = ask_log || has_returned;
         for rotation in between(&versions(entry), was, entry.current(), not_before) {
+            if has_returned {
+                self.search_all().await?;
+            }
             let material = rotation.to.material;
             let event = ServiceEvent::RotateKey {
                 key,
@@ -265,13 +290,13 @@ impl Events {
         shared: Option<(&KeyEntry, Shared)>,
         is_new: bool,
         ask_log: bool,
-        notes: &mut Notes,
+        notes: &Mutex<Notes>,
     ) -> anyhow::Result<()> {
         let row = [SHARED_PREFIX, key_id.as_bytes()].concat();
         let stored = self.store.get(Keyspace::Node, &row)?.map(|row| Shared::parse(&row)).transpose()?;
         let Some((entry, now)) = shared else {
             if stored.is_some() {
-                notes.keys.remove(row);
+                notes.lock().keys.remove(row);
             }
             return Ok(());
         };
@@ -288,7 +313,7 @@ impl Events {
         for change in now.changes_since(&before) {
             self.record_synchronisation(&key, change.as_bytes(), &[], ask_log).await?;
         }
-        notes.keys.put(row, now.to_row());
+        notes.lock().keys.put(row, now.to_row());
         Ok(())
     }
 
@@ -358,16 +383,24 @@ impl Events {
         Ok(recorded?)
     }
 
+    /// Makes the next searches read the whole log, for events that may have been recorded long ago.
+    async fn search_all(&self) -> anyhow::Result<()> {
+        let _alone = self.searching.lock().await;
+        if self.settled.forget().await? {
+            self.in_log.lock().clear();
+        }
+        Ok(())
+    }
+
     /// Searches the log once for all events of a name. Another thread reads it, because it can be long.
     async fn is_recorded(&self, event: &ServiceEvent<'_>, event_id: Uuid) -> anyhow::Result<bool> {
-        let name = event.name();
+        let (name, _alone) = (event.name(), self.searching.lock().await);
         if let Some(ids) = self.in_log.lock().get(name) {
             return Ok(ids.contains(&event_id));
         }
-        let filter = Filter { operation: Some(name.to_owned()), ..Filter::default() };
-        let files = self.parts.audit.files()?;
+        let begin = self.settled.search(self.parts.audit.files()?, name);
         let search = move || -> anyhow::Result<BTreeSet<Uuid>> {
-            Search::new(files, filter).map(|found| Ok(found?.event.event_id.parse()?)).collect()
+            begin()?.map(|found| Ok(found?.event.event_id.parse()?)).collect()
         };
         let ids = spawn_blocking(search).await??;
         Ok(self.in_log.lock().entry(name.to_owned()).or_insert(ids).contains(&event_id))

@@ -6,8 +6,8 @@ use crate::node::membership::registration::Registration;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_control::ControlNode;
-use kms_core::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::control::FormatLevel;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::regional::{Removal, Stamp};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
 use kms_proto::backup_codec::{
@@ -44,6 +44,7 @@ pub(crate) struct BackupSource {
     pub(crate) audit: Arc<RegionAudit>,
     pub(crate) registration: Registration,
     pub(crate) history: Arc<BackupHistory>,
+    pub(crate) tls: Arc<crate::tls::NodeTls>,
 }
 
 /// The state of a Region at one moment, without key material.
@@ -52,8 +53,9 @@ pub(crate) struct Snapshot {
     pub(crate) header: BackupHeader,
     pub(crate) shared: SharedBackup,
     pub(crate) keys: Vec<KeyBackup>,
+    /// The tombstones but those of grants, which are read from the store later.
     removals: Vec<(Removal, Stamp)>,
-    /// The other files of a folder whose contents this state has.
+    /// The other files of a folder whose contents this state has, and the positions that it has reached.
     covered: Vec<(String, u64)>,
     /// `None` unless this is a file from which the Region restores itself.
     lacking: Option<Lacking>,
@@ -102,6 +104,19 @@ impl Snapshot {
         let removals = self.removals.chunks(ITEMS_PER_RECORD).map(|some| BackupItem::Removals(some.to_vec()));
         for item in covered.chain(removals) {
             sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+        }
+        if self.header.signing_key_id.is_some() {
+            let mut page = source.service.revoked_grants(None).map_err(BackupError::from)?;
+            while let Some((last, _)) = page.last() {
+                let next = source.service.revoked_grants(Some(last)).map_err(BackupError::from)?;
+                let item = BackupItem::Removals(std::mem::replace(&mut page, next));
+                sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+            }
+            // Tombstones may have been dropped since the state was read.
+            let dropped = source.service.published().read(|regional, _| regional.removal(&Removal::Tombstones));
+            if let Some(item) = dropped.map(|stamp| BackupItem::Removals(vec![(Removal::Tombstones, stamp)])) {
+                sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
+            }
         }
         for row in self.shared.rows() {
             let row = source.service.shared_row_for_backup(row, recipient).map_err(BackupError::from)?;
@@ -164,5 +179,7 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
+        authorities: Vec::new(),
+        follows: 0,
     }
 }

@@ -12,24 +12,28 @@
 
 mod changes_file;
 pub(crate) mod following;
+mod founding;
 mod inspector;
 pub(crate) mod keeper;
-mod ledger;
 pub(crate) mod recorder;
+pub(crate) mod reporter;
 mod self_restore;
 mod survey;
 
+use super::ledger::Ledger;
+use super::positions::Reached;
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::Generation;
-use kms_core::backup::SharedBackup;
-use kms_core::control::{ControlChange, FormatLevel};
+use kms_core::control::{ControlChange, FormatLevel, Positions};
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::backup_folder::Evidence;
+use kms_core::verdict;
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
 use kms_proto::control_codec;
 use kms_service::PublishedState;
-use kms_store::{Store, StoreError};
+use kms_store::StoreError;
 use kms_types::{KeyId, Timestamp};
-use ledger::Ledger;
 use parking_lot::{Mutex, MutexGuard};
 use recorder::Recorder;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +50,9 @@ const DEADLINE_MIN: Duration = Duration::from_secs(1);
 pub(crate) struct BackupFolder {
     config: BackupFolderConfig,
     recipient: BackupRecipient,
-    ledger: Ledger,
+    reached: Arc<Reached>,
+    /// Asks the reporter not to wait for its next round.
+    must_report: Notify,
     published: Arc<PublishedState>,
     /// When the node has started.
     started: Timestamp,
@@ -82,17 +88,33 @@ struct Health {
     /// files without them.
     has_stamps: bool,
     generation: Option<Generation>,
-    /// Generations of this cluster that the store lacks, and those of another cluster.
-    unrestored: Vec<Generation>,
-    foreign: Vec<Generation>,
+    /// Why old files could not be removed.
+    removal_fault: Option<String>,
+    found: Found,
+    founding: founding::Guard,
     /// Surveys of the folder since the start of the node.
     surveys: u64,
-    /// Since when the store is known to lack changes, and whether the last survey shows that it has them now.
-    lacks_since: Option<Timestamp>,
-    has_all: bool,
+    evidence: Evidence,
+    /// Whether files of a complete store have been merged since this one became suspect.
+    has_merged: bool,
     /// Whether the API stays closed, because the Region has yet to merge its folder or to find it away.
     delays_start: bool,
     last_merge: Option<FolderMerge>,
+}
+
+/// What the last survey has found that the store lacks.
+#[derive(Clone, Debug, Default)]
+struct Found {
+    /// Generations of this cluster.
+    unrestored: Vec<Generation>,
+    /// Generations of another cluster.
+    foreign: Vec<Generation>,
+    /// Those of them that this installation has written.
+    of_lost_cluster: Vec<Generation>,
+    /// Generations that another node has begun beside this one.
+    of_second_writer: Vec<Generation>,
+    /// Why one of the files cannot be read.
+    read_fault: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -125,11 +147,11 @@ impl BackupFolder {
     pub(crate) fn configured(
         node: &NodeConfig,
         recipient: Option<BackupRecipient>,
-        (store, published): (&Arc<dyn Store>, &Arc<PublishedState>),
+        (reached, published): (&Arc<Reached>, &Arc<PublishedState>),
         started: Timestamp,
     ) -> Result<Option<Arc<Self>>, StoreError> {
         let Some((config, recipient)) = node.backup_folder.clone().zip(recipient) else { return Ok(None) };
-        let ledger = Ledger(Arc::clone(store));
+        let ledger = &reached.ledger;
         // A withdrawal of access may wait for the opening and for an append, and must still end within its request.
         let deadline = (node.limits.api_request_timeout * 3 / 10).max(DEADLINE_MIN);
         let health = Health {
@@ -138,18 +160,20 @@ impl BackupFolder {
             full_fault: None,
             has_stamps: false,
             generation: None,
-            unrestored: Vec::new(),
-            foreign: Vec::new(),
+            removal_fault: None,
+            found: Found::default(),
+            founding: founding::Guard::Unread,
             surveys: 0,
-            lacks_since: ledger.lacks_since()?,
-            has_all: false,
+            evidence: Evidence { is_suspect: ledger.is_suspect()?, ..Evidence::default() },
+            has_merged: false,
             delays_start: config.self_restore,
             last_merge: ledger.last_merge()?,
         };
         let folder = Self {
             config,
             recipient,
-            ledger,
+            reached: Arc::clone(reached),
+            must_report: Notify::new(),
             published: Arc::clone(published),
             started,
             progressed: Mutex::new(Instant::now()),
@@ -182,18 +206,40 @@ impl BackupFolder {
             refusal,
             full_backup_fault: health.full_fault.unwrap_or_default(),
             generation: health.generation.map(|generation| generation.to_string()).unwrap_or_default(),
-            unrestored_generations: health.unrestored.iter().map(ToString::to_string).collect(),
+            unrestored_generations: texts(&health.found.unrestored),
             self_restore: self.config.self_restore,
             waits,
-            foreign_generations: health.foreign.iter().map(ToString::to_string).collect(),
+            foreign_generations: texts(&health.found.foreign),
             last_merge: health.last_merge,
         }
     }
 
-    /// Returns whether a key or alias that the store lacks may still return automatically.
+    /// Returns the facts for the Region's verdict, and whether the folder has been read or found away since the start.
+    pub(crate) fn condition(&self, is_unfounded: bool) -> (verdict::Folder, bool) {
+        self.refresh();
+        let health = self.health.borrow().clone();
+        let write_fault = if let Phase::Failed(fault) = &health.phase { Some(fault.clone()) } else { None };
+        let is_read = health.surveys > 0 || write_fault.is_some();
+        let folder = verdict::Folder {
+            directory: self.config.directory.display().to_string(),
+            prevents_founding: is_unfounded && health.founding == founding::Guard::Prevents,
+            write_fault,
+            lacks_changes: is_read && health.evidence.lacks_changes(),
+            waits: self.waits(&health),
+            has_unmerged_files: !health.found.unrestored.is_empty(),
+            has_lost_cluster: !health.found.of_lost_cluster.is_empty(),
+            of_second_writer: texts(&health.found.of_second_writer),
+            read_fault: health.found.read_fault,
+            full_backup_fault: health.full_fault,
+            removal_fault: health.removal_fault,
+        };
+        (folder, is_read)
+    }
+
+    /// Returns whether a key or alias that the store lacks may still return automatically, or with the data volume.
     fn waits(&self, health: &Health) -> bool {
-        let lacks = health.lacks_since.is_some() && !health.has_all;
-        self.config.self_restore && (lacks || health.phase == Phase::Registering)
+        let is_unknown = self.config.self_restore || health.founding == founding::Guard::Prevents;
+        health.phase == Phase::Registering && is_unknown || self.restores_itself() && health.evidence.lacks_changes()
     }
 
     /// Returns whether `backup.self_restore` is in force. Until an upgrade is finished, the Region writes no file that it
@@ -202,40 +248,52 @@ impl BackupFolder {
         self.config.self_restore && self.published.read(|_, control| control.format_level() >= FormatLevel::STAMPS)
     }
 
-    /// Records evidence that the store lacks changes; durable afterwards.
+    /// Records that the store is new or a copy; durable afterwards.
     pub(crate) fn note_lack(&self) -> Result<(), StoreError> {
-        if self.restores_itself() { self.begin_wait() } else { Ok(()) }
+        if self.restores_itself() { self.suspect() } else { Ok(()) }
     }
 
-    fn begin_wait(&self) -> Result<(), StoreError> {
-        if self.health.borrow().lacks_since.is_none() {
-            self.ledger.set_lacks_since(Some(self.started))?;
-            self.update(|health| health.lacks_since = Some(self.started));
+    fn suspect(&self) -> Result<(), StoreError> {
+        if !self.health.borrow().evidence.is_suspect {
+            self.ledger().set_suspect_since(Some(self.started))?;
+            self.update(|health| (health.evidence.is_suspect, health.has_merged) = (true, false));
         }
         Ok(())
     }
 
-    /// Ends the wait for changes; durable afterwards. The Region still merges files that turn up later.
-    pub(crate) fn end_wait(&self) -> Result<(), StoreError> {
-        self.ledger.set_lacks_since(None)?;
-        self.update(|health| health.lacks_since = None);
+    /// Ends the suspicion of the store; durable afterwards. The Region still merges files that turn up later.
+    pub(crate) fn clear_suspicion(&self) -> Result<(), StoreError> {
+        self.ledger().set_suspect_since(None)?;
+        self.update(|health| health.evidence.is_suspect = false);
         // The files so far would make the next store wait again.
         self.needs_full.store(true, Ordering::Release);
         Ok(())
     }
 
-    /// Records a merge, and the files whose whole contents the store has since; durable afterwards.
-    pub(crate) fn record_merge(&self, files: &[(String, u64)], merge: FolderMerge) -> Result<(), StoreError> {
-        let health = self.health.borrow().clone();
-        let is_needless = health.has_all && health.unrestored.is_empty() && health.foreign.is_empty();
+    /// Records a merge, and the files whose whole contents the store has since; durable afterwards. With `keeps_files` they
+    /// are never removed, because they have a key that was skipped.
+    pub(crate) fn record_merge(
+        &self,
+        files: &[(String, u64)],
+        merge: FolderMerge,
+        keeps_files: bool,
+    ) -> Result<(), StoreError> {
+        let Health { evidence, found, .. } = self.health.borrow().clone();
+        let has_all = !Evidence { is_suspect: true, ..evidence }.lacks_changes();
+        let is_needless = has_all && found.unrestored.is_empty() && found.foreign.is_empty();
         if !is_needless {
-            self.ledger.set_last_merge(&merge)?;
+            self.ledger().set_last_merge(&merge)?;
         }
-        self.ledger.add_merged(files, Timestamp::from_millis(merge.at_ms))?;
+        // Files are removed a week after this time.
+        let at = if keeps_files { u64::MAX } else { merge.at_ms };
+        self.ledger().add_merged(files, Timestamp::from_millis(at))?;
         if is_needless {
             return Ok(());
         }
-        self.update(|health| health.last_merge = Some(merge));
+        self.update(|health| {
+            health.has_merged |= !merge.is_partial && !files.is_empty();
+            health.last_merge = Some(merge);
+        });
         // A full backup that covers the files spares the next restore from reading them.
         self.needs_full.fetch_or(!files.is_empty(), Ordering::AcqRel);
         Ok(())
@@ -246,8 +304,10 @@ impl BackupFolder {
         let mut health = self.health.subscribe();
         // The next survey may have begun already.
         let enough = health.borrow().surveys + 2;
-        let is_over =
-            |it: &Health| it.surveys >= enough || it.unrestored.len() + it.foreign.len() == 0 && !self.waits(it);
+        let is_over = |it: &Health| {
+            it.surveys >= enough
+                || it.found.unrestored.len() + it.found.foreign.len() == 0 && !it.evidence.lacks_changes()
+        };
         let _surveyed = tokio::time::timeout(self.deadline, async { health.wait_for(is_over).await.is_ok() }).await;
     }
 
@@ -259,12 +319,27 @@ impl BackupFolder {
     /// Waits until [`Self::delays_start`] is over. A Region without its signing key may need a majority or an operator,
     /// so that wait has the deadline.
     pub(crate) async fn merged(&self) {
+        self.refresh();
         let mut health = self.health.subscribe();
         let has_key = async { health.wait_for(|it| !it.delays_start || it.phase != Phase::Registering).await.is_ok() };
         if tokio::time::timeout(self.deadline, has_key).await.is_ok() {
             // `following` reports a volume that hangs.
             let _merged = health.wait_for(|health| !health.delays_start).await.is_ok();
         }
+    }
+
+    fn ledger(&self) -> &Ledger {
+        &self.reached.ledger
+    }
+
+    /// Returns this Region's positions in the control log.
+    fn recorded(&self) -> Positions {
+        self.published.read(|_, control| control.positions(self.published.region()))
+    }
+
+    /// Compares the store with the positions in the control log again.
+    fn refresh(&self) {
+        self.update(|_| {});
     }
 
     fn progress(&self) {
@@ -274,6 +349,8 @@ impl BackupFolder {
     fn update(&self, change: impl FnOnce(&mut Health)) {
         self.health.send_modify(|health| {
             change(health);
+            let recorded = self.recorded();
+            health.evidence.lacks_position = !recorded.0.iter().all(|position| self.reached.has(position));
             self.published.set_folder(health.surveys == 0, self.waits(health));
         });
     }
@@ -348,4 +425,8 @@ impl BackupFolder {
             });
         }
     }
+}
+
+fn texts(generations: &[Generation]) -> Vec<String> {
+    generations.iter().map(ToString::to_string).collect()
 }

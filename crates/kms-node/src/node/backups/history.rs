@@ -5,8 +5,8 @@
 //! which the last complete backup was made. The second has the time of the last backup, then start and end of each gap.
 
 use crate::error::NodeError;
-use kms_core::backup_folder::keys_without_backup;
-use kms_core::unstamped::StoreHistory;
+use kms_core::recovery::backup_folder::keys_without_backup;
+use kms_core::recovery::unstamped::StoreHistory;
 use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;

@@ -2,9 +2,7 @@
 
 mod row;
 
-use super::identities::KnownPrincipals;
 use crate::node::process::system::{StartId, start_id};
-use http::StatusCode;
 use kms_control::ControlNode;
 use kms_core::lease::LeaseState;
 use kms_service::Lease;
@@ -25,9 +23,6 @@ const SAVES_PER_LEASE: u32 = 60;
 /// Shortest and longest pause between confirmations.
 const CONFIRM_PAUSE_MIN: Duration = Duration::from_millis(100);
 const CONFIRM_PAUSE_MAX: Duration = Duration::from_secs(10);
-/// What `/readyz` reports about an expired lease.
-const EXPIRED: &str = "users of the directory are refused: the lease has expired, because no majority of Regions has \
-                       confirmed the directory; see `meridian region extend-lease --help`\n";
 
 /// The lease with its row in the store.
 #[derive(Debug)]
@@ -123,25 +118,5 @@ impl StoredLease {
             // A failed confirmation is repeated soon: a Region that starts or returns waits for it.
             (was_confirmed, wait) = (is_confirmed, if is_confirmed { pause } else { CONFIRM_PAUSE_MIN });
         }
-    }
-}
-
-/// Adds an expired lease to an answer of `/readyz`. The Region stays ready for the principals of its file, unless it has
-/// none or the query is `lease`.
-pub(crate) fn report(
-    principals: &KnownPrincipals,
-    query: Option<&str>,
-    answer: (StatusCode, String),
-) -> (StatusCode, String) {
-    if principals.identities.lease().holds() {
-        return answer;
-    }
-    let (status, text) = answer;
-    let is_useless = query == Some("lease") || principals.file.load().all.is_empty();
-    match (status.is_success() && is_useless, text.as_str()) {
-        (true, _) => (StatusCode::SERVICE_UNAVAILABLE, EXPIRED.to_owned()),
-        (false, "ready\n") => (status, format!("ready, but {EXPIRED}")),
-        (false, _) if status.is_success() => (status, text + EXPIRED),
-        (false, _) => (status, text),
     }
 }

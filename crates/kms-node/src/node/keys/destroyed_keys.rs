@@ -11,14 +11,15 @@ use tokio_util::sync::CancellationToken;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Time between two searches for old tombstones, which read all of them.
+/// Time between two searches for old tombstones, which read all of them, a page with each check.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(service: Arc<Service>, shutdown: CancellationToken) {
-    let mut searched = Instant::now();
+    let (mut searched, mut read) = (Instant::now(), None);
     loop {
         let reporting = async {
-            if searched.elapsed() >= SEARCH_INTERVAL && service.drop_old_tombstones().await? == Progress::Quiet {
+            if searched.elapsed() >= SEARCH_INTERVAL && service.drop_old_tombstones(&mut read).await? == Progress::Quiet
+            {
                 searched = Instant::now();
             }
             service.report_destroyed().await

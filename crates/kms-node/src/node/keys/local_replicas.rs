@@ -2,17 +2,22 @@
 
 use super::missing_material::MissingMaterial;
 use crate::config::NodeConfig;
+use crate::node::backups::backup_folder::BackupFolder;
 use crate::node::membership::write_fence::WriteFence;
 use futures::future::BoxFuture;
 use kms_control::InventoryPage;
 use kms_core::control::RestoreMaterial;
-use kms_core::copies::StoredKey;
+use kms_core::recovery::copies::StoredKey;
 use kms_service::{KeyRoom, Keyring, PublishedState, ReplicaReport};
 use kms_types::{KeyId, RegionName};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Most keys and material versions in one page of the inventory, together. Each takes about 40 bytes.
 const PAGE_ENTRIES_MAX: usize = 25_000;
+
+/// Longest wait of a replacement for the report of the last changes. The call that closes the store has a short deadline.
+const REPORT_DEADLINE: Duration = Duration::from_millis(200);
 
 /// Answers from the published state: only what is on stable storage here.
 #[derive(Debug)]
@@ -21,6 +26,7 @@ pub(crate) struct LocalReplicas {
     pub(crate) missing: Arc<MissingMaterial>,
     pub(crate) fence: Arc<WriteFence>,
     keyring: Arc<Keyring>,
+    folder: Option<Arc<BackupFolder>>,
     /// Most keys of one account in this Region.
     pub(crate) keys_per_account: usize,
 }
@@ -31,8 +37,10 @@ impl LocalReplicas {
         published: &Arc<PublishedState>,
         missing: &Arc<MissingMaterial>,
         keyring: &Arc<Keyring>,
+        folder: Option<Arc<BackupFolder>>,
     ) -> Self {
         Self {
+            folder,
             keyring: Arc::clone(keyring),
             published: Arc::clone(published),
             missing: Arc::clone(missing),
@@ -90,7 +98,16 @@ impl kms_control::LocalReplicas for LocalReplicas {
     }
 
     fn set_closed(&self, closed: bool) -> BoxFuture<'_, ()> {
-        Box::pin(self.fence.set(closed))
+        Box::pin(async move {
+            self.fence.set(closed).await;
+            if let Some(folder) = self.folder.as_ref().filter(|_| closed) {
+                folder.report_now(REPORT_DEADLINE).await;
+            }
+        })
+    }
+
+    fn prevents_founding(&self) -> bool {
+        self.folder.as_ref().is_some_and(|folder| folder.prevents_founding())
     }
 
     fn missing_material(&self) -> kms_control::MissingMaterial {

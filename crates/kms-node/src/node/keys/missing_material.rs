@@ -79,20 +79,20 @@ impl MissingMaterial {
         self.tried.store(true, Ordering::Release);
     }
 
-    /// Returns why the Region should get no requests because material is missing; `None` if it can serve most callers.
-    pub(crate) fn not_ready(&self) -> Option<&'static str> {
+    /// Returns whether the Region has yet to try the material that it lacks, or has no usable multi-Region key at all.
+    pub(crate) fn serves_too_few(&self) -> bool {
         if self.count().not_installed == 0 {
-            return None;
+            return false;
         }
         if !self.tried.load(Ordering::Acquire) {
-            return Some("this Region is installing the key material that it lacks");
+            return true;
         }
         let has_one = self.published.read(|_, control| {
             let keys = self.keys.lock();
             let held = control.key_sets().filter(|set| set.is_held_by(self.published.region()) && !set.is_external());
             held.into_iter().any(|set| !keys.contains_key(&set.key_id))
         });
-        (!has_one).then_some("this Region has no usable material of any multi-Region key; its log gives the cause")
+        !has_one
     }
 
     /// Returns the number of keys without their material.

@@ -115,8 +115,22 @@ pub(crate) struct Observer {
     pub(crate) folder: Option<Arc<BackupFolder>>,
 }
 
+impl Observer {
+    /// Returns whether a change that is not published yet changes more of this Region's entry than its positions.
+    fn changes_own_entry(&self, change: &ControlChange) -> bool {
+        let ControlChange::PutRegion(new) = change else { return false };
+        new.region == *self.published.region()
+            && self.published.read(|_, control| control.region(&new.region).cloned()).is_none_or(|old| {
+                let mut old = Arc::unwrap_or_clone(old);
+                old.recovery.positions.clone_from(&new.recovery.positions);
+                old != **new
+            })
+    }
+}
+
 impl kms_control::ControlObserver for Observer {
     fn applied(&self, index: u64, changes: &[ControlChange], effects: &[ControlEffect]) {
+        let has_new_entry = changes.iter().any(|change| self.changes_own_entry(change));
         self.published.absorb_control(changes);
         self.unacknowledged.applied(index, changes);
         self.identity.applied(changes);
@@ -137,8 +151,7 @@ impl kms_control::ControlObserver for Observer {
         self.pending.note_changed(keys.iter().copied());
         self.pending.add(keys);
         // With another sealing key in its line, this Region may open other boxes.
-        let own_line = |change: &ControlChange| matches!(change, ControlChange::PutRegion(line) if line.region == *self.published.region());
-        if changes.iter().any(own_line) {
+        if has_new_entry {
             self.pending.add(all_multi_region_keys(&self.published));
         }
     }

@@ -1,9 +1,9 @@
-//! Counts the days of the keys that this Region has set aside, and destroys them afterwards; see `kms_core::set_aside`.
+//! Counts the days of the keys that this Region has set aside, and destroys them afterwards; see `kms_core::recovery::set_aside`.
 
 use crate::node::audit::RegionAudit;
 use crate::node::process::beat;
 use kms_audit::ServiceEvent;
-use kms_core::set_aside::{DAYS, returns_automatically};
+use kms_core::recovery::set_aside::{DAYS, returns_automatically};
 use kms_service::{AuditDetails, Clock, Service, SetAsideError};
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};
 use kms_types::{KeyId, Timestamp};
@@ -168,7 +168,7 @@ async fn begin(parts: &SetAsideParts, keys: Vec<KeyId>) -> anyhow::Result<()> {
          They are unusable, and are destroyed in {DAYS} days unless they return.",
         keys.len()
     );
-    tracing::warn!("{text} See `meridian region set-aside {}`", parts.service.region());
+    tracing::warn!("{text} See `meridian region set-aside {} --cluster FILE`", parts.service.region());
     let until = parts.clock.latest().plus(parts.service.config().day_length.days(DAYS));
     parts.set_aside.change(keys, Some(until)).await?;
     Ok(parts.audit.report(ServiceEvent::ReportFault { component: "Keys", text: &text }).await?)

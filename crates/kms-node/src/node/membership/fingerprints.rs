@@ -69,6 +69,19 @@ impl OwnFingerprints {
         cluster
     }
 
+    /// Returns whether this node uses a root key that the Region has replaced.
+    pub(crate) fn has_former_root_key(&self) -> bool {
+        *self.root_key.lock() == Some(RootKeyUse::Former)
+    }
+
+    /// Returns the other files of which this node uses a former one again, each with the Regions that have replaced it.
+    pub(crate) fn former_files(&self, state: &ControlState) -> Vec<(&'static str, Vec<String>)> {
+        let cluster = self.of_cluster(state);
+        let kinds = [(FileKind::Principals, "principals file"), (FileKind::Recipient, "backup recipient")];
+        let regions = |kind| cluster.undone_by(kind, &self.region).iter().map(ToString::to_string).collect::<Vec<_>>();
+        kinds.into_iter().map(|(kind, name)| (name, regions(kind))).filter(|(_, regions)| !regions.is_empty()).collect()
+    }
+
     /// Returns this node's files that are out of date, or not those of the other Regions.
     pub(crate) fn differences(&self, state: &ControlState) -> Vec<pb::FileDifference> {
         let (cluster, mut found) = (self.of_cluster(state), Vec::new());
@@ -77,15 +90,14 @@ impl OwnFingerprints {
                 found.push(pb::FileDifference { kind: kind.as_str().to_owned(), withdrawn_in, other_in });
             }
         };
-        if *self.root_key.lock() == Some(RootKeyUse::Former) {
+        if self.has_former_root_key() {
             add(FileKind::RootKey, vec![self.region.to_string()], Vec::new());
         }
         for (kind, own) in self.in_use().into_iter().filter(|(kind, own)| *kind != FileKind::RootKey && !own.is_empty())
         {
             let others = || cluster.in_use(kind).filter(|(_, other)| *other != own).map(|(region, _)| region);
-            // A Region that has returned to the file, or has left, does not count.
-            let withdrawn_in = cluster.withdrawn_in(kind, &own).filter(|region| others().any(|other| other == *region));
-            add(kind, withdrawn_in.map(ToString::to_string).collect(), others().map(ToString::to_string).collect());
+            let withdrawn_in = cluster.replaced_by(kind, &own).into_iter().map(|(region, _)| region.to_string());
+            add(kind, withdrawn_in.collect(), others().map(ToString::to_string).collect());
         }
         found
     }

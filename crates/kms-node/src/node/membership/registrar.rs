@@ -312,8 +312,8 @@ impl Registrar {
         tracing::error!(
             fingerprint,
             "this Region has new keys: nothing is sealed to it, and its signatures are invalid, until an operator \
-             confirms them: meridian region trust {}; its single-Region keys, aliases, grants and imported key \
-             material are gone unless there is a backup",
+             confirms them: meridian region trust {} --cluster FILE; its single-Region keys, aliases, grants and \
+             imported key material are gone unless there is a backup",
             registration.region
         );
     }

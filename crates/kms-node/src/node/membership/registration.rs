@@ -32,12 +32,6 @@ impl Registration {
         control.state().region(&self.region).is_some_and(|entry| entry.sealing_public_key == self.sealing_public_key())
     }
 
-    /// Returns whether the Region waits for an operator who confirms its sealing key.
-    pub(crate) fn awaits_trust(&self, control: &ControlNode) -> bool {
-        let state = control.state();
-        state.region(&self.region).is_some_and(|entry| self.is_unconfirmed(entry)) && !self.is_done(control)
-    }
-
     /// Returns whether the other Regions accept this Region's signatures.
     pub(crate) fn can_sign(&self, control: &ControlNode) -> bool {
         control.state().region(&self.region).is_some_and(|entry| entry.signing_public_key == self.signing_public_key())

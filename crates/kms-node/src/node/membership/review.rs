@@ -1,4 +1,4 @@
-//! Compares this Region's store with the control log after a start, and corrects a copy; see `kms_core::behind`.
+//! Compares this Region's store with the control log after a start, and corrects a copy; see `kms_core::recovery::behind`.
 //!
 //! Evidence of a copy comes from the marker file and from other members (`kms-control`), and from the control log: it
 //! has a checkpoint of this Region's audit log that this store has not signed.
@@ -7,9 +7,9 @@ use crate::node::backups::backup_folder::BackupFolder;
 use crate::node::keys::reconciler::{self, PendingKeys};
 use crate::node::process::beat;
 use kms_control::{ControlNode, Doubt, Hold};
-use kms_core::behind::{Baseline, Knowledge};
 use kms_core::control::AuditHead;
 use kms_core::control::identity::Revision;
+use kms_core::recovery::behind::{Baseline, Knowledge};
 use kms_service::{Clock, ControlLog as _, PublishedState, Service};
 use kms_store::{Keyspace, Store, WriteBatch};
 use kms_types::Timestamp;

@@ -6,7 +6,7 @@
 
 use kms_control::ControlNode;
 use kms_core::control::MemberStanding;
-use kms_core::regional::{RegionalBody, RegionalOutcome};
+use kms_core::regional::{RegionalBody, RegionalOutcome, Removal, Stamp};
 use kms_files::files;
 use kms_service::{ControlLog as _, PortFuture, RegionalLog, RegionalLogError};
 use kms_types::{KeyId, KeyMaterialId};
@@ -128,6 +128,14 @@ impl RegionalLog for FencedLog {
 
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError> {
         self.log.wrapped_material(key_id, material)
+    }
+
+    fn revoked_grant(&self, grant: &Removal) -> Result<Option<Stamp>, RegionalLogError> {
+        self.log.revoked_grant(grant)
+    }
+
+    fn revoked_grants(&self, after: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, RegionalLogError> {
+        self.log.revoked_grants(after)
     }
 
     fn await_material<'a>(

@@ -25,6 +25,16 @@ pub(super) fn observe(node: &Handles) {
             &[end.certificate],
             end.ends_at.saturating_sub(seconds) as f64,
         );
+        if let Some(lifetime) = end.lifetime {
+            let help = "Seconds from the beginning of that certificate's validity to its end";
+            gauge::set(
+                "meridian_certificate_lifetime_seconds",
+                help,
+                &["certificate"],
+                &[end.certificate],
+                lifetime as f64,
+            );
+        }
     }
     gauge(
         "meridian_keys_behind",

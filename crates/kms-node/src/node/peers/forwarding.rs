@@ -14,7 +14,7 @@ use kms_control::{ControlNode, Member, PeerDialer as _};
 use kms_core::control::RegionRole;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::forwarding_client::ForwardingClient;
-use kms_types::RegionName;
+use kms_types::{KeyId, RegionName};
 use parking_lot::Mutex;
 use prometheus::IntCounterVec;
 use prost::Message as _;
@@ -29,6 +29,8 @@ use tonic::Code;
 const REQUESTS_MAX: usize = 256;
 /// Longest wait for a Region's endpoint, which only improves the text of a refusal.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longest wait for the keys of an alias.
+const ALIAS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time before a Region is asked for its endpoint again.
 const ENDPOINT_AGE_MAX: Duration = Duration::from_secs(10);
 /// The values of the label `outcome`.
@@ -173,6 +175,13 @@ impl Forwarder {
 impl Link {
     pub(crate) const fn region(&self) -> &RegionName {
         &self.member.region
+    }
+
+    /// Returns the keys to which an alias points in the member; `None` if it does not answer.
+    pub(crate) async fn find_alias(&self, alias: &str) -> Option<Vec<KeyId>> {
+        let request = pb::FindAliasRequest { alias: alias.to_owned() };
+        let answer = timeout(ALIAS_TIMEOUT, self.client.clone().find_alias(request)).await.ok()?.ok()?;
+        answer.into_inner().key_ids.iter().map(|key_id| KeyId::parse(key_id).ok()).collect()
     }
 
     /// Returns the error that sends a caller to the member's own endpoint.

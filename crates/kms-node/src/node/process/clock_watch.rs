@@ -61,7 +61,8 @@ pub(crate) async fn run(
         }
         tokio::select! {
             () = shutdown.cancelled() => return,
-            () = beat::next(pause) => {}
+            // A new store waits for its first steady time.
+            () = beat::next(if clock.has_time() { pause } else { PAUSE_MIN }) => {}
         }
     }
 }

@@ -4,16 +4,22 @@
 use super::tasks::Tasks;
 use crate::config::Limits;
 use crate::listen::Stopping;
+use crate::node::backups::backup_folder::BackupFolder;
 use kms_control::ControlNode;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Time in addition to the grace period, so that a listener can report the requests that it cuts off.
 const MARGIN: Duration = Duration::from_secs(1);
+/// Longest wait for a majority that records the position of the last changes.
+const REPORT_DEADLINE: Duration = Duration::from_secs(1);
 
 /// The tasks of a node, in the order in which they are stopped.
 #[derive(Debug)]
 pub(crate) struct Running {
+    /// The backup folder, whose position is reported after the last request.
+    pub(crate) folder: Option<Arc<BackupFolder>>,
     /// The listener of the AWS API.
     pub(crate) api: Tasks,
     /// Background work, and the operations port.
@@ -38,6 +44,9 @@ impl Running {
         let (requests, calls) = tokio::join!(timeout(longest, self.api.stop()), calls);
         if requests.is_err() || calls.is_err() {
             tracing::warn!("some requests did not end in time");
+        }
+        if let Some(folder) = self.folder.as_ref().filter(|_| !has_failed) {
+            folder.report_now(REPORT_DEADLINE).await;
         }
         control.resign().await;
         let rest = async {

@@ -44,7 +44,7 @@ impl SystemClock {
             }
             // The first start of a Region writes its first rows there later.
             None if store.range(Keyspace::Regional, &[], None, 1)?.is_empty() => {
-                SteadyClock::new(members, settling, now)
+                SteadyClock::of_empty_store(members, settling, now)
             }
             None => SteadyClock::without_time(members, settling, now),
         };
@@ -61,6 +61,11 @@ impl SystemClock {
         steady.set_members(members);
         steady.compare(reading(), others);
         (steady.take_leap(), steady.is_apart())
+    }
+
+    /// Returns whether the steady clock has a time yet.
+    pub(crate) fn has_time(&self) -> bool {
+        self.steady.lock().time().is_some()
     }
 
     /// Returns whether the next start would continue from an old mark, or from a wrong one.

@@ -1,9 +1,10 @@
 //! Loads the regional state from the store when a node starts.
 
+use super::revoked_grants;
 use crate::error::NodeError;
 use anyhow::Context as _;
 use kms_core::regional::{RegionalChange, RegionalLoader, RegionalState};
-use kms_proto::regional_codec::{KEY_PREFIX, LAST_USE_PREFIX, STATE_PREFIXES, row_to_change};
+use kms_proto::regional_codec::{KEY_PREFIX, LAST_USE_PREFIX, REMOVAL_PREFIX, STATE_PREFIXES, row_to_change};
 use kms_store::{Keyspace, Store, scan_range};
 use std::num::NonZero;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use std::thread;
 /// Most threads that read and decode rows. More would wait for the one that builds the state.
 const READERS_MAX: usize = 4;
 
-/// Loads every row but the wrapped material.
+/// Loads every row but the wrapped material and the tombstones of grants.
 ///
 /// # Errors
 /// Fails when a row cannot be read, or the rows contradict each other.
@@ -54,6 +55,10 @@ fn parts() -> Vec<Range<Vec<u8>>> {
                 parts.push(std::mem::replace(&mut start, end.clone())..end);
             }
         }
+        if prefix == REMOVAL_PREFIX {
+            let skipped = revoked_grants::rows();
+            parts.push(std::mem::replace(&mut start, skipped.end)..skipped.start);
+        }
         parts.push(start..vec![prefix + 1]);
     }
     parts
@@ -84,7 +89,10 @@ mod tests {
     #[test]
     fn the_parts_cover_each_kind_of_row_once_and_in_order() {
         let mut joined: Vec<Range<Vec<u8>>> = Vec::new();
-        for part in parts() {
+        let mut parts = parts();
+        let skipped = parts.iter().position(|part| part.start == revoked_grants::rows().end).unwrap();
+        parts.insert(skipped, revoked_grants::rows());
+        for part in parts {
             assert!(part.start < part.end, "{part:?}");
             match joined.last_mut() {
                 Some(last) if last.end == part.start && part.start.len() > 1 => last.end = part.end,

@@ -6,14 +6,16 @@
 //!
 //! With a backup folder, a batch is synced there first. So no key material is in use that the folder lacks.
 
-use super::regional_rows;
+use super::{regional_rows, revoked_grants};
 use crate::error::NodeError;
 use crate::node::audit::deleted_keys::DeletedKey;
 use crate::node::backups::backup_folder::BackupFolder;
 use crate::node::backups::backup_folder::recorder::Batch;
 use crate::node::keys::reconciler::PendingKeys;
-use kms_core::merge::stamp_time;
-use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
+use kms_core::recovery::merge::stamp_time;
+use kms_core::regional::{
+    RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState, Removal, Stamp,
+};
 use kms_proto::regional_codec::{self, Row};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
@@ -56,6 +58,8 @@ struct Folded {
     changes: Vec<RegionalChange>,
     /// Positions of the changes that no caller has made.
     corrections: BTreeSet<usize>,
+    /// Whether one of the changes advances the position of the Region.
+    has_own_change: bool,
     rows: Vec<Row>,
     commands: Vec<(Submission, RegionalOutcome)>,
 }
@@ -166,6 +170,14 @@ impl RegionalLog for RegionalWriter {
         }
     }
 
+    fn revoked_grant(&self, grant: &Removal) -> Result<Option<Stamp>, RegionalLogError> {
+        revoked_grants::stamp(self.store.as_ref(), grant)
+    }
+
+    fn revoked_grants(&self, after: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, RegionalLogError> {
+        revoked_grants::page(self.store.as_ref(), after)
+    }
+
     fn await_material<'a>(
         &'a self,
         key_id: &'a KeyId,
@@ -203,7 +215,7 @@ impl Writer {
     /// Applies, persists, publishes and answers as many waiting commands as one batch can contain.
     fn commit(&mut self, waiting: &mut VecDeque<Submission>, mut folder: Option<Batch<'_>>) -> Result<(), StoreError> {
         let refuses_material = folder.as_ref().is_some_and(|folder| !folder.is_open());
-        let Folded { changes, corrections, mut rows, commands } = self.fold(waiting, refuses_material);
+        let Folded { changes, corrections, has_own_change, mut rows, commands } = self.fold(waiting, refuses_material);
         if let Some(folder) = &mut folder {
             let adds_material = commands.iter().any(|(submission, _)| submission.body.adds_material());
             rows.extend(folder.record(self.clock.now(), &changes, &corrections, &self.state, adds_material));
@@ -212,6 +224,9 @@ impl Writer {
                 self.state = self.published.read(|regional, _| regional.clone());
                 commands.into_iter().rev().for_each(|(submission, _)| waiting.push_front(submission));
                 return Ok(());
+            }
+            if has_own_change {
+                rows.extend(folder.note_own_change(self.clock.now()));
             }
         }
         if !rows.is_empty()
@@ -222,6 +237,7 @@ impl Writer {
             }
             return Err(error);
         }
+        self.state.forget_revoked_grants();
         folder.iter().for_each(Batch::stored);
         self.publish(&changes);
         for (submission, outcome) in commands {
@@ -234,7 +250,7 @@ impl Writer {
     /// Applies waiting commands to the thread's own state, until a batch is full.
     fn fold(&mut self, waiting: &mut VecDeque<Submission>, refuses_material: bool) -> Folded {
         let (mut changes, mut corrections, mut rows) = (Vec::new(), BTreeSet::new(), Vec::new());
-        let (mut commands, mut bytes) = (Vec::with_capacity(waiting.len()), 0);
+        let (mut commands, mut bytes, mut has_own_change) = (Vec::with_capacity(waiting.len()), 0, false);
         while bytes < BATCH_BYTES_MAX
             && let Some(Submission { mut body, reply }) = waiting.pop_front()
         {
@@ -247,6 +263,10 @@ impl Writer {
             {
                 tracing::error!(%error, "material that arrived cannot be wrapped under the newest Region KEK");
                 drop(reply.send(Err(RegionalLogError::Storage)));
+                continue;
+            }
+            if let Err(error) = self.load_tombstones(&body) {
+                drop(reply.send(Err(error)));
                 continue;
             }
             let at = if body.needs_passed_date() { self.clock.earliest() } else { self.clock.now() };
@@ -271,10 +291,22 @@ impl Writer {
             if matches!(command.body, RegionalBody::Merge(_)) {
                 corrections.extend(changes.len()..changes.len() + applied.changes.len());
             }
+            has_own_change |= command.body.is_own_change() && !applied.changes.is_empty();
             changes.extend(applied.changes);
             commands.push((Submission { body: command.body, reply }, applied.outcome));
         }
-        Folded { changes, corrections, rows, commands }
+        Folded { changes, corrections, has_own_change, rows, commands }
+    }
+
+    /// Gives the state the stored tombstones that a command needs, until the end of the batch.
+    fn load_tombstones(&mut self, body: &RegionalBody) -> Result<(), RegionalLogError> {
+        for grant in body.needed_tombstones() {
+            let stored = revoked_grants::stamp(self.store.as_ref(), &grant)?;
+            if let Some(stamp) = stored.max(self.state.removal(&grant)) {
+                self.state.absorb(&RegionalChange::PutRemoval(grant, stamp));
+            }
+        }
+        Ok(())
     }
 
     fn publish(&self, changes: &[RegionalChange]) {

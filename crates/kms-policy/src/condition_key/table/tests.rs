@@ -152,3 +152,52 @@ fn every_key_is_supplied_or_never_present_or_refused_in_a_guard() {
         assert_eq!(crate::PolicyDocument::parse(&text, kind).is_err(), fate.trim() == "refused", "{key}");
     }
 }
+
+fn guard(effect: &str, actions: &str, condition: &str) -> Result<crate::PolicyDocument, crate::PolicyError> {
+    let statement = format!(r#"{{"Effect":"{effect}","Action":{actions},"Resource":"*","Condition":{{{condition}}}}}"#);
+    crate::PolicyDocument::parse(&format!(r#"{{"Statement":{statement}}}"#), crate::DocumentKind::Identity)
+}
+
+#[test]
+fn a_guard_is_accepted_exactly_for_the_actions_that_can_have_its_key() {
+    let table = include_str!("../../../../../tests/vectors/policy/condition-keys.txt");
+    let rows = table.lines().filter(|line| !line.starts_with('#')).filter_map(|it| it.split_once(' '));
+    let supplied = rows.filter(|(key, fate)| !["never", "refused"].contains(&fate.trim()) && !key.starts_with("ci."));
+    let others = ["iam:PermissionsBoundary", "iam:PolicyARN", "kms:RecipientAttestation:PCR0"].map(str::to_owned);
+    let of_xks = crate::XKS_METADATA.map(|name| format!("xks:{name}"));
+    let names: std::collections::BTreeSet<_> =
+        supplied.map(|(key, _)| key.to_owned()).chain(others).chain(of_xks).collect();
+    for name in names {
+        let key = ConditionKey::parse(&name).unwrap();
+        let actions =
+            name.to_lowercase().strip_prefix("sts:").and_then(actions_with_key_of_sts).unwrap_or(key.actions());
+        assert!(name.starts_with("aws:") || actions != EVERY_ACTION, "{name} has no list of actions");
+        for action in Action::all() {
+            for (effect, is_null) in [("Deny", false), ("Allow", true)] {
+                let parsed = guard(effect, &format!(r#""{action}""#), &format!(r#""Null":{{"{name}":"{is_null}"}}"#));
+                assert_eq!(parsed.is_ok(), actions.contains(action), "{effect} {action} with {name}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_deny_needs_an_action_with_all_its_keys_and_the_actions_as_which_aws_calls() {
+    let both = r#""StringEquals":{"kms:SigningAlgorithm":"x","kms:EncryptionContext:a":"x"}"#;
+    guard("Deny", r#""kms:*""#, both).unwrap_err();
+    let always = guard("Deny", r#""kms:Sign""#, r#""StringNotEquals":{"kms:EncryptionContext:a":"x"}"#).unwrap();
+    assert_eq!(always.warnings().len(), 1);
+    for operator in ["StringEquals", "StringNotEquals"] {
+        let deny = |actions| guard("Deny", actions, &format!(r#""{operator}":{{"xks:kmsViaService":"s3"}}"#));
+        for actions in [
+            r#""kms:GenerateDataKey*""#,
+            r#"["kms:GenerateDataKey","kms:Decrypt"]"#,
+            r#"["kms:ReEncrypt*","kms:Encrypt"]"#,
+        ] {
+            assert!(matches!(deny(actions), Err(crate::PolicyError::UnsuppliedXksKey(_))), "{actions}");
+        }
+        for actions in [r#""kms:*""#, r#""kms:Decrypt""#, r#"["kms:GenerateDataKey","kms:Encrypt"]"#] {
+            deny(actions).unwrap();
+        }
+    }
+}

@@ -93,6 +93,12 @@ pub struct ConfirmRestoreRequest {
     /// As in FolderMerge.
     #[prost(bool, tag = "42")]
     pub is_partial: bool,
+    /// A key in the files was skipped although nothing shows its destruction, so the Region never removes them.
+    #[prost(bool, tag = "50")]
+    pub keeps_files: bool,
+    /// The operator lets an empty node found a cluster although its folder has files of this installation.
+    #[prost(bool, tag = "51")]
+    pub allows_founding: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MergedFile {
@@ -113,6 +119,9 @@ pub mod backup_folder_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn describe_backup_folder(
             &mut self,
@@ -238,6 +247,9 @@ pub struct StatusResponse {
     /// For each Region that this one does not reach, the number of keys whose primary Region it is. No number is zero.
     #[prost(btree_map = "string, uint64", tag = "300")]
     pub keys_by_unreachable_primary: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// What is wrong with this Region; absent before 0.4.
+    #[prost(message, optional, tag = "310")]
+    pub verdict: ::core::option::Option<Verdict>,
     /// How long this Region accepts principals of the directory without confirmation by a majority. Absent on a witness.
     #[prost(uint64, optional, tag = "32")]
     pub identity_lease_ms: ::core::option::Option<u64>,
@@ -277,6 +289,15 @@ pub struct StatusResponse {
     /// Hash of the last durable record, in hexadecimal.
     #[prost(string, tag = "45")]
     pub audit_head_hash: ::prost::alloc::string::String,
+    /// Time since a mirror last had the whole audit log; absent if no mirror has ever reported.
+    #[prost(uint64, optional, tag = "75")]
+    pub audit_mirror_lag_ms: ::core::option::Option<u64>,
+    /// When the day's audit file was last found deleted, renamed or truncated; absent if not since the start.
+    #[prost(uint64, optional, tag = "76")]
+    pub audit_file_taken_at_ms: ::core::option::Option<u64>,
+    /// Whether such a file has taken records with it that the Region could not write again.
+    #[prost(bool, tag = "77")]
+    pub audit_file_lost_records: bool,
     /// The Region does not take part in elections yet: it has just started, or for the reason in `doubt`.
     #[prost(bool, tag = "60")]
     pub joining: bool,
@@ -626,6 +647,30 @@ pub struct ResolveSetAsideRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResolveSetAsideResponse {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Verdict {
+    /// Worst first. A healthy Region has none.
+    #[prost(message, repeated, tag = "1")]
+    pub findings: ::prost::alloc::vec::Vec<Finding>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    /// Never changes. docs/health.md lists the names.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// What is wrong, as sentences.
+    #[prost(string, tag = "2")]
+    pub cause: ::prost::alloc::string::String,
+    /// What an operator does about it.
+    #[prost(string, tag = "3")]
+    pub next_step: ::prost::alloc::string::String,
+    /// Whether the Region refuses some or all requests.
+    #[prost(bool, tag = "4")]
+    pub refuses_requests: bool,
+    /// Whether every start has this finding for a moment.
+    #[prost(bool, tag = "5")]
+    pub is_part_of_start: bool,
+}
 pub mod cluster_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -636,6 +681,9 @@ pub mod cluster_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn status(
             &mut self,
@@ -923,6 +971,9 @@ pub mod copies_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn count_copies(
             &mut self,
@@ -1339,6 +1390,9 @@ pub mod identity_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn create_user(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateUserRequest>,
@@ -1625,6 +1679,9 @@ pub mod drills_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn sign_report(
             &mut self,
             request: impl tonic::IntoRequest<super::SignDrillReportRequest>,
@@ -1803,6 +1860,9 @@ pub mod recovery_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn survey(
             &mut self,
             request: impl tonic::IntoRequest<super::SurveyRequest>,
@@ -1973,6 +2033,9 @@ pub mod region_keys_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn describe_keks(
             &mut self,
@@ -2217,6 +2280,9 @@ pub mod roles_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn create_role(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateRoleRequest>,
@@ -2430,6 +2496,9 @@ pub struct AcceptedKey {
     pub key_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub region: ::prost::alloc::string::String,
+    /// The rule that is excused; empty for all, and always below format level 9.
+    #[prost(string, tag = "80")]
+    pub rule: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetResidencyRulesRequest {
@@ -2563,6 +2632,9 @@ pub mod residency_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn get_rules(
             &mut self,
@@ -2731,6 +2803,9 @@ pub mod access_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn explain_access(
             &mut self,
             request: impl tonic::IntoRequest<super::ExplainAccessRequest>,
@@ -2797,7 +2872,7 @@ pub struct SearchAuditRequest {
     #[prost(message, optional, tag = "3")]
     pub after: ::core::option::Option<AuditCursor>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TailAuditRequest {
     #[prost(message, optional, tag = "1")]
     pub filter: ::core::option::Option<AuditFilter>,
@@ -2806,6 +2881,48 @@ pub struct TailAuditRequest {
     pub count: u32,
     #[prost(bool, tag = "3")]
     pub follow: bool,
+    /// With `follow`: every page has a `position`, and a page comes at least every three seconds. Regions before version
+    /// 0.4 ignore this field and the following ones.
+    #[prost(bool, tag = "75")]
+    pub positions: bool,
+    /// With `follow`: continue at an earlier position instead of sending the last `count` records.
+    #[prost(message, optional, tag = "76")]
+    pub resume: ::core::option::Option<AuditResumption>,
+    /// With `resume`: send every line as it is, without a filter. The call is recorded as MirrorAuditLog.
+    #[prost(bool, tag = "77")]
+    pub mirror: bool,
+}
+/// Where a follower continues.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AuditResumption {
+    /// Records that the caller has; at most 256. The stream continues after the first one that the log has too, or else at
+    /// the log's oldest record. Its first page has no records, and names that position.
+    #[prost(message, repeated, tag = "1")]
+    pub known: ::prost::alloc::vec::Vec<AuditPosition>,
+}
+/// A record in the chain. Unlike a cursor, it cannot be mistaken for a place in another log of the Region.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditPosition {
+    /// 0 before the first record.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// Hash of the record, in hex.
+    #[prost(string, tag = "2")]
+    pub hash: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportMirrorRequest {
+    /// The last record on the mirror's stable storage.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    #[prost(bool, tag = "2")]
+    pub wants_evidence: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportMirrorResponse {
+    /// If asked for: public keys, checkpoints and declared breaks in the format of witnesses.jsonl.
+    #[prost(string, tag = "1")]
+    pub evidence: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditPage {
@@ -2815,6 +2932,9 @@ pub struct AuditPage {
     /// Set on the last page if the search has not covered the whole log: the position from which to continue.
     #[prost(message, optional, tag = "2")]
     pub next: ::core::option::Option<AuditCursor>,
+    /// The last record that was read for this page, whether it matches or not. Only if the follower asked for positions.
+    #[prost(message, optional, tag = "75")]
+    pub position: ::core::option::Option<AuditPosition>,
 }
 /// A position in the log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2897,6 +3017,9 @@ pub mod audit_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn search_audit(
             &mut self,
             request: impl tonic::IntoRequest<super::SearchAuditRequest>,
@@ -2908,6 +3031,12 @@ pub mod audit_client {
             request: impl tonic::IntoRequest<super::TailAuditRequest>,
         ) -> rpc::Reply<'_, tonic::Streaming<super::AuditPage>> {
             self.0.server_streaming("/meridian.cluster.v1.Audit/TailAudit", request)
+        }
+        pub fn report_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportMirrorRequest>,
+        ) -> rpc::Reply<'_, super::ReportMirrorResponse> {
+            self.0.unary("/meridian.cluster.v1.Audit/ReportMirror", request)
         }
         pub fn read_audit_evidence(
             &mut self,
@@ -2947,6 +3076,10 @@ pub mod audit_server {
             &self,
             request: tonic::Request<super::TailAuditRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<rpc::Messages<super::AuditPage>>>> + Send;
+        fn report_mirror(
+            &self,
+            request: tonic::Request<super::ReportMirrorRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ReportMirrorResponse>>> + Send;
         fn read_audit_evidence(
             &self,
             request: tonic::Request<super::ReadAuditEvidenceRequest>,
@@ -2973,6 +3106,9 @@ pub mod audit_server {
                 }
                 "/meridian.cluster.v1.Audit/TailAudit" => {
                     call.server_streaming(it, |it, request| Box::pin(it.tail_audit(request)))
+                }
+                "/meridian.cluster.v1.Audit/ReportMirror" => {
+                    call.unary(it, |it, request| Box::pin(it.report_mirror(request)))
                 }
                 "/meridian.cluster.v1.Audit/ReadAuditEvidence" => {
                     call.server_streaming(it, |it, request| Box::pin(it.read_audit_evidence(request)))
@@ -3114,6 +3250,9 @@ pub struct ListSettingsRequest {}
 pub struct ListSettingsResponse {
     #[prost(message, repeated, tag = "1")]
     pub settings: ::prost::alloc::vec::Vec<NodeSetting>,
+    /// The settings that belong to this machine, with their file names. A new node does not get them.
+    #[prost(message, repeated, tag = "80")]
+    pub local: ::prost::alloc::vec::Vec<NodeSetting>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeSetting {
@@ -3204,6 +3343,9 @@ pub mod members_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn list_members(
             &mut self,
@@ -3384,6 +3526,9 @@ pub struct RestoreKeysRequest {
     /// The backup is a folder to which the Region's present store has written too.
     #[prost(bool, tag = "9")]
     pub is_current: bool,
+    /// The backup is a folder, so it may have the files of several stores.
+    #[prost(bool, tag = "50")]
+    pub is_folder: bool,
     /// Deleted principals, users with their access keys, roles and residency rules, one in each
     /// meridian.state.v1.BackupShared. They return in this order, and before the keys. RestoreKeys needs the secrets of
     /// access keys sealed to the Region.
@@ -3636,6 +3781,9 @@ pub mod backup_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn back_up_region(
             &mut self,
             request: impl tonic::IntoRequest<super::BackUpRegionRequest>,
@@ -3777,6 +3925,9 @@ pub mod upgrade_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn describe_upgrade(
             &mut self,
@@ -3925,6 +4076,9 @@ pub mod operators_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn create_operator(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateOperatorRequest>,
@@ -4071,6 +4225,9 @@ pub mod failover_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn plan_promotions(
             &mut self,
             request: impl tonic::IntoRequest<super::PlanPromotionsRequest>,
@@ -4134,6 +4291,9 @@ pub struct PollResponse {
     /// When the certificates in force expire, by their kind: "api", "cluster" or "authority".
     #[prost(btree_map = "string, uint64", tag = "6")]
     pub certificate_ends_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// How long they are valid in all. The authority is left out.
+    #[prost(btree_map = "string, uint64", tag = "80")]
+    pub certificate_lifetimes_ms: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
     /// The last audit record that another Region has countersigned; absent if there is none.
     #[prost(uint64, optional, tag = "7")]
     pub countersigned_sequence: ::core::option::Option<u64>,
@@ -4143,6 +4303,9 @@ pub struct PollResponse {
     /// The time that `calls` took together. Absent from a node of version 0.2.
     #[prost(uint64, optional, tag = "9")]
     pub calls_time_us: ::core::option::Option<u64>,
+    /// The URL of the AWS API: `api.url`, or one derived from `api.listen`. Empty from a node before version 0.4.
+    #[prost(string, tag = "65")]
+    pub api_url: ::prost::alloc::string::String,
 }
 /// Counts that need a pass over all keys. After a pass, the next one waits 0.2 ms for each key.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4263,6 +4426,9 @@ pub struct InspectKeyResponse {
     pub last_used_at_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "9")]
     pub last_operation: ::prost::alloc::string::String,
+    /// Whether the key is a multi-Region key with imported material.
+    #[prost(bool, tag = "65")]
+    pub is_imported: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GrantView {
@@ -4308,6 +4474,9 @@ pub mod inspection_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn poll(
             &mut self,

@@ -105,7 +105,8 @@ pub struct GenerateRandomResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteRequest {
-    /// Key ID, key ARN, alias name or alias ARN.
+    /// Key ID, key ARN, alias name or alias ARN. For an operator, an alias that the called Region lacks is looked up in the
+    /// other Regions that answer, where it must name one key.
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
     /// Region of the new primary.
@@ -161,6 +162,18 @@ pub struct PromotePlan {
     /// once the key has moved.
     #[prost(bool, tag = "50")]
     pub is_not_enabled: bool,
+    /// The cluster that has made the plan.
+    #[prost(string, tag = "65")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// The Region in which the alias of the request was found, if the called Region does not have it.
+    #[prost(string, tag = "66")]
+    pub alias_region: ::prost::alloc::string::String,
+    /// The key's aliases in the called Region. Only operators get them.
+    #[prost(string, repeated, tag = "67")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What does not move with the primary Region, as a sentence.
+    #[prost(string, tag = "68")]
+    pub stays_behind: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteResult {
@@ -192,6 +205,9 @@ pub mod kms_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn encrypt(
             &mut self,

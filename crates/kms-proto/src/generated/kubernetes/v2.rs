@@ -58,6 +58,9 @@ pub mod key_management_service_client {
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
         }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
+        }
         pub fn status(
             &mut self,
             request: impl tonic::IntoRequest<super::StatusRequest>,

@@ -144,6 +144,9 @@ pub struct VoteRequest {
     /// As in AppendEntriesRequest.
     #[prost(uint64, tag = "10")]
     pub to_node_id: u64,
+    /// The vote of the leader that requested this election. Only its followers ignore their lease.
+    #[prost(message, optional, tag = "11")]
+    pub transfer_from: ::core::option::Option<Vote>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
@@ -483,6 +486,9 @@ pub struct ProbeResponse {
     /// Node IDs of the voters that the node knows.
     #[prost(uint64, repeated, tag = "52")]
     pub voters: ::prost::alloc::vec::Vec<u64>,
+    /// The node's backup folder has files of this installation, or has not been read yet. No cluster may be founded then.
+    #[prost(bool, tag = "55")]
+    pub prevents_founding: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchStateRequest {
@@ -535,6 +541,9 @@ pub mod peer_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn append_entries(
             &mut self,
@@ -779,6 +788,18 @@ pub struct EndpointResponse {
     #[prost(string, tag = "1")]
     pub url: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindAliasRequest {
+    /// Alias name or alias ARN.
+    #[prost(string, tag = "1")]
+    pub alias: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindAliasResponse {
+    /// One for each account that has the alias.
+    #[prost(string, repeated, tag = "1")]
+    pub key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 pub mod forwarding_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -789,6 +810,9 @@ pub mod forwarding_client {
         }
         pub fn message_bytes_max(self, bytes: usize) -> Self {
             Self(self.0.message_bytes_max(bytes))
+        }
+        pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {
+            Self(self.0.with_header(name, value))
         }
         pub fn forward(
             &mut self,
@@ -801,6 +825,12 @@ pub mod forwarding_client {
             request: impl tonic::IntoRequest<super::EndpointRequest>,
         ) -> rpc::Reply<'_, super::EndpointResponse> {
             self.0.unary("/meridian.peer.v1.Forwarding/Endpoint", request)
+        }
+        pub fn find_alias(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindAliasRequest>,
+        ) -> rpc::Reply<'_, super::FindAliasResponse> {
+            self.0.unary("/meridian.peer.v1.Forwarding/FindAlias", request)
         }
     }
 }
@@ -816,6 +846,10 @@ pub mod forwarding_server {
             &self,
             request: tonic::Request<super::EndpointRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::EndpointResponse>>> + Send;
+        fn find_alias(
+            &self,
+            request: tonic::Request<super::FindAliasRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::FindAliasResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Forwarding>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -823,6 +857,9 @@ pub mod forwarding_server {
             match call.path() {
                 "/meridian.peer.v1.Forwarding/Forward" => call.unary(it, |it, request| Box::pin(it.forward(request))),
                 "/meridian.peer.v1.Forwarding/Endpoint" => call.unary(it, |it, request| Box::pin(it.endpoint(request))),
+                "/meridian.peer.v1.Forwarding/FindAlias" => {
+                    call.unary(it, |it, request| Box::pin(it.find_alias(request)))
+                }
 
                 _ => rpc::unknown_method(),
             }

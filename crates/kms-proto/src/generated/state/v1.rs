@@ -78,7 +78,7 @@ pub struct ControlCommand {
     pub at_ms: u64,
     #[prost(
         oneof = "control_command::Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131, 132, 133"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131, 132, 133, 140"
     )]
     pub body: ::core::option::Option<control_command::Body>,
 }
@@ -170,6 +170,9 @@ pub mod control_command {
         /// The format level of a new cluster, whose IAM API is switched on with it. Proposed once every member supports it.
         #[prost(uint32, tag = "133")]
         BeginDirectory(u32),
+        /// Needs format level 9.
+        #[prost(message, tag = "140")]
+        ReplicasReady(super::Replicas),
     }
 }
 /// The replica of the proposing Region that was added at `added_at_ms`.
@@ -180,10 +183,16 @@ pub struct OneReplica {
     #[prost(uint64, tag = "2")]
     pub added_at_ms: u64,
 }
+/// Replicas of the proposing Region, one for each key.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Replicas {
+    #[prost(message, repeated, tag = "1")]
+    pub replicas: ::prost::alloc::vec::Vec<OneReplica>,
+}
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -212,7 +221,32 @@ pub mod recovery_command {
         /// Needs format level 8.
         #[prost(message, tag = "50")]
         ReportFingerprints(super::ReportFingerprints),
+        /// Needs format level 9.
+        #[prost(message, tag = "51")]
+        ReportPositions(super::ReportPositions),
     }
+}
+/// How far the proposing Region's own changes go.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReportPositions {
+    #[prost(message, repeated, tag = "1")]
+    pub reached: ::prost::alloc::vec::Vec<RegionPosition>,
+    /// Generations that need no longer be on record, ascending.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub retired: ::prost::alloc::vec::Vec<u64>,
+}
+/// The last batch of one generation of a backup folder in which a caller changed something.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RegionPosition {
+    #[prost(fixed64, tag = "1")]
+    pub generation: u64,
+    #[prost(uint64, tag = "2")]
+    pub batch: u64,
+    /// When the first and the last of these changes were made.
+    #[prost(uint64, tag = "3")]
+    pub began_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
 }
 /// The files that the proposing Region uses now. It names those that have changed.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -312,6 +346,9 @@ pub struct ReportUnopened {
     /// 32 bytes each, ascending.
     #[prost(bytes = "vec", repeated, tag = "3")]
     pub material_ids: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// The FNV-1a hash of those boxes. From format level 9 on.
+    #[prost(fixed64, optional, tag = "60")]
+    pub checksum: ::core::option::Option<u64>,
 }
 /// Delivers new boxes to a Region that reported its own.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1188,6 +1225,9 @@ pub struct RegionRecovery {
     /// By kind, ascending. Needs format level 8.
     #[prost(message, repeated, tag = "50")]
     pub fingerprints: ::prost::alloc::vec::Vec<Fingerprints>,
+    /// Oldest first. Needs format level 9.
+    #[prost(message, repeated, tag = "51")]
+    pub positions: ::prost::alloc::vec::Vec<RegionPosition>,
 }
 /// Keys that await an operator's confirmation. Nothing is sealed to the one, and signatures of the other are invalid.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1342,6 +1382,9 @@ pub struct KeyInRegion {
     pub key_id: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub region: ::prost::alloc::string::String,
+    /// The rule that is excused, from format level 9 on; empty for all.
+    #[prost(string, tag = "80")]
+    pub rule: ::prost::alloc::string::String,
 }
 /// Row 0x2d.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2278,6 +2321,12 @@ pub struct BackupHeader {
     /// In such a folder: the generations that the store lacked. Unless it was waiting, an operator had given them up.
     #[prost(message, repeated, tag = "43")]
     pub lacking: ::prost::alloc::vec::Vec<LackingGeneration>,
+    /// In a folder, from format level 9 on: the first 8 bytes of the SHA-256 of each authority that the node trusted.
+    #[prost(fixed64, repeated, tag = "50")]
+    pub authorities: ::prost::alloc::vec::Vec<u64>,
+    /// In a folder, from format level 9 on: the ID of the newest generation that was there when the node began this one.
+    #[prost(fixed64, tag = "51")]
+    pub follows: u64,
 }
 /// A generation of a backup folder whose contents a store did not have.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -26,6 +26,9 @@ impl ServiceGenerator for Services {
                 impl {name}Client {{
                     pub fn new(channel: tonic::transport::Channel) -> Self {{ Self(rpc::Client::new(channel)) }}
                     pub fn message_bytes_max(self, bytes: usize) -> Self {{ Self(self.0.message_bytes_max(bytes)) }}
+                    pub fn with_header(self, name: &'static str, value: tonic::metadata::AsciiMetadataValue) -> Self {{
+                        Self(self.0.with_header(name, value))
+                    }}
                     {calls}
                 }}
             }}

@@ -3,8 +3,8 @@
 use crate::state_formats::samples::{at, initial, ireland, material, multi, sealed, single, virginia};
 use crate::state_formats::strategies;
 use kms_core::control::{
-    ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus, KeptProperties, RecoveryBody,
-    RegionEntry, RegionRecovery, RegionRole, ResealMaterial, UnconfirmedKeys,
+    ControlBody, ControlChange, FileKind, Fingerprints, Holder, HolderStatus, KeptProperties, Position, Positions,
+    RecoveryBody, RegionEntry, RegionRecovery, RegionRole, ReportPositions, ResealMaterial, UnconfirmedKeys,
 };
 use proptest::collection::{btree_map, btree_set};
 use proptest::option;
@@ -16,15 +16,15 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
     let (key_id, added_at) = (multi(), at(2));
     let boxes = BTreeMap::from([(material(1), sealed(1)), (material(2), sealed(2))]);
     let kept = KeptProperties { properties: initial(), enabled: true, awaits_deletion: false, stamps: None };
+    let materials = BTreeSet::from([material(1), material(2)]);
+    let unopened = |checksum| RecoveryBody::ReportUnopened { key_id, added_at, materials: materials.clone(), checksum };
     let bodies = vec![
         ("keep-sealing-key", keep(false)),
         ("keep-keys-after-loss", keep(true)),
         ("trust-sealing-key", trust(Vec::new())),
         ("trust-signing-key", trust(vec![9; 4])),
-        (
-            "report-unopened",
-            RecoveryBody::ReportUnopened { key_id, added_at, materials: BTreeSet::from([material(1), material(2)]) },
-        ),
+        ("report-unopened", unopened(None)),
+        ("report-unopened-boxes", unopened(Some(7))),
         (
             "reseal-material",
             RecoveryBody::ResealMaterial(ResealMaterial { key_id, region: ireland(), registered_at: at(3), boxes }),
@@ -36,9 +36,17 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
                 [(FileKind::RootKey, "file:01".into()), (FileKind::Recipient, String::new())].into(),
             ),
         ),
+        (
+            "report-positions",
+            RecoveryBody::ReportPositions(ReportPositions { reached: vec![position()], retired: [7].into() }),
+        ),
         ("keep-properties", RecoveryBody::KeepProperties { key_id, added_at, kept }),
     ];
     bodies.into_iter().map(|(name, body)| (name, ControlBody::Recovery(body))).collect()
+}
+
+fn position() -> Position {
+    Position { generation: 0xabc, batch: 5, began: at(2), at: at(3) }
 }
 
 fn keep(store_lost: bool) -> RecoveryBody {
@@ -65,6 +73,7 @@ fn line(signing_public_key: Vec<u8>, fingerprints: Fingerprints) -> ControlChang
             unconfirmed: Some(unconfirmed),
             store_lost_at: Some(at(4)),
             fingerprints,
+            positions: Positions::default(),
         },
         left_at: None,
     }))
@@ -75,7 +84,10 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let kept = Some(KeptProperties { properties: initial(), enabled: false, awaits_deletion: false, stamps: None });
     let unopened = BTreeSet::from([material(1), material(2)]);
     set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
+    let ControlChange::PutRegion(mut with_position) = line(Vec::new(), Fingerprints::default()) else { unreachable!() };
+    Arc::make_mut(&mut with_position).recovery.positions = Positions(vec![position()]);
     vec![
+        ("region-positions", ControlChange::PutRegion(with_position)),
         ("region-recovery", line(Vec::new(), Fingerprints::default())),
         ("region-unconfirmed-keys", line(vec![5; 4], Fingerprints::default())),
         (
@@ -97,8 +109,13 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
             signing_public_key,
         },
     );
-    let report = (strategies::key(), strategies::time(), btree_set(strategies::material(), 0..4))
-        .prop_map(|(key_id, added_at, materials)| RecoveryBody::ReportUnopened { key_id, added_at, materials });
+    let report = (strategies::key(), strategies::time(), btree_set(strategies::material(), 0..4), any::<Option<u64>>())
+        .prop_map(|(key_id, added_at, materials, checksum)| RecoveryBody::ReportUnopened {
+            key_id,
+            added_at,
+            materials,
+            checksum,
+        });
     let boxes = btree_map(strategies::material(), strategies::sealed(), 0..4);
     let reseal = (strategies::key(), strategies::region(), strategies::time(), boxes).prop_map(
         |(key_id, region, registered_at, boxes)| {
@@ -110,7 +127,9 @@ pub(crate) fn body() -> impl Strategy<Value = ControlBody> {
     let files = btree_map(file_kind(), "[a-f0-9]{0,8}", 0..3).prop_map(RecoveryBody::ReportFingerprints);
     let destructions =
         btree_map(strategies::key(), strategies::time(), 0..4).prop_map(RecoveryBody::ReportDestructions);
-    prop_oneof![keep, trust, report, reseal, properties, files, destructions].prop_map(ControlBody::Recovery)
+    let reached = (positions(), btree_set(any::<u64>(), 0..3))
+        .prop_map(|(reached, retired)| RecoveryBody::ReportPositions(ReportPositions { reached, retired }));
+    prop_oneof![keep, trust, report, reseal, properties, files, destructions, reached].prop_map(ControlBody::Recovery)
 }
 
 pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
@@ -127,14 +146,19 @@ pub(crate) fn of_region() -> impl Strategy<Value = RegionRecovery> {
         option::of(unconfirmed),
         option::of(strategies::time()),
         btree_map(file_kind(), proptest::collection::vec("[a-f0-9]{0,8}", 1..3), 0..3).prop_map(Fingerprints),
+        positions().prop_map(Positions),
     )
-        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints)| RegionRecovery {
-            wrapped_keys,
-            former_wrapped_keys,
-            unconfirmed,
-            store_lost_at,
-            fingerprints,
+        .prop_map(|(wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions)| {
+            RegionRecovery { wrapped_keys, former_wrapped_keys, unconfirmed, store_lost_at, fingerprints, positions }
         })
+}
+
+fn positions() -> impl Strategy<Value = Vec<Position>> {
+    let one = (any::<[u64; 2]>(), strategies::time(), strategies::time());
+    proptest::collection::vec(
+        one.prop_map(|([generation, batch], began, at)| Position { generation, batch, began, at }),
+        0..3,
+    )
 }
 
 fn file_kind() -> impl Strategy<Value = FileKind> {

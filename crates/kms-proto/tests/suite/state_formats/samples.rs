@@ -7,8 +7,8 @@ use kms_core::control::{
     ControlBody, ControlChange, ControlCommand, ControlOutcome, CountersignCheckpoint, CreateKeySet, DeclareAuditBreak,
     FormatLevel, Holder, HolderStatus, Holding, HoldingEnd, InitialProperties, JournalEntry, KeyHistory, KeySet, Mark,
     MaterialVersion, OfferImportedMaterial, ProposalId, PutResidencyRules, RecentProposals, Refusal, RegionEntry,
-    RegionRecovery, RegionRole, RegisterRegion, ReportImport, ResidencyRule, ResidencyRules, SealedBox, SetRotation,
-    SharedChange, StageMaterial, UpdatePrimary,
+    RegionRecovery, RegionRole, RegisterRegion, ReportImport, ResidencyException, ResidencyRule, ResidencyRules,
+    SealedBox, SetRotation, SharedChange, StageMaterial, UpdatePrimary,
 };
 use kms_core::regional::{
     AliasRecord, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse, Lifecycle,
@@ -144,6 +144,7 @@ fn bodies() -> Vec<(&'static str, ControlBody)> {
         ("create-key-set", ControlBody::CreateKeySet(create)),
         ("add-replica", ControlBody::AddReplica(add)),
         ("replica-ready", ControlBody::ReplicaReady { key_id, added_at: at(2) }),
+        ("replicas-ready", ControlBody::ReplicasReady([(key_id, at(2))].into())),
         ("remove-replica", ControlBody::RemoveReplica { key_id, added_at: at(2) }),
         ("delete-key-set", ControlBody::DeleteKeySet { key_id }),
         ("stage-material", ControlBody::StageMaterial(stage)),
@@ -337,7 +338,7 @@ fn put_rules() -> PutResidencyRules {
         keys: BTreeSet::from([multi(), single()]),
         allow: BTreeSet::from([ireland()]),
     };
-    let accepted = BTreeSet::from([(multi(), virginia())]);
+    let accepted = BTreeSet::from([ResidencyException { key_id: multi(), region: virginia(), rule: None }]);
     PutResidencyRules { expected_version: 2, rules: vec![all, one], accepted }
 }
 

@@ -63,6 +63,7 @@ fn body() -> impl Strategy<Value = ControlBody> {
         create(),
         add_replica(),
         (key(), time()).prop_map(|(key_id, added_at)| ControlBody::ReplicaReady { key_id, added_at }),
+        prop::collection::btree_map(key(), time(), 0..4).prop_map(ControlBody::ReplicasReady),
         (key(), time()).prop_map(|(key_id, added_at)| ControlBody::RemoveReplica { key_id, added_at }),
         key().prop_map(|key_id| ControlBody::DeleteKeySet { key_id }),
         stage,
@@ -217,7 +218,9 @@ fn residency_rules() -> impl Strategy<Value = ResidencyRules> {
     let tag = option::of((".{0,4}", ".{0,4}"));
     let rule = (".{0,8}", btree_set(account(), 0..3), tag, btree_set(key(), 0..3), btree_set(region(), 0..3))
         .prop_map(|(name, accounts, tag, keys, allow)| ResidencyRule { name, accounts, tag, keys, allow });
-    let accepted = btree_set((key(), region()), 0..3);
+    let exception = (key(), region(), option::of(".{1,8}"))
+        .prop_map(|(key_id, region, rule)| kms_core::control::ResidencyException { key_id, region, rule });
+    let accepted = btree_set(exception, 0..3);
     (any::<u64>(), time(), region(), vec(rule, 0..3), accepted).prop_map(
         |(version, put_at, put_by, rules, accepted)| ResidencyRules { version, put_at, put_by, rules, accepted },
     )

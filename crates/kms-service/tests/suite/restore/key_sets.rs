@@ -156,3 +156,38 @@ async fn a_withdrawn_import_stays_withdrawn_in_a_new_cluster_in_any_order() {
         assert_eq!(key_set(&after, &key_id).materials.len(), 1, "{order:?}");
     }
 }
+
+/// Returns a new cluster with a rule that allows only `THERE`.
+fn only_there() -> Cluster {
+    use kms_core::control::{PutResidencyRules, ResidencyRule};
+    let (accounts, keys, allow) = (BTreeSet::new(), BTreeSet::new(), [region(THERE)].into());
+    let rules = vec![ResidencyRule { name: "there".to_owned(), accounts, tag: None, keys, allow }];
+    let (cluster, body) = (two_regions(1), PutResidencyRules { expected_version: 0, rules, accepted: BTreeSet::new() });
+    assert!(cluster.propose(HERE, ControlBody::PutResidencyRules(body)));
+    cluster
+}
+
+#[tokio::test]
+async fn no_residency_rule_keeps_out_the_only_copy_of_a_key() {
+    let before = two_regions(0);
+    let keys = [before.key(HERE).await, before.key_in(&[HERE]).await, before.key_in(&[HERE, THERE]).await];
+    let (backup, after) = (back_up(&before).await, only_there());
+    for key_id in &keys {
+        let (id, mut terms) = (KeyId::parse(key_id).unwrap(), in_new_cluster(&before));
+        let key = backup.iter().find(|it| it.key.record.key_id == id).unwrap();
+        if *key_id == keys[2] {
+            let waiting = restore(&after, &terms, key).await.unwrap();
+            assert_eq!(
+                waiting.obstacle,
+                Some(Obstacle::Forbidden("there".to_owned())),
+                "the allowed Region had it too"
+            );
+            terms.brought_back.insert(id);
+        }
+        assert_eq!(merge(&after, HERE, &terms, key).await, Fate::Returns);
+        after.encrypt(HERE, key_id, "text").await.unwrap();
+    }
+    let rules = after.at(HERE).published().read(|_, control| control.residency().cloned().unwrap());
+    let found = after.at(HERE).residency_violations(&rules, true, None, 10);
+    assert_eq!(found.iter().filter(|it| !it.accepted).count(), keys.len());
+}

@@ -19,6 +19,13 @@ impl Person {
         Self { identity: Identity::bootstrap(Partition::Aws, arn, account, false, None), origin: |_| {} }
     }
 
+    /// Adds an identity policy that an earlier version may have accepted.
+    pub(crate) fn with_stored(mut self, statements: &str) -> Self {
+        let document = PolicyDocument::parse_stored(&document(statements), DocumentKind::Identity).unwrap();
+        self.identity.policies.push(NamedPolicy { name: "stored".into(), document: Arc::new(document) });
+        self
+    }
+
     /// Adds an identity policy with these statements.
     pub(crate) fn with(mut self, statements: &str) -> Self {
         let name = format!("policy-{}", self.identity.policies.len());

@@ -1,7 +1,9 @@
 //! The regional log of one Region, in memory.
 
 use super::sources::TestClock;
-use kms_core::regional::{RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState};
+use kms_core::regional::{
+    RegionalBody, RegionalChange, RegionalCommand, RegionalOutcome, RegionalState, Removal, Stamp,
+};
 use kms_service::{Clock, Keyring, PortFuture, PublishedState, RegionalLog, RegionalLogError, Service};
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::BTreeMap;
@@ -122,6 +124,16 @@ impl RegionalLog for TestRegionalLog {
 
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError> {
         Ok(self.inner.lock().unwrap().materials.get(&(*key_id, *material)).cloned())
+    }
+
+    fn revoked_grant(&self, grant: &Removal) -> Result<Option<Stamp>, RegionalLogError> {
+        Ok(self.inner.lock().unwrap().state.removal(grant))
+    }
+
+    fn revoked_grants(&self, after: Option<&Removal>) -> Result<Vec<(Removal, Stamp)>, RegionalLogError> {
+        let inner = self.inner.lock().unwrap();
+        let later = inner.state.removals().filter(|(it, _)| matches!(it, Removal::Grant(..)) && Some(*it) > after);
+        Ok(later.map(|(it, stamp)| (it.clone(), stamp)).take(1_000).collect())
     }
 
     /// Executes the Region's background work for the key instead of waiting for it. Deadlines expire immediately.

@@ -1,6 +1,7 @@
 //! `meridian audit tail` and `search` by asking the running Regions.
 
 use super::cloudtrail::RecordsFile;
+use super::mirrored::Mirrored;
 use super::records::{self, FilterArgs};
 use crate::cli::runtime;
 use crate::exit::Failure;
@@ -10,14 +11,10 @@ use kms_client::{Client, ClientError};
 use kms_proto::cluster::v1::{AuditFilter, AuditPage, SearchAuditRequest, TailAuditRequest};
 use kms_types::RegionName;
 use std::time::Duration;
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 use tonic::Streaming;
 
 /// Longest wait for the next page of a search: a Region ends each search within 20 seconds.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Records of followed Regions that wait to be printed.
-const WAITING_MAX: usize = 64;
 
 /// Prints the last records of every Region.
 pub(super) fn tail(client: &Client, count: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
@@ -32,81 +29,59 @@ pub(super) fn tail(client: &Client, count: usize, args: &FilterArgs, format: For
 }
 
 /// Prints the matching records of every Region.
-pub(super) fn search(client: &Client, limit: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
-    let filter = args.asked()?;
-    runtime()?.block_on(async {
-        let mut answers = Vec::new();
-        for region in wanted(client, args)? {
-            let mut records = Vec::new();
-            let answer = each_in(client, &region, limit, &filter, |record| {
-                records.push(record);
-                Ok(())
-            });
-            let answer = answer.await;
-            answers.push((region.clone(), answer.map(|()| records)));
-        }
-        print(answers, format)
-    })
+pub(super) fn search(
+    client: &Client,
+    mirrored: &Mirrored,
+    limit: usize,
+    args: &FilterArgs,
+    format: Format,
+) -> anyhow::Result<()> {
+    let mut found = Vec::new();
+    let outcome = each(client, mirrored, limit, args, |record| {
+        found.push(record);
+        Ok(())
+    })?;
+    records::print(found, format)?;
+    outcome
 }
 
 /// Prints the records of every Region in the form of CloudTrail's files. Without the answer of a Region the object is
 /// whole, and the command fails.
-pub(super) fn export(client: &Client, limit: usize, args: &FilterArgs) -> anyhow::Result<()> {
-    let filter = args.asked()?;
+pub(super) fn export(client: &Client, mirrored: &Mirrored, limit: usize, args: &FilterArgs) -> anyhow::Result<()> {
+    args.filter()?;
     let mut file = RecordsFile::on_stdout()?;
-    runtime()?.block_on(async {
-        let mut first = Ok(());
-        for region in wanted(client, args)? {
-            if let Err(error) = each_in(client, &region, limit, &filter, |record| file.add(&record)).await {
-                output::note(format_args!("meridian: {error}"));
-                first = first.and(Err(error));
-            }
-        }
-        file.end()?;
-        first
-    })
+    let outcome = each(client, mirrored, limit, args, |record| file.add(&record.text))?;
+    file.end()?;
+    outcome
 }
 
-/// Prints the last records, then new ones as they arrive, until interrupted or until no Region answers any more.
-pub(super) fn follow(client: &Client, count: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
-    let request = TailAuditRequest { filter: Some(args.asked()?), count: bounded(count), follow: true };
-    runtime()?.block_on(async {
-        let (sender, mut records) = mpsc::channel(WAITING_MAX);
-        let mut following = JoinSet::new();
-        for region in wanted(client, args)? {
-            let (mut audit, request, sender) = (client.audit(&region)?, request.clone(), sender.clone());
-            let client = client.clone();
-            following.spawn(async move {
-                let ended = async {
-                    let mut pages = client.ask(&region, audit.tail_audit(request)).await?;
-                    // No deadline: there may be no new record for long, and keep-alive detects a Region that fails.
-                    while let Some(page) =
-                        pages.message().await.map_err(|status| ClientError::from_status(&region, &status))?
-                    {
-                        for record in page.records {
-                            if sender.send(record).await.is_err() {
-                                return Ok(());
-                            }
-                        }
-                    }
-                    Err(Failure::unavailable(format!("Region {region} has ended the stream")))
-                };
-                ended.await
-            });
+/// Passes the matching records to `take`, Region by Region: those of the mirror, and then those that it lacks. The inner
+/// error is that of the first Region that did not answer.
+fn each(
+    client: &Client,
+    mirrored: &Mirrored,
+    limit: usize,
+    args: &FilterArgs,
+    mut take: impl FnMut(Found) -> Result<(), Failure>,
+) -> anyhow::Result<anyhow::Result<()>> {
+    let (filter, asked, members) = (args.filter()?, args.asked()?, Vec::from_iter(client.regions().cloned()));
+    let former: Vec<_> = mirrored.regions_except(&members).into_iter().filter(|region| args.admits(region)).collect();
+    let regions = if args.region().is_some() && !former.is_empty() { Vec::new() } else { wanted(client, args)? };
+    let mut first = Ok(());
+    for region in regions {
+        let mut seen = mirrored.search(&region, &filter, limit, &mut take)?;
+        let answer = each_in(client, &region, limit, &asked, |record| {
+            let found =
+                parse(record).ok_or_else(|| Failure::failed(format!("Region {region} sent an invalid record")))?;
+            if seen.admits(&region, &found, limit)? { take(found) } else { Ok(()) }
+        });
+        if let Err(error) = runtime()?.block_on(answer) {
+            output::note(format_args!("meridian: {error}"));
+            first = first.and(Err(error));
         }
-        drop(sender);
-        while let Some(record) = records.recv().await {
-            print_one(&record, format);
-        }
-        let mut first = Ok(());
-        while let Some(ended) = following.join_next().await {
-            if let Err(error) = ended? {
-                output::note(format_args!("meridian: {error}"));
-                first = first.and(Err(error));
-            }
-        }
-        Ok(first?)
-    })
+    }
+    former.iter().try_for_each(|region| mirrored.search(region, &filter, limit, &mut take).map(drop))?;
+    Ok(first)
 }
 
 fn wanted(client: &Client, args: &FilterArgs) -> Result<Vec<RegionName>, Failure> {
@@ -122,7 +97,7 @@ async fn last_of(
     count: usize,
     filter: AuditFilter,
 ) -> anyhow::Result<Vec<String>> {
-    let request = TailAuditRequest { filter: Some(filter), count: bounded(count), follow: false };
+    let request = TailAuditRequest { filter: Some(filter), count: bounded(count), ..TailAuditRequest::default() };
     let mut pages = client.ask(region, client.audit(region)?.tail_audit(request)).await?;
     let mut records = Vec::new();
     while let Some(page) = next(region, &mut pages).await? {
@@ -185,13 +160,6 @@ fn print(answers: Vec<(RegionName, anyhow::Result<Vec<String>>)>, format: Format
     }
     records::print(found, format)?;
     first
-}
-
-fn print_one(record: &str, format: Format) {
-    match (format, Event::parse(record)) {
-        (Format::Table, Some(event)) => output::line(records::layout().row(&records::row(&event))),
-        (Format::Table, None) | (Format::Json, _) => output::line(record),
-    }
 }
 
 /// Parses a record like one from a file. Its position in the Region's file is unknown.

@@ -1,11 +1,11 @@
 //! Finds the logs, and the evidence about them besides their files.
 
+use super::mirrored::Checked;
 use super::progress::Progress;
 use super::remote::RemoteVolume;
 use crate::cli::cluster::none_running;
 use crate::cli::evidence::{self, Reported};
 use crate::cli::runtime;
-use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output;
 use anyhow::Context as _;
@@ -15,6 +15,7 @@ use kms_audit::{
     Start, archive_notes, ended_by, tail,
 };
 use kms_client::Client;
+use kms_dev::runtime_file;
 use kms_node::checkpoint_copy::CheckpointCopy;
 use kms_types::{ClusterId, RegionName};
 use std::collections::BTreeSet;
@@ -41,6 +42,8 @@ pub(super) struct Logs {
     pub(super) is_range: bool,
     /// Members that have not sent their logs, with the reason.
     pub(super) unanswered: Vec<(RegionName, Failure)>,
+    /// The results for the copies in a mirror.
+    pub(super) mirror: Checked,
     progress: Option<Arc<Progress>>,
 }
 
@@ -55,6 +58,19 @@ pub(super) struct DaysArgs {
     to: Option<Day>,
 }
 
+impl DaysArgs {
+    /// Leaves out the days of a log that are not asked for.
+    pub(super) fn limit(self, log: &mut Excerpt) -> anyhow::Result<()> {
+        if self.from.zip(self.to).is_some_and(|(from, to)| from > to) {
+            return Err(Failure::usage("--from is after --to").into());
+        }
+        if self.from.is_some() || self.to.is_some() {
+            log.limit(self.from, self.to)?;
+        }
+        Ok(())
+    }
+}
+
 fn day(text: &str) -> Result<Day, &'static str> {
     Day::parse(text).ok_or("must be a day such as 2026-11-28")
 }
@@ -67,7 +83,7 @@ pub(super) fn last_unread(log: &Excerpt) -> Option<(Day, &str)> {
 }
 
 /// Returns a log from its origin on, with the checkpoints and breaks that `copy` has of it.
-fn whole(files: LogFiles, archived: Vec<SignedArchiveNote>, copy: &CheckpointCopy) -> Excerpt {
+pub(super) fn whole(files: LogFiles, archived: Vec<SignedArchiveNote>, copy: &CheckpointCopy) -> Excerpt {
     let own = copy.checkpoints.iter().filter(|signed| signed.checkpoint.log == *files.log());
     let mut checkpoints: Vec<SignedCheckpoint> = own.cloned().collect();
     checkpoints.sort_by_key(|signed| (signed.checkpoint.head, signed.countersignatures.len()));
@@ -79,8 +95,16 @@ fn whole(files: LogFiles, archived: Vec<SignedArchiveNote>, copy: &CheckpointCop
 }
 
 impl Logs {
-    const fn new(logs: Vec<Excerpt>, copy: CheckpointCopy) -> Self {
-        Self { logs, copy, ended_by: None, is_range: false, unanswered: Vec::new(), progress: None }
+    fn new(logs: Vec<Excerpt>, copy: CheckpointCopy) -> Self {
+        Self {
+            logs,
+            copy,
+            ended_by: None,
+            is_range: false,
+            unanswered: Vec::new(),
+            mirror: Checked::default(),
+            progress: None,
+        }
     }
 
     /// Returns the logs of the running Regions. `archives` are folders on this machine.
@@ -105,14 +129,9 @@ impl Logs {
     ///
     /// # Errors
     /// Fails when the range is empty, or a file cannot be read.
-    pub(super) fn limited(mut self, DaysArgs { from, to }: DaysArgs) -> anyhow::Result<Self> {
-        if from.zip(to).is_some_and(|(from, to)| from > to) {
-            return Err(Failure::usage("--from is after --to").into());
-        }
-        self.is_range = from.is_some() || to.is_some();
-        if self.is_range {
-            self.logs.iter_mut().try_for_each(|log| log.limit(from, to))?;
-        }
+    pub(super) fn limited(mut self, days: DaysArgs) -> anyhow::Result<Self> {
+        self.is_range = days.from.is_some() || days.to.is_some();
+        self.logs.iter_mut().try_for_each(|log| days.limit(log))?;
         Ok(self)
     }
 
@@ -130,7 +149,7 @@ impl Logs {
             let regions: Vec<&str> = self.unanswered.iter().map(|(region, _)| region.as_str()).collect();
             return Err(Failure::new(first.exit(), format!("these logs were not checked: {}", regions.join(", "))));
         }
-        if self.is_range && reports.iter().all(|report| report.records == 0) {
+        if self.is_range && reports.iter().all(|report| report.records == 0) && !self.mirror.has_records() {
             return Err(Failure::unavailable("no record of these days was read"));
         }
         Ok(())

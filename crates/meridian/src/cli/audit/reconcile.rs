@@ -69,12 +69,14 @@ pub(super) fn run(
         format!("only some copies have the declared break of {region} at change {index}, so it is ignored")
     });
     let discrepancies: Vec<String> = result.discrepancies.iter().map(ToString::to_string).chain(disputed).collect();
-    let uses = key.map(|key| KeyUses::new(logs.logs.iter().map(|log| log.files.clone()).collect(), key, None, None));
+    let files = logs.mirror.files().chain(logs.logs.iter().map(|log| log.files.clone()));
+    let uses = key.map(|key| KeyUses::new(files.collect(), key, None, None));
+    let is_clean = result.is_clean() && logs.mirror.findings() == 0;
     match format {
         Format::Json => output::streamed_json(&Document {
             summary: json!({
-                "clean": result.is_clean() && logs.unanswered.is_empty(),
-                "logs": result.reports.iter().map(verify::as_json).collect::<Vec<_>>(),
+                "clean": is_clean && logs.unanswered.is_empty(),
+                "logs": result.reports.iter().map(verify::as_json).chain(logs.mirror.as_json()).collect::<Vec<_>>(),
                 "removed_without_log": result.removed_without_log.iter().map(RegionName::as_str).collect::<Vec<_>>(),
                 "unchecked": unchecked.iter().map(RegionName::as_str).collect::<Vec<_>>(),
                 "changes_recorded": result.changes_recorded,
@@ -96,11 +98,11 @@ pub(super) fn run(
             uses.map_or(Ok(()), print_uses)?;
         }
     }
-    if result.is_clean() {
+    if is_clean {
         return Ok(logs.outcome(&result.reports)?);
     }
     let findings: u64 = result.reports.iter().map(|report| report.findings_total).sum();
-    let total = findings.saturating_add(result.discrepancies_total);
+    let total = findings.saturating_add(result.discrepancies_total).saturating_add(logs.mirror.findings());
     Err(Failure::failed(format!("the audit logs have {total} findings")).into())
 }
 

@@ -1,12 +1,13 @@
 //! `meridian audit tail` and `search`: prints records unchanged, or their main members in a table.
 
 use super::cloudtrail::RecordsFile;
+use super::mirrored::Mirrored;
 use super::places::{Source, last_unread};
 use super::reconcile::key_of;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format, Layout};
 use clap::Args;
-use kms_audit::{Day, Event, Filter, Found, Search, WantedOutcome, tail as last_of};
+use kms_audit::{Day, Event, Excerpt, Filter, Found, Search, WantedOutcome, tail as last_of};
 use kms_client::text::time;
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::{RegionName, Timestamp};
@@ -49,7 +50,8 @@ pub(super) struct FilterArgs {
 }
 
 impl FilterArgs {
-    fn filter(&self) -> anyhow::Result<Filter> {
+    /// Parses the options.
+    pub(super) fn filter(&self) -> anyhow::Result<Filter> {
         Ok(Filter {
             key: key_of(self.key.as_deref())?,
             principal: self.principal.clone(),
@@ -94,9 +96,15 @@ pub(super) fn tail(source: &Source, count: usize, args: &FilterArgs, format: For
     print(found, format)
 }
 
-pub(super) fn search(source: &Source, limit: usize, args: &FilterArgs, format: Format) -> anyhow::Result<()> {
+pub(super) fn search(
+    logs: &[Excerpt],
+    mirrored: &Mirrored,
+    limit: usize,
+    args: &FilterArgs,
+    format: Format,
+) -> anyhow::Result<()> {
     let mut found = Vec::new();
-    each(source, limit, args, |record| {
+    each(logs, mirrored, limit, args, |record| {
         found.push(record);
         Ok(())
     })?;
@@ -104,42 +112,43 @@ pub(super) fn search(source: &Source, limit: usize, args: &FilterArgs, format: F
 }
 
 /// Prints records in the form of CloudTrail's files.
-pub(super) fn export(source: &Source, limit: usize, args: &FilterArgs) -> anyhow::Result<()> {
+pub(super) fn export(logs: &[Excerpt], mirrored: &Mirrored, limit: usize, args: &FilterArgs) -> anyhow::Result<()> {
     let mut file = RecordsFile::on_stdout()?;
-    each(source, limit, args, |record| file.add(&record.text))?;
+    each(logs, mirrored, limit, args, |record| file.add(&record.text))?;
     Ok(file.end()?)
 }
 
-/// Passes the matching records to `take`, Region by Region, oldest first.
+/// Passes the matching records to `take`, Region by Region, oldest first: those of the mirror, and then those that it lacks.
 fn each(
-    source: &Source,
+    logs: &[Excerpt],
+    mirrored: &Mirrored,
     limit: usize,
     args: &FilterArgs,
     mut take: impl FnMut(Found) -> Result<(), Failure>,
 ) -> anyhow::Result<()> {
     let filter = args.filter()?;
-    for log in source.logs()?.logs.iter().filter(|log| args.admits(log.files.log().region())) {
+    for log in logs.iter().filter(|log| args.admits(log.files.log().region())) {
+        let region = log.files.log().region();
+        let mut seen = mirrored.search(region, &filter, limit, &mut take)?;
         let unread = last_unread(log).filter(|(day, _)| filter.from.is_none_or(|from| *day >= Day::of(from)));
         if let Some((day, place)) = unread {
-            let region = log.files.log().region();
             output::note(format_args!(
                 "{region}: days up to {day} were moved to {place} and are not searched; name their folder with --archive"
             ));
         }
         let mut records = Search::new(log.files.clone(), filter.clone());
-        for record in records.by_ref().take(limit) {
-            take(record?)?;
+        while let Some(record) = (!seen.exceeds(limit)).then(|| records.next()).flatten().transpose()? {
+            if seen.admits(region, &record, limit)? {
+                take(record)?;
+            }
         }
-        if records.next().is_some() {
-            let region = log.files.log().region();
-            output::note(format_args!(
-                "{region} has more than {limit} such records; narrow the search or raise --limit"
-            ));
-        }
-        if records.unreadable() > 0 {
-            let (region, lines) = (log.files.log().region(), records.unreadable());
+        if let lines @ 1.. = records.unreadable() {
             output::note(format_args!("{region}: {lines} lines are no records; `meridian audit verify` names them"));
         }
+    }
+    let regions: Vec<RegionName> = logs.iter().map(|log| log.files.log().region().clone()).collect();
+    for region in mirrored.regions_except(&regions).iter().filter(|region| args.admits(region)) {
+        mirrored.search(region, &filter, limit, &mut take)?;
     }
     Ok(())
 }

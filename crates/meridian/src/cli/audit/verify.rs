@@ -1,5 +1,6 @@
 //! `meridian audit verify`.
 
+use super::mirrored::Checked;
 use super::places::Logs;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
@@ -24,9 +25,9 @@ pub(super) fn run(logs: &Logs, format: Format) -> anyhow::Result<()> {
         reports.push(verify(&log.files, &evidence)?);
     }
     logs.end_progress();
-    let wrong: u64 = reports.iter().map(|report| report.findings_total).sum();
+    let wrong = reports.iter().map(|report| report.findings_total).sum::<u64>() + logs.mirror.findings();
     match format {
-        Format::Json => output::json(&reports.iter().map(as_json).collect::<Vec<_>>())?,
+        Format::Json => output::json(&reports.iter().map(as_json).chain(logs.mirror.as_json()).collect::<Vec<_>>())?,
         Format::Table => {
             output::line(table(&reports));
             findings(logs, &reports);
@@ -36,6 +37,19 @@ pub(super) fn run(logs: &Logs, format: Format) -> anyhow::Result<()> {
         Ok(logs.outcome(&reports)?)
     } else {
         Err(Failure::failed(format!("the audit log has {wrong} findings")).into())
+    }
+}
+
+/// Prints the results for a mirror that was read without any Region.
+pub(super) fn of_mirror(checked: &Checked, format: Format) -> anyhow::Result<()> {
+    match format {
+        Format::Json => output::json(&checked.as_json().collect::<Vec<_>>())?,
+        Format::Table => checked.print(),
+    }
+    match checked.findings() {
+        0 if checked.has_records() => Ok(()),
+        0 => Err(Failure::unavailable("no record of the mirror was read").into()),
+        wrong => Err(Failure::failed(format!("the mirror has {wrong} findings")).into()),
     }
 }
 
@@ -89,7 +103,7 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
             let moved = time(unread.time.millis());
             output::line(format_args!("{region}: {unread}; the Region signed that on {moved}"));
         }
-        for loss in &report.losses {
+        for loss in report.losses.iter().filter(|loss| !logs.mirror.has_log_before(&loss.declared)) {
             let countersigners: Vec<&str> = loss.countersigners.iter().map(RegionName::as_str).collect();
             let vouching =
                 if countersigners.is_empty() { "no other Region".to_owned() } else { countersigners.join(" and ") };
@@ -101,6 +115,7 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
         }
         output::lines(report.findings.iter().map(|finding| format!("{region}: {finding}")));
     }
+    logs.mirror.print();
 }
 
 pub(super) fn as_json(report: &Report) -> Value {

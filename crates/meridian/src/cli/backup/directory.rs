@@ -63,7 +63,7 @@ fn is_backup_of(region: &RegionName, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kms_core::backup::BackupOrigin;
+    use kms_core::recovery::backup::BackupOrigin;
     use kms_crypto::{BackupIdentity, BackupSealer};
     use kms_node::node::system::SystemEntropy;
     use kms_proto::backup_codec::{BackupHeader, encode_header};
@@ -84,6 +84,8 @@ mod tests {
             region_data_key: Vec::new(),
             is_partial: false,
             lacking: Vec::new(),
+            authorities: Vec::new(),
+            follows: 0,
         };
         BackupSealer::begin(&recipient, &encode_header(&header), &SystemEntropy).unwrap().1
     }

@@ -18,14 +18,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(in crate::cli) struct Node {
+pub(super) struct Node {
     pub(super) server: Server,
     operations: SocketAddr,
 }
 
 impl Node {
     /// Reads the credentials for a node. `ca` and `server_name` verify the certificate of its API.
-    pub(in crate::cli) fn new(
+    pub(super) fn new(
         config: &NodeConfig,
         ca: Option<&Path>,
         server_name: &str,
@@ -49,12 +49,12 @@ impl Node {
     }
 
     /// Creates a key and returns its ID.
-    pub(in crate::cli) async fn create_key(&self, description: &str) -> anyhow::Result<String> {
+    pub(super) async fn create_key(&self, description: &str) -> anyhow::Result<String> {
         let created = self.ask("CreateKey", json!({ "Description": description })).await?;
         Ok(created["KeyMetadata"]["KeyId"].as_str().context("the answer has no key ID")?.to_owned())
     }
 
-    pub(in crate::cli) async fn delete_key(&self, key: &str) -> anyhow::Result<()> {
+    pub(super) async fn delete_key(&self, key: &str) -> anyhow::Result<()> {
         self.ask("ScheduleKeyDeletion", json!({ "KeyId": key, "PendingWindowInDays": 7 })).await.map(drop)
     }
 

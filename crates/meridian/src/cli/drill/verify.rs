@@ -1,33 +1,19 @@
-//! `drill verify`: checks the signature of a saved report.
+//! `drill verify`: checks the signature of a saved report, also for the console.
 
-use super::report::{PAGE, REPORT, SIGNATURE, SavedSignature};
 use crate::cli::cluster::{ClusterArgs, none_running};
+use crate::cli::signed::signing_keys;
 use crate::cli::{evidence, runtime};
-use crate::dev::runtime_file;
 use crate::exit::Failure;
 use crate::output::{self, Format};
-use kms_audit::Verifier as _;
-use kms_client::text::time;
+use kms_client::Client;
+use kms_client::text::{counted, time};
+use kms_console::CheckedDrill;
+use kms_dev::runtime_file;
+use kms_drill::signed::{Verified, verify};
 use kms_node::checkpoint_copy::CheckpointCopy;
-use kms_node::signatures::RegionKeys;
-use kms_proto::control_codec::{DRILL_LABEL, DrillStatement, decode_drill_statement};
-use kms_types::ClusterId;
-use serde::Deserialize;
+use kms_types::RegionName;
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
-use std::fs::File;
-use std::io::Read as _;
-use std::path::Path;
-
-/// Longest file of a report. Longer ones are cut, so that their digests differ.
-const FILE_BYTES_MAX: u64 = 64 << 20;
-
-/// What is shown of a report.
-#[derive(Debug, Deserialize)]
-pub(super) struct Summary {
-    pub(super) drill: String,
-    pub(super) passed: bool,
-}
+use std::path::{Path, PathBuf};
 
 /// Checks that a Region has signed the files in `directory`. The public keys are those in `data_dir`, those that
 /// most running Regions report, or those in the directory of the development cluster.
@@ -51,11 +37,12 @@ pub(super) fn run(
             public_keys(&running.data_dir)?
         }
     };
-    let (summary, statement, _) = check(directory, &keys.cluster_id, &keys.verifier())?;
+    let Verified { summary, statement, .. } = verify(directory, &keys.cluster_id, &keys.verifier())?;
     if format == Format::Json {
         return output::json(&json!({
             "drill": summary.drill,
             "passed": summary.passed,
+            "not_tried": summary.not_tried.len(),
             "signed_by": statement.region.as_str(),
             "signed_at_ms": statement.stated_at.millis(),
             "requester": statement.requester,
@@ -64,7 +51,11 @@ pub(super) fn run(
             "applied_index": statement.applied_index,
         }));
     }
-    let result = if summary.passed { "kept every promise" } else { "found a broken promise" };
+    let result = match (summary.passed, summary.not_tried.len()) {
+        (false, _) => "found a broken promise".to_owned(),
+        (true, 0) => "kept every promise".to_owned(),
+        (true, untried) => format!("kept the promises that it tried, and did not try {}", counted(untried, "promise")),
+    };
     output::line(format_args!("The files are unchanged. The drill {} {result}.", summary.drill));
     output::line(format_args!(
         "Signed by {} at {}, for the operator `{}` at {} (request {}).",
@@ -77,38 +68,25 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Checks the files of a report. Also returns the page that was signed.
-pub(super) fn check(
-    directory: &Path,
-    cluster_id: &ClusterId,
-    keys: &RegionKeys,
-) -> Result<(Summary, DrillStatement, Vec<u8>), Failure> {
-    let wrong = |name: &str, reason: &str| Failure::failed(format!("{}: {reason}", directory.join(name).display()));
-    // The bytes as they are, because the signature covers them.
-    let read = |name: &str| {
-        let mut bytes = Vec::new();
-        let read = File::open(directory.join(name)).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes));
-        read.map(|_length| bytes).map_err(|error| wrong(name, &error.to_string()))
-    };
-    let saved: SavedSignature =
-        serde_json::from_slice(&read(SIGNATURE)?).map_err(|error| wrong(SIGNATURE, &error.to_string()))?;
-    let (bytes, signature) = saved.signed.parts().map_err(|what| wrong(SIGNATURE, &format!("the statement {what}")))?;
-    let statement =
-        decode_drill_statement(&bytes).map_err(|error| wrong(SIGNATURE, &format!("cannot be read: {error}")))?;
-    if statement.cluster_id != *cluster_id {
-        return Err(wrong(SIGNATURE, &format!("is of the cluster {}", statement.cluster_id)));
-    }
-    if !keys.verify(&statement.region, &[DRILL_LABEL, &bytes].concat(), &signature) {
-        return Err(wrong(SIGNATURE, &format!("is not signed by Region {}", statement.region)));
-    }
-    let (report, page) = (read(REPORT)?, read(PAGE)?);
-    for (name, bytes, expected) in [(REPORT, &report, statement.report_sha256), (PAGE, &page, statement.page_sha256)] {
-        if Sha256::digest(bytes).as_slice() != expected {
-            return Err(wrong(name, "was changed after it was signed"));
-        }
-    }
-    let summary: Summary = serde_json::from_slice(&report).map_err(|error| wrong(REPORT, &error.to_string()))?;
-    Ok((summary, statement, page))
+/// Checks a saved report with the public keys that a Region lists.
+pub(crate) async fn for_console(
+    client: Client,
+    region: RegionName,
+    directory: PathBuf,
+) -> anyhow::Result<CheckedDrill> {
+    let keys = signing_keys(&client, &region).await?;
+    let check = move || verify(&directory, client.cluster_id(), &keys);
+    let Verified { summary, statement, page } = tokio::task::spawn_blocking(check).await??;
+    let page = String::from_utf8(page)?;
+    Ok(CheckedDrill {
+        drill: summary.drill,
+        passed: summary.passed,
+        not_tried: summary.not_tried.len(),
+        signed_by: statement.region.to_string(),
+        signed_at_ms: statement.stated_at.millis(),
+        chart: kms_drill::chart_file(&page).unwrap_or_default(),
+        page,
+    })
 }
 
 /// Reads the public keys that Regions keep beside their audit logs: in the directory of a development cluster, of a

@@ -8,7 +8,7 @@ use kms_node::config::{BackupTemplate, read_recipient};
 use std::path::{Path, PathBuf};
 
 /// File of the recipient's public key in a Region's directory.
-const RECIPIENT: &str = "recipient.pub";
+pub(in crate::cli) const RECIPIENT: &str = "recipient.pub";
 /// The drop-in that lets the systemd service write to another folder than the usual one.
 const DROP_IN: &str = "backup-folder.conf";
 /// The folder of a service or a container.
@@ -45,6 +45,7 @@ impl BackupArgs {
         let Some(file) = &self.backup_recipient else { return Ok(None) };
         let recipient = read_recipient(file)?;
         let usual = if settings.systemd || settings.containers { SYSTEM_FOLDER } else { LOCAL_FOLDER };
+        let usual = if settings.standby { super::standby::BACKUP_FOLDER } else { usual };
         let directory = self.backup_directory.as_deref().unwrap_or(usual).to_owned();
         if Path::new(&directory).starts_with(settings.data_dir()) {
             let message = format!("--backup-directory is inside {} and would be lost with it", settings.data_dir());
@@ -89,7 +90,7 @@ impl Backups {
     }
 
     fn needs_drop_in(&self) -> bool {
-        self.systemd && self.section.directory != SYSTEM_FOLDER
+        self.systemd && ![SYSTEM_FOLDER, super::standby::BACKUP_FOLDER].contains(&self.section.directory.as_str())
     }
 }
 

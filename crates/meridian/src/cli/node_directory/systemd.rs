@@ -100,7 +100,11 @@ mod tests {
     #[test]
     fn the_unit_reloads_and_does_not_repeat_a_start_that_cannot_succeed() {
         assert_eq!(setting("ExecReload"), "/bin/kill -HUP $MAINPID");
-        assert_eq!(setting("RestartPreventExitStatus"), (Exit::Configuration as i32).to_string());
+        let codes: Vec<i32> =
+            setting("RestartPreventExitStatus").split(' ').map(|code| code.parse().unwrap()).collect();
+        // systemd.exec(5): the program cannot be run, and a credential is missing.
+        assert!([Exit::Configuration as i32, 203, 243].iter().all(|code| codes.contains(code)), "{codes:?}");
+        assert!(include_str!("../../../../../deploy/debian/build").contains("procps"), "it has /bin/kill");
     }
 
     #[test]

@@ -10,13 +10,14 @@ use std::time::Instant;
 pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
     let known = |region: &Option<String>| region.as_deref().map(|region| client.known(region)).transpose();
     let runtime = crate::cli::runtime()?;
-    let plan = match (known(&args.from)?, known(&args.back_to)?) {
+    let mut plan = match (known(&args.from)?, known(&args.back_to)?) {
         (Some(from), _) => runtime.block_on(failover::plan_departure(client, &from, known(&args.to)?.as_ref()))?,
         (None, Some(to)) => runtime.block_on(failover::plan_return(client, &to))?,
         (None, None) => return Err(Failure::usage("name a key, --from or --back-to").into()),
     };
+    runtime.block_on(plan.add_names(client));
     match args.output {
-        Format::Table => output::line(output::facts(if plan.not_enabled.is_empty() { 11 } else { 12 }, &plan.facts())),
+        Format::Table => output::line(output::plan(12, &plan.facts())),
         Format::Json if args.plan => output::plan_json(&plan)?,
         Format::Json => {}
     }
@@ -29,7 +30,7 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
     let began = Instant::now();
     let done = runtime.block_on(failover::apply(client, &plan))?;
     match args.output {
-        Format::Json => output::json(&serde_json::json!({ "plan": plan, "result": done }))?,
+        Format::Json => output::json(&serde_json::json!({ "plan": output::plan_value(&plan)?, "result": done }))?,
         Format::Table if plan.ready.is_empty() => output::line("\nNo key was moved."),
         Format::Table => {
             let (keys, took) = (kms_client::text::counted(done.moved, "key"), began.elapsed().as_millis());

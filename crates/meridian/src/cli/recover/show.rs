@@ -18,6 +18,7 @@ pub(super) fn majority(majority: &Majority) {
 }
 
 pub(super) fn plan(plan: &Plan) {
+    output::line(format_args!("{}\n", output::plan_heading(0)));
     print_members(plan);
     let (leader, lost) = (plan.leader(), plan.lost_regions().join(", "));
     output::line("\nMay be lost");
@@ -41,7 +42,9 @@ pub(super) fn plan(plan: &Plan) {
         output::line(format_args!("  {obstacle}."));
     }
     let hash = &plan.hash;
-    output::line(format_args!("\nPlan {hash}: {leader} {}.\n  meridian recover apply --plan {hash}", plan.action()));
+    // Scripts take the hash from the end of the line, so no option may follow it.
+    let apply = format!("{}meridian recover apply --plan {hash}", output::cluster_variable());
+    output::line(format_args!("\nPlan {hash}: {leader} {}.\n  {apply}", plan.action()));
 }
 
 fn print_members(plan: &Plan) {
@@ -50,7 +53,7 @@ fn print_members(plan: &Plan) {
         let part = match (survivor.leads, survivor.doubt_reason.is_none()) {
             (true, _) => "leads the new group",
             (_, true) => "follows",
-            (_, false) => "is filled",
+            (_, false) => "catches up",
         };
         let last = index(survivor.last_index);
         vec![survivor.region.clone(), part.to_owned(), last, survivor.applied_index.to_string(), "now".to_owned()]
@@ -140,5 +143,10 @@ pub(super) fn formed(recovery: &Recovery) {
     }
     for region in plan.lost_regions() {
         output::line(format_args!("  meridian region replace {region}    or    meridian region remove {region}"));
+    }
+    if !plan.lost.is_empty() {
+        output::line(
+            "For a machine with another address, name it as REGION=HOST. A removal first lists the keys that it loses.",
+        );
     }
 }

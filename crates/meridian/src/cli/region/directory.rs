@@ -6,13 +6,15 @@
 use super::inherited;
 use super::node_file::{NodeFile, NodeOptions};
 use super::secrets::{self, RootKey};
+use crate::cli::init::backups::RECIPIENT;
+use crate::cli::init::standby;
 use crate::cli::node_directory::{DEFAULTS, NodeDirectories, NodeSettings, PRINCIPALS, ROOT_KEY};
 use crate::output;
 use anyhow::Context as _;
 use kms_client::Client;
 use kms_client::cluster::{Cluster, set_endpoint};
 use kms_client::members::{Member, MemberList};
-use kms_core::control::FileKind;
+use kms_core::control::{FileKind, RegionRole};
 use kms_core::orders::host_and_port;
 use kms_files::files;
 use kms_node::config::{self, Peer};
@@ -67,8 +69,14 @@ impl Directory {
         let mut directory = Self {
             cluster_file: cluster_file.to_owned(),
             partition: Partition::parse(&members.partition).unwrap_or_default(),
-            authority: Authority::open(&cluster.cluster_id, &base.join("ca"))?,
-            principals: secrets::principals(&places.iter().cloned().chain(of_others).collect::<Vec<_>>(), &known)?,
+            authority: Authority::open(&cluster.cluster_id, &base.join("ca"))
+                .context("the node needs a certificate; is the authority's key still in offline storage?")?,
+            principals: match node.role {
+                RegionRole::Witness => Zeroizing::new(config::NO_PRINCIPALS.to_owned()),
+                RegionRole::Full => {
+                    secrets::principals(&places.iter().cloned().chain(of_others).collect::<Vec<_>>(), &known)?
+                }
+            },
             cluster_id: cluster.cluster_id,
             host: host.to_owned(),
             peers,
@@ -86,6 +94,7 @@ impl Directory {
             file.continue_from(former, &directory.host);
         }
         let inherited = inherited::ask(client, members, &directory.node.region, base).await?;
+        let (local, are_own) = (inherited.local.clone(), inherited.are_own);
         file.inherit(inherited, former.is_some(), &known.current(FileKind::Recipient));
         secrets::check_recipient(&file, &known)?;
         // A Region that is added again does not have the port of its former node.
@@ -93,6 +102,10 @@ impl Directory {
         let mut options = options;
         options.grpc_port = options.grpc_port.or(is_new.then_some(port));
         file.apply(options);
+        if file.is_for_standby() {
+            standby::address(&directory.host)?;
+        }
+        file.left_out(&local, are_own).iter().for_each(output::note);
         let owner = (&directory.cluster_id, &directory.node.region);
         directory.compared_root_key = RootKey::of(&file, directory.root_key.as_deref(), owner, &known)?;
         directory.node_file = file;
@@ -134,12 +147,21 @@ impl Directory {
         set_endpoint(&self.cluster_file, &self.node.region, Some(&self.node.address))?;
         self.node_file.write(Some(&self.peers))?;
         let (systemd, containers) = (self.node_file.is_for_systemd(), self.node_file.is_for_containers());
-        let installation = NodeSettings { systemd, containers, ..DEFAULTS }.installation();
+        let installation =
+            NodeSettings { systemd, containers, standby: self.node_file.is_for_standby(), ..DEFAULTS }.installation();
+        // The file of an inherited recipient has another name.
+        let has_recipient = self.path.join(RECIPIENT).exists();
+        let installation =
+            if has_recipient { installation } else { installation.replace(&format!(" {RECIPIENT}"), "") };
         output::note(format_args!("Copy {} to {}.{installation}", self.path.display(), self.host));
         let copies = self.node_file.copied_files().join(" ");
         if !copies.is_empty() {
             output::note(format_args!("Install these copies beside node.toml, and keep them up to date: {copies}"));
         }
+        output::note(format_args!(
+            "Give clients the Region's address. {} is unchanged.",
+            base_of(&self.cluster_file).join("aws.config").display()
+        ));
         if let Some(folder) = self.node_file.backup_directory() {
             output::note(format_args!("The machine needs the backup folder {folder}."));
         }

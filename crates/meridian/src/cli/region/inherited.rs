@@ -21,6 +21,8 @@ use tonic::Code;
 #[derive(Debug)]
 pub(super) struct Inherited {
     pub(super) settings: Vec<Setting>,
+    /// The settings of the nodes' own machines, which the new node does not get.
+    pub(super) local: Vec<Setting>,
     /// Whether they come from the Region's own former node.
     pub(super) are_own: bool,
 }
@@ -39,12 +41,17 @@ pub(super) async fn ask(
     let is_source = |member: &&Member| member.standing == Standing::Present && member.reachable;
     let asked = members.members.iter().filter(is_source);
     let answers = join_all(asked.map(|member| async move { (member, of(client, member, region, base).await) })).await;
-    let (mut sources, mut of_witnesses) = (Vec::new(), Vec::new());
+    let (mut sources, mut of_witnesses, mut local) = (Vec::new(), Vec::new(), Vec::new());
     for (member, answer) in answers {
         match answer {
-            Ok(settings) if member.region == region.as_str() => return Ok(Inherited { settings, are_own: true }),
-            Ok(settings) if member.role == Role::Witness => of_witnesses.push(settings),
-            Ok(settings) => sources.push(settings),
+            Ok((settings, local)) if member.region == region.as_str() => {
+                return Ok(Inherited { settings, local, are_own: true });
+            }
+            Ok((settings, _)) if member.role == Role::Witness => of_witnesses.push(settings),
+            Ok((settings, of_machine)) => {
+                sources.push(settings);
+                local.extend(of_machine);
+            }
             Err(error) => output::note(format_args!("The settings of {} are unknown: {error:#}", member.region)),
         }
     }
@@ -61,21 +68,27 @@ pub(super) async fn ask(
             differing.join(", ")
         ));
     }
-    Ok(Inherited { settings, are_own: false })
+    Ok(Inherited { settings, local, are_own: false })
 }
 
-/// Returns the settings of a member, for a node of the Region `target`.
-async fn of(client: &Client, member: &Member, target: &RegionName, base: &Path) -> anyhow::Result<Vec<Setting>> {
+/// Returns the settings of a member, for a node of the Region `target`, and those of its machine.
+async fn of(
+    client: &Client,
+    member: &Member,
+    target: &RegionName,
+    base: &Path,
+) -> anyhow::Result<(Vec<Setting>, Vec<Setting>)> {
     let region = client.known(&member.region)?;
     let mut service = client.members(&region)?;
     let answer = tokio::time::timeout(client.answer_timeout() / 2, service.list_settings(ListSettingsRequest {})).await;
-    let mut settings = match answer? {
-        Ok(answer) => answer.into_inner().settings.into_iter().map(parse).collect::<anyhow::Result<_>>()?,
+    let parse_all = |settings: Vec<NodeSetting>| settings.into_iter().map(parse).collect::<anyhow::Result<Vec<_>>>();
+    let (mut settings, local) = match answer?.map(tonic::Response::into_inner) {
+        Ok(answer) => (parse_all(answer.settings)?, parse_all(answer.local)?),
         Err(status) if status.code() == Code::Unimplemented => {
             let copy = NodeFile::read(&base.join(region.as_str()))?;
             let missing =
                 || anyhow::anyhow!("it runs an earlier version, and {} has no copy of its node.toml", base.display());
-            copy.ok_or_else(missing)?.settings().export()?
+            (copy.ok_or_else(missing)?.settings().export()?, Vec::new())
         }
         Err(status) => return Err(ClientError::from_status(&region, &status).into()),
     };
@@ -85,7 +98,7 @@ async fn of(client: &Client, member: &Member, target: &RegionName, base: &Path) 
             *folder = folder.replace(region.as_str(), target.as_str());
         }
     }
-    Ok(settings)
+    Ok((settings, local))
 }
 
 fn parse(setting: NodeSetting) -> anyhow::Result<Setting> {

@@ -15,8 +15,8 @@ pub(super) async fn run(client: &Client, format: Format) -> anyhow::Result<()> {
             let fit = output::Fit { optional: &["APPLIED", "PRIMARY OF", "KEYS"], ..output::Fit::default() };
             output::line(fit.table(&header, rows));
             let spare = match answer.can_lose_before_control_changes_stop {
-                Some(number) => format!("{number} more can be lost before control changes stop"),
-                None => "control changes have stopped, because no majority answers".to_owned(),
+                Some(number) => format!("{number} more can be lost before shared changes stop"),
+                None => "shared changes have stopped, because no majority answers".to_owned(),
             };
             output::line(format_args!("Regions that vote: {}; {spare}.", answer.voters().all));
             if answer.group_epoch > 0 {

@@ -1,6 +1,7 @@
 //! The `node.toml` of a new node: what the Region's former file had, the cluster's settings, and the command's options.
 
 use super::inherited::Inherited;
+use crate::cli::init::standby;
 use crate::cli::node_directory::{CONTAINER_DATA_DIR, NODE_TOML, ROOT_KEY, SYSTEMD_DATA_DIR, write_unit};
 use crate::exit::Failure;
 use anyhow::Context as _;
@@ -9,7 +10,7 @@ use kms_core::orders::host_and_port;
 use kms_crypto::BackupRecipient;
 use kms_files::{files, text_file};
 use kms_node::config::{Peer, Setting, Settings, file_names, raft_timing_ms, with_peers};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use toml::{Table, Value};
@@ -43,6 +44,9 @@ pub(super) struct NodeOptions {
     /// Write for the container image: data in the volume /var/lib/meridian, metrics and health on all addresses.
     #[arg(long, conflicts_with = "systemd")]
     containers: bool,
+    /// Write for a Region that Pacemaker moves between machines (docs/standby.md). The host must be its IP address.
+    #[arg(long, requires = "systemd")]
+    standby: bool,
 }
 
 impl NodeOptions {
@@ -130,12 +134,19 @@ impl NodeFile {
 
     /// Returns whether the node runs as a systemd service.
     pub(super) fn is_for_systemd(&self) -> bool {
-        self.text("root_key.credential").is_some() || self.text("data_dir") == Some(SYSTEMD_DATA_DIR)
+        self.text("root_key.credential").is_some()
+            || self.text("data_dir") == Some(SYSTEMD_DATA_DIR)
+            || self.is_for_standby()
     }
 
     /// Returns whether the node runs in the container image.
     pub(super) fn is_for_containers(&self) -> bool {
         self.text("data_dir") == Some(CONTAINER_DATA_DIR)
+    }
+
+    /// Returns whether Pacemaker moves the node between machines.
+    pub(super) fn is_for_standby(&self) -> bool {
+        self.text("data_dir") == Some(standby::DATA_DIR)
     }
 
     /// Returns the backup folder.
@@ -160,6 +171,10 @@ impl NodeFile {
             for key in LISTENERS.into_iter().chain(["api.cert", "api.key"]) {
                 self.set(key, defaults.get(key).cloned());
                 self.set_port(key, former.address(key).map(|address| address.port()));
+            }
+            let xks = self.address("xks.listen").filter(|xks| !xks.ip().is_loopback());
+            if let Some((xks, api)) = xks.zip(self.address("api.listen")) {
+                self.set("xks.listen", Some(SocketAddr::new(api.ip(), xks.port()).to_string().into()));
             }
         }
         if former.directory != self.directory {
@@ -189,6 +204,18 @@ impl NodeFile {
         }
     }
 
+    /// Returns a note on the settings of the running machines that this file lacks. If they `are_own`, those of the
+    /// Region's former node, it also names the ones with another value.
+    pub(super) fn left_out(&self, local: &[Setting], are_own: bool) -> Option<String> {
+        let is_left_out = |it: &&Setting| self.get(&it.key).is_none_or(|value| are_own && *value != it.value);
+        let by_key: BTreeMap<_, _> = local.iter().rev().filter(is_left_out).map(|it| (&it.key, &it.value)).collect();
+        let lines: Vec<String> = by_key.into_iter().map(|(key, value)| format!("\n  {key} = {value}")).collect();
+        let source = if are_own { "the former node" } else { "other Regions" };
+        let note =
+            format!("The new node.toml leaves out these settings of {source}; add those that its machine needs:");
+        (!lines.is_empty()).then(|| note + &lines.concat())
+    }
+
     /// Applies the options of the command.
     pub(super) fn apply(&mut self, options: NodeOptions) {
         for (key, port) in LISTENERS.into_iter().zip([options.api_port, options.grpc_port, options.ops_port]) {
@@ -211,6 +238,11 @@ impl NodeFile {
                 self.set("root_key.credential", Some(ROOT_KEY.into()));
             }
         }
+        if options.standby {
+            self.set("data_dir", Some(standby::DATA_DIR.into()));
+            self.set("limits.disk_watch_ms", Some(standby::WATCH_MS.into()));
+            self.set("backup.directory", self.backup_directory().map(|_| standby::BACKUP_FOLDER.into()));
+        }
     }
 
     /// Writes the file with those that it names, and with these members if they are given.
@@ -227,6 +259,11 @@ impl NodeFile {
         }
         if self.is_for_systemd() {
             write_unit(&self.directory)?;
+        }
+        if self.is_for_standby() {
+            let own = peers.into_iter().flatten().find(|peer| self.is_for(peer.node_id));
+            let host = own.map_or_else(|| self.own_host(), |own| Some(host_and_port(&own.address)?.0));
+            standby::write(&self.directory, standby::address(host.unwrap_or_default())?)?;
         }
         let header = "# One Region's node. Relative paths start at this file's directory.\n";
         let text = header.to_owned() + &toml::to_string(&self.table)?;
@@ -320,7 +357,7 @@ mod tests {
 
     fn inherited(are_own: bool) -> Inherited {
         let text = "[limits]\nrequests_max = 60\n[quotas]\ngrants_per_key = 2\n[log]\nformat = 'text'\n";
-        Inherited { settings: file(text).settings().export().unwrap(), are_own }
+        Inherited { settings: file(text).settings().export().unwrap(), local: Vec::new(), are_own }
     }
 
     #[test]
@@ -350,7 +387,7 @@ mod tests {
             assert_eq!((withdrawn.get("backup.recipients"), withdrawn.get("backup.self_restore")), (None, None));
         }
         let settings = file("[backup]\nself_restore = true\n").settings().export().unwrap();
-        added.inherit(Inherited { settings, are_own: false }, false, &BTreeSet::new());
+        added.inherit(Inherited { settings, local: Vec::new(), are_own: false }, false, &BTreeSet::new());
         assert_eq!(added.get("backup.self_restore"), Some(&true.into()));
     }
 
@@ -382,5 +419,15 @@ mod tests {
         let once = new.clone();
         new.apply(options);
         assert_eq!(new, once);
+    }
+
+    #[test]
+    fn settings_of_a_machine_that_a_new_node_lacks_are_named() {
+        let running = file("data_dir = '/big'\n[root_key]\nfile = 'root.key'\n[xks]\nlisten = '[::]:1'\n");
+        let local: Vec<Setting> = running.settings().local().collect();
+        let lines = |are_own| file(DEFAULTS).left_out(&local, are_own).unwrap().lines().skip(1).collect::<String>();
+        assert_eq!(lines(true), r#"  data_dir = "/big"  xks.listen = "[::]:1""#);
+        assert_eq!(lines(false), r#"  xks.listen = "[::]:1""#);
+        assert_eq!(running.left_out(&local, true), None);
     }
 }

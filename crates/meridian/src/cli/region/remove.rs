@@ -53,7 +53,7 @@ pub(super) async fn run(cluster: &ClusterArgs, args: RemoveArgs, format: Format)
                 Format::Json if args.plan => output::plan_json(&plan)?,
                 Format::Json => {}
                 Format::Table => {
-                    output::line(output::facts(14, &plan.facts()));
+                    output::line(output::plan(14, &plan.facts()));
                     output::line(plan.may_lose.sentence());
                 }
             }

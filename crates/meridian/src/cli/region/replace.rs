@@ -122,8 +122,9 @@ async fn carry_out(client: &Client, plan: &Plan, directory: Option<&Directory>) 
 
 fn text(plan: &Plan) -> String {
     format!(
-        "{}\n\nSingle-Region keys, aliases, grants and imported key material of {} return only from a backup.\n{}",
-        output::facts(14, &plan.facts()),
+        "{}\n\nSingle-Region keys, aliases, grants and imported key material of {} can be restored only from a \
+         backup.\n{}",
+        output::plan(14, &plan.facts()),
         plan.node.region,
         plan.may_lose.sentence()
     )

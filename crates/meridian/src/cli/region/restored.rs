@@ -68,7 +68,7 @@ fn print(accepted: &[(&RegionName, AcceptRestoredResponse)], format: Format) -> 
         return output::json(&regions.collect::<Vec<_>>());
     }
     for (region, answer) in accepted {
-        let outcome = if answer.accepted { "takes part in elections" } else { "has been filled by a leader already" };
+        let outcome = if answer.accepted { "takes part in elections" } else { "has caught up with a leader already" };
         output::line(format_args!("{region} {outcome}."));
     }
     Ok(())
@@ -80,7 +80,7 @@ fn print(accepted: &[(&RegionName, AcceptRestoredResponse)], format: Format) -> 
 /// # Errors
 /// Fails when the cluster cannot be called, or a Region does not accept its store.
 pub(crate) async fn accept_copied_cluster(port: u16) -> anyhow::Result<bool> {
-    let client = Client::new(in_development(port)?)?.with_progress(output::note);
+    let client = Client::new(in_development(port)?)?;
     let mut plan = Vec::new();
     for region in client.regions() {
         match client.status_of(region).await {

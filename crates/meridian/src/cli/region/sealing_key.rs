@@ -45,7 +45,7 @@ pub(super) async fn trust(
             return Ok(());
         }
     };
-    output::note(output::facts(12, &plan.facts()));
+    output::note(output::plan(12, &plan.facts()));
     plan.warning().iter().for_each(output::note);
     confirm(&plan.question(), yes)?;
     let trusted = trust::apply(client, &plan).await?;
@@ -59,7 +59,9 @@ pub(super) async fn trust(
     };
     output::line(format_args!("{region} {effect}."));
     if let count @ 1.. = trusted.keys_without_copy_count {
-        output::line(format_args!("{count} keys lack material until `meridian restore` brings it back from a backup."));
+        output::line(format_args!(
+            "{count} keys lack material until you restore it from a backup with `meridian restore`."
+        ));
     }
     Ok(())
 }

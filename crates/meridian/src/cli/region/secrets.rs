@@ -10,7 +10,7 @@ use crate::output;
 use anyhow::Context as _;
 use kms_core::control::{ClusterFingerprints, FileKind};
 use kms_files::text_file;
-use kms_node::config::{parse_principals, principals_fingerprint, root_key_file_fingerprint};
+use kms_node::config::{NO_PRINCIPALS, parse_principals, principals_fingerprint, root_key_file_fingerprint};
 use kms_types::{ClusterId, RegionName};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -85,6 +85,9 @@ pub(super) fn principals(directories: &[PathBuf], known: &ClusterFingerprints) -
     let (current, mut outdated) = (known.current(FileKind::Principals), Vec::new());
     for path in directories.iter().map(|directory| directory.join(PRINCIPALS)).filter(|path| path.exists()) {
         let text = Zeroizing::new(text_file::read(&path).with_context(|| format!("cannot read {}", path.display()))?);
+        if *text == NO_PRINCIPALS {
+            continue;
+        }
         let own = parse_principals(&text, &path, None).map(|all| principals_fingerprint(&all)).unwrap_or_default();
         if current.is_empty() {
             output::note(format_args!(

@@ -11,7 +11,7 @@ use kms_proto::cluster::v1::{ListSetAsideRequest, ResolveSetAsideRequest, SetAsi
 use kms_types::RegionName;
 use serde_json::json;
 
-/// Show, return or destroy the multi-Region keys that a Region has set aside.
+/// Show, restore or destroy the multi-Region keys that a Region has set aside.
 ///
 /// A Region sets a key aside when the control log no longer names it for the key, and no caller has deleted the key there:
 /// after a removal that did not finish, or after most Regions were restored from older copies. The key is unusable, and
@@ -45,7 +45,7 @@ pub(super) async fn run(client: &Client, args: &SetAsideArgs, format: Format) ->
     if keys.is_empty() || !(args.bring_back || args.destroy) {
         return Ok(());
     }
-    let (verb, done) = if args.destroy { ("Destroy", "destroyed") } else { ("Return", "returned") };
+    let (verb, done) = if args.destroy { ("Destroy", "destroyed") } else { ("Restore", "restored") };
     confirm(&format!("{verb} these keys in {region}?"), args.yes)?;
     let (mut operator, mut refused) = (client.operator(&region)?, 0);
     for key in &keys {

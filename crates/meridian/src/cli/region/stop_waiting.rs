@@ -4,12 +4,14 @@ use crate::cli::confirm::confirm;
 use crate::output::{self, Format};
 use clap::Args;
 use kms_client::{Client, restore};
+use kms_core::verdict::Finding;
 use serde_json::json;
 
-/// Let a Region say that keys and aliases do not exist, although it lacks changes from its backup folder.
+/// Accept the loss of the changes that a Region lacks from its backup folder.
 ///
-/// A Region that restores itself answers with a retryable error for them while it knows that it lacks changes. Afterwards
-/// clients such as Terraform may create them again. The Region still merges files that turn up later.
+/// Until then `meridian status` ends with 69, and a Region that restores itself answers with a retryable error for keys and
+/// aliases that it does not know. Afterwards clients such as Terraform may create them again, and access that was revoked by a
+/// lost change works. The audit log records who accepted what. The Region still merges files that turn up later.
 #[derive(Debug, Args)]
 pub(super) struct StopWaitingArgs {
     /// Region.
@@ -21,12 +23,13 @@ pub(super) struct StopWaitingArgs {
 
 pub(super) async fn run(client: &Client, args: &StopWaitingArgs, format: Format) -> anyhow::Result<()> {
     let region = client.known(&args.region)?;
-    let waited = client.status_of(&region).await?.backup_folder.is_some_and(|folder| folder.waits);
+    crate::cli::restore::found_again(client, args.yes).await?;
+    let status = client.status_of(&region).await?;
+    let lack = status.verdict().into_iter().find(|finding| finding.name == Finding::INCOMPLETE);
+    let waited = lack.is_some() || status.backup_folder.is_some_and(|folder| folder.waits);
     if waited {
-        confirm(
-            &format!("Let {region} say that keys and aliases do not exist that may be in its backup folder?"),
-            args.yes,
-        )?;
+        lack.iter().filter(|_| format == Format::Table).for_each(|finding| output::line(&finding.cause));
+        confirm(&format!("Give up the changes that {region} lacks?"), args.yes)?;
         restore::stop_waiting(client, &region).await?;
     }
     if format == Format::Json {

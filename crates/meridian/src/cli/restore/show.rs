@@ -16,11 +16,16 @@ const CHECKED_MAX: usize = 100;
 pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> anyhow::Result<()> {
     let (found, done) = (done.unwrap_or(&plan.findings), done.is_some());
     if format == Format::Json {
-        return output::json(&json!({ (if done { "restored" } else { "plan" }): to_json(plan, found) }));
+        return output::json(
+            &json!({ (if done { "restored" } else { "plan" }): output::plan_value(&to_json(plan, found))? }),
+        );
+    }
+    if !done {
+        output::line(output::plan_heading(0));
     }
     output::line(format_args!("Backup of {} of {}.", plan.region, time(plan.written_at.millis())));
     let folder = plan.folder.iter().flat_map(|folder| folder_lines(folder, plan.written_at));
-    let nothing = (!found.has_work()).then(|| format!("Nothing {}", if done { "returned" } else { "returns" }));
+    let nothing = (!found.has_work()).then(|| format!("Nothing {}", if done { "was restored" } else { "to restore" }));
     lines(found, done).into_iter().chain(folder).chain(nothing).for_each(|line| output::line(format_args!("{line}.")));
     // A report in this format follows its plan.
     let mut revocable = revocable(plan, found).into_iter().filter(|(.., names)| !done && !names.is_empty()).peekable();
@@ -45,7 +50,7 @@ fn folder_lines(folder: &FolderFacts, written_at: Timestamp) -> Vec<String> {
         folder.damage.iter().chain(&folder.locked).map(|why| format!("{why}. Keys and revocations may be missing"));
     let lists = [
         (&folder.foreign, "generations are of another cluster and are skipped"),
-        (&folder.destroyed, "keys were destroyed and are skipped; --destroyed returns a single-Region key"),
+        (&folder.destroyed, "keys were destroyed and are skipped; --destroyed restores a single-Region key"),
     ];
     let lists = lists.into_iter().filter(|(names, _)| !names.is_empty());
     let lists = lists.map(|(names, text)| format!("{} {text}: {}", names.len(), named(names, NAMED_MAX)));
@@ -53,7 +58,7 @@ fn folder_lines(folder: &FolderFacts, written_at: Timestamp) -> Vec<String> {
 }
 
 fn lines(found: &Findings, done: bool) -> Vec<String> {
-    let return_ = if done { "returned" } else { "return" };
+    let return_ = if done { "restored" } else { "to restore" };
     let mut lines = Vec::new();
     let mut add = |names: &Names, most: usize, text: &str| {
         if !names.is_empty() {
@@ -133,7 +138,7 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
             found.grants_left_out
         ));
     }
-    lines.extend(found.obstacles.iter().take(CHECKED_MAX).map(|(name, why)| format!("{name} does not return: {why}")));
+    lines.extend(found.obstacles.iter().take(CHECKED_MAX).map(|(name, why)| format!("{name} is not restored: {why}")));
     lines
 }
 

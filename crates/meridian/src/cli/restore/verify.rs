@@ -3,7 +3,7 @@
 use crate::output::{self, Format};
 use kms_backup::{Backup, Signed};
 use kms_client::text::time;
-use kms_core::backup::KeyBackup;
+use kms_core::recovery::backup::KeyBackup;
 use kms_types::Origin;
 use serde_json::json;
 

@@ -2,12 +2,14 @@
 
 use super::*;
 use kms_core::RotationSchedule;
-use kms_core::backup::{BackupOrigin, KeyBackup};
-use kms_core::behind::Baseline;
 use kms_core::control::{RegionEntry, SetRotation};
 use kms_core::reconcile::outdated_boxes;
+use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::behind::Baseline;
+use kms_core::recovery::restore::{
+    Action, Batch, Consent, Fate, KeyPlan, Offer, Present, Restorer, Source, Stamping, Terms,
+};
 use kms_core::regional::{Removal, ScheduleDeletion, Stamp};
-use kms_core::restore::{Action, Batch, Consent, Fate, KeyPlan, Offer, Present, Restorer, Source, Stamping, Terms};
 
 impl Site {
     /// Returns a holder of a key with the version 1.
@@ -68,8 +70,14 @@ impl Site {
         let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
         for _ in 0..20 {
             let (regional, control) = (&self.state, &self.log.state);
-            let present =
-                Present { regional, control, now: at(0), in_principals_file: &|_| false, has_signed: &|_, _| false };
+            let present = Present {
+                regional,
+                control,
+                now: at(0),
+                in_principals_file: &|_| false,
+                is_revoked: &|_| false,
+                has_signed: &|_, _| false,
+            };
             let KeyPlan { report, step } =
                 restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
             assert_eq!(report.obstacle, None);
@@ -327,7 +335,12 @@ fn a_region_replaces_its_boxes_for_a_former_sealing_key() {
     let mut site = Site::holding(a(), Origin::AwsKms);
     let report = |site: &Site, registered_at, opens| {
         let entry = RegionEntry { registered_at, ..RegionEntry::clone(site.log.state.region(&a()).unwrap()) };
-        outdated_boxes(&entry, (site.log.state.key_set(&key()).unwrap(), site.state.key(&key()).unwrap()), |_, _| opens)
+        outdated_boxes(
+            &entry,
+            (site.log.state.key_set(&key()).unwrap(), site.state.key(&key()).unwrap()),
+            FormatLevel::STAMPS,
+            |_, _| opens,
+        )
     };
     assert_eq!((report(&site, at(0), false), report(&site, at(u64::MAX), true)), (None, None));
     site.log.does(&a(), report(&site, at(u64::MAX), false).unwrap());

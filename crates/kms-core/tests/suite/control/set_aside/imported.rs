@@ -1,8 +1,8 @@
 //! EXTERNAL keys, whose resources count also without material.
 
 use super::*;
+use kms_core::recovery::restore::Fate;
 use kms_core::regional::ExpectMaterial;
-use kms_core::restore::Fate;
 
 impl Site {
     fn give_up(&mut self) {

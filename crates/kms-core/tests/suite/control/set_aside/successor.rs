@@ -30,6 +30,13 @@ impl Site {
         site
     }
 
+    fn give_access(&mut self) {
+        self.acknowledge(RegionalBody::PutKeyPolicy(key(), "later".to_owned(), Default::default()));
+        self.acknowledge(RegionalBody::Tag(key(), [("later".to_owned(), String::new())].into()));
+        self.acknowledge(RegionalBody::EnableKey(key()));
+        self.add_grant_and_alias(2);
+    }
+
     fn policy(&self) -> &str {
         &self.state.key(&key()).unwrap().policy
     }
@@ -40,18 +47,16 @@ fn alias(n: u16) -> AliasName {
 }
 
 #[test]
-fn a_new_replica_gets_the_later_requests_and_nothing_from_before_it_began() {
+fn a_new_replica_gets_only_the_later_requests_that_give_no_access() {
     for origin in [Origin::AwsKms, Origin::External] {
         let mut site = Site::with_former_replica(origin);
-        site.add_grant_and_alias(2);
+        site.give_access();
         site.acknowledge(RegionalBody::DisableKey(key()));
         assert!(!site.settle());
 
         let record = site.state.key(&key()).unwrap();
         assert_eq!((record.created_at, site.policy(), record.tags.len()), (site.log.added_at(&b()), "", 0));
-        assert_eq!(site.state.aliases_of(&key()).collect::<Vec<_>>(), [&alias(2)]);
-        let granted: Vec<_> = site.state.grants_of(&key(), None).map(|it| it.grant_id).collect();
-        assert_eq!(granted, [grants::new_grant(2).grant_id]);
+        assert_eq!((site.state.aliases_of(&key()).count(), site.state.grants_of(&key(), None).count()), (0, 0));
         let expected = if origin == Origin::External { KeyState::PendingImport } else { KeyState::Disabled };
         assert_eq!((record.state(), site.has_material()), (expected, origin == Origin::AwsKms));
     }
@@ -59,14 +64,14 @@ fn a_new_replica_gets_the_later_requests_and_nothing_from_before_it_began() {
 
 #[test]
 fn a_backup_of_the_older_copy_changes_nothing_once_the_region_has_caught_up() {
-    for later_policy in [Some("later"), None] {
+    for gives_access in [true, false] {
         let mut site = Site::with_former_replica(Origin::AwsKms);
-        if let Some(policy) = later_policy {
-            site.acknowledge(RegionalBody::PutKeyPolicy(key(), policy.to_owned(), Default::default()));
+        if gives_access {
+            site.give_access();
         }
         let backup = site.back_up();
         site.settle();
-        assert_eq!(site.policy(), later_policy.unwrap_or_default());
+        assert_eq!(site.policy(), "");
         let store = site.state.clone();
         site.restore(&backup);
         assert_eq!(site.state, store);

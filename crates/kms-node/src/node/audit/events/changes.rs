@@ -6,7 +6,7 @@
 
 use super::Events;
 use futures::future::join_all;
-use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Filter, Found, Search, ServiceEvent};
+use kms_audit::{APPLY_CONTROL_CHANGE, AuditError, Found, ServiceEvent};
 use kms_core::control::JournalEntry;
 use kms_store::{Keyspace, Store};
 use std::collections::BTreeSet;
@@ -62,6 +62,7 @@ impl Events {
         let (rewinds, applied) = (self.parts.control.rewinds(), self.parts.control.applied_index());
         if rewinds != changes.rewinds || applied < changes.recorded_to.index() {
             // The leader's log uses indexes again, also for the revocations that this Region has returned to it.
+            self.search_all().await?;
             self.note(0).await?;
             changes.recorded_to.0.store(0, Ordering::Release);
             (changes.rewinds, changes.ask_log) = (rewinds, true);
@@ -102,13 +103,12 @@ impl Events {
     /// Returns the ID and the kind of each change record, because a lost change can have the index of a later one. Another
     /// thread reads the log, which can be long.
     async fn recorded_changes(&self) -> anyhow::Result<BTreeSet<(String, String)>> {
-        let filter = Filter { operation: Some(APPLY_CONTROL_CHANGE.to_owned()), ..Filter::default() };
-        let files = self.parts.audit.files()?;
+        let begin = self.settled.search(self.parts.audit.files()?, APPLY_CONTROL_CHANGE);
         let identify = |found: Found| -> anyhow::Result<_> {
             let record: serde_json::Value = serde_json::from_str(&found.text)?;
             Ok((found.event.event_id, record["serviceEventDetails"]["change"].as_str().unwrap_or_default().to_owned()))
         };
-        let search = move || Search::new(files, filter).map(|found| identify(found?)).collect();
+        let search = move || begin()?.map(|found| identify(found?)).collect();
         spawn_blocking(search).await?
     }
 

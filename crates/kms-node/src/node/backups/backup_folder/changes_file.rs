@@ -32,7 +32,7 @@ impl Appender {
         new.write(&[&Position { batches, intact: length }.encode(), start].concat())?;
         new.finish()?;
         let file = File::options().write(true).open(path)?;
-        Self::start(OpenFile { file, path: path.to_owned(), length, last_write: length, is_synced: true })
+        Self::start(OpenFile { file, path: path.to_owned(), length, is_synced: true })
     }
 
     fn start(mut file: impl Volume) -> io::Result<Self> {
@@ -86,30 +86,37 @@ struct OpenFile {
     file: File,
     path: PathBuf,
     length: u64,
-    last_write: u64,
     is_synced: bool,
 }
 
-impl Volume for OpenFile {
-    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        if !bytes.is_empty() {
-            self.file.write_all_at(bytes, self.length)?;
-            (self.last_write, self.length, self.is_synced) = (self.length, self.length + bytes.len() as u64, false);
-        }
-        if !std::mem::replace(&mut self.is_synced, true) {
-            self.file.sync_data()?;
-        }
-        // An open file accepts writes after it has been deleted, or another volume has been mounted over its folder.
+impl OpenFile {
+    /// An open file accepts writes after it has been deleted, or another volume has been mounted over its folder.
+    fn check(&self) -> io::Result<()> {
         let (open, named) = (self.file.metadata()?, std::fs::metadata(&self.path)?);
         if (open.dev(), open.ino(), self.length) != (named.dev(), named.ino(), named.len()) {
             return Err(io::Error::other("the file of changes was replaced or changed by another program"));
         }
         Ok(())
     }
+}
+
+impl Volume for OpenFile {
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if !bytes.is_empty() {
+            // A write behind the end of a file that has gone back would leave a hole, and hide that.
+            self.check()?;
+            self.file.write_all_at(bytes, self.length)?;
+            (self.length, self.is_synced) = (self.length + bytes.len() as u64, false);
+        }
+        if !std::mem::replace(&mut self.is_synced, true) {
+            self.file.sync_data()?;
+        }
+        self.check()
+    }
 
     fn stored(&mut self, batches: u64) -> io::Result<()> {
         self.is_synced = false;
-        self.file.write_all_at(&Position { batches, intact: self.last_write }.encode(), 0)
+        self.file.write_all_at(&Position { batches, intact: self.length }.encode(), 0)
     }
 }
 
@@ -129,11 +136,23 @@ mod tests {
         appender.append(Vec::new(), PATIENT).unwrap();
         // Frozen: these bytes are in folders in the field.
         let bytes = std::fs::read(&path).unwrap();
-        assert_eq!(bytes, b"MRDC\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x1astartone");
-        assert_eq!(Position::read(&mut bytes.as_slice()).unwrap(), Position { batches: 258, intact: 26 });
+        assert_eq!(bytes, b"MRDC\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x1dstartone");
+        assert_eq!(Position::read(&mut bytes.as_slice()).unwrap(), Position { batches: 258, intact: 29 });
 
         std::fs::remove_file(&path).unwrap();
         assert_eq!(appender.append(b"two".to_vec(), PATIENT).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn nothing_is_appended_to_a_file_that_has_gone_back() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("changes");
+        let appender = Appender::create(&path, 1, b"start").unwrap();
+        let earlier = std::fs::read(&path).unwrap();
+        appender.append(b"one".to_vec(), PATIENT).unwrap();
+        std::fs::write(&path, &earlier).unwrap();
+        appender.append(b"two".to_vec(), PATIENT).unwrap_err();
+        assert_eq!(std::fs::read(&path).unwrap(), earlier);
     }
 
     struct Hanging(Receiver<()>);

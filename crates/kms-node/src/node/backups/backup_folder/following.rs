@@ -25,6 +25,7 @@ pub(crate) async fn run(folder: Arc<BackupFolder>, regional: Arc<dyn RegionalLog
             () = folder.has_unwritten.notified() => {}
             () = beat::next(CHECK_INTERVAL) => {}
         }
+        folder.refresh();
         let health = folder.health.borrow().clone();
         // The keeper cannot report that it hangs.
         if health.phase == Phase::Opening && health.generation.is_none() && health.since.elapsed() > folder.deadline {

@@ -1,15 +1,17 @@
 //! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
 
-use super::ledger::Reaction;
+use super::founding;
 use super::self_restore::{self, Pass};
 use super::survey::{Standing, Survey};
-use super::{BackupFolder, Phase};
+use super::{BackupFolder, Found, Health, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::BackupSource;
+use crate::node::backups::ledger::{Ledger, Reaction};
 use crate::node::membership::catch_up::CaughtUp;
 use crate::signatures::RegionKeys;
 use kms_audit::ServiceEvent;
 use kms_backup::{Generation, RegionFiles};
+use kms_core::recovery::backup_folder::FolderEvidence;
 use kms_proto::backup_codec::BackupHeader;
 use kms_proto::cluster::v1::FolderMerge;
 use std::collections::BTreeMap;
@@ -82,45 +84,64 @@ impl Inspector {
     fn survey(&mut self, files: &RegionFiles) -> anyhow::Result<(Survey, BTreeMap<Generation, u64>)> {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         let before = folder.health.borrow().clone();
-        let survey = Survey::take(files, &folder.ledger, before.generation)?;
-        let (mut unrestored, mut foreign, mut mergeable) = (Vec::new(), Vec::new(), BTreeMap::new());
+        let (ledger, authorities) = (folder.ledger(), founding::authorities(&source.tls));
+        let survey = Survey::take(files, ledger, before.generation)?;
+        let (mut found, mut mergeable) =
+            (Found { read_fault: survey.read_fault(files), ..Found::default() }, BTreeMap::new());
         for (generation, bytes) in survey.lacking() {
             let header = self.header(files, &survey, generation);
+            let suspect = || ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.suspect()?));
             let is_foreign = |key| !RegionKeys::of(&source.control.state()).has(&files.region, &key);
             if header.and_then(|header| header.signing_key_id).is_some_and(is_foreign) {
-                foreign.push(generation);
+                found.foreign.push(generation);
+                if header.is_some_and(|it| founding::is_of_installation(it, &authorities)) {
+                    found.of_lost_cluster.push(generation);
+                    suspect()?;
+                }
+                continue;
+            }
+            if is_of_second_writer(ledger, (generation, header), before.generation)? {
+                found.of_second_writer.push(generation);
                 continue;
             }
             let is_mergeable = folder.config.self_restore && header.is_some_and(|it| self_restore::is_own(&source, it));
             // A generation without a readable header may be this Region's.
-            if is_mergeable || folder.restores_itself() && header.is_none_or(|it| is_of_this_member(&source, it)) {
-                folder.ledger.react_once(Reaction::Wait, generation, bytes, || Ok(folder.begin_wait()?))?;
+            if is_mergeable || header.is_none_or(|it| is_of_this_member(&source, it)) {
+                suspect()?;
             }
-            folder.ledger.react_once(Reaction::HoldDates, generation, bytes, || {
+            ledger.react_once(Reaction::HoldDates, generation, bytes, || {
                 tracing::warn!(%generation, is_mergeable, "the backup folder has changes that this store lacks");
                 self.hold_dates()
             })?;
             mergeable.extend(is_mergeable.then_some((generation, bytes)));
-            unrestored.push(generation);
+            found.unrestored.push(generation);
         }
         if before.surveys == 0 {
             self.check_same_folder(&survey)?;
         }
-        // An empty mount point is no evidence that the store has everything, and neither is what the Region writes there.
-        let since = before.lacks_since.unwrap_or(folder.started);
-        let mut own = survey.0.iter().map(|it| it.file.generation).filter(|it| !foreign.contains(it));
-        let is_evidence = |header: &BackupHeader| !header.is_partial && header.origin.taken_at < since;
-        let has_merged = before.last_merge.is_some_and(|it| !it.is_partial && it.at_ms >= since.millis());
-        let has_all = self.are_given_up(files, &survey, &unrestored)
-            && (has_merged || own.any(|generation| self.header(files, &survey, generation).is_some_and(is_evidence)));
-        if has_all && before.lacks_since.is_some() {
-            folder.end_wait()?;
+        if before.found.read_fault != found.read_fault {
+            self.last_pass = None;
         }
+        let seen = self.evidence(files, &survey, &found);
         folder.update(|health| {
-            (health.unrestored, health.foreign, health.has_all) = (unrestored, foreign, has_all);
+            (health.found, health.evidence.folder) = (found, Some(seen));
             health.surveys += 1;
         });
+        let evidence = folder.health.borrow().evidence;
+        if evidence.is_suspect && !evidence.stays_suspect() {
+            folder.clear_suspicion()?;
+        }
         Ok((survey, mergeable))
+    }
+
+    fn evidence(&mut self, files: &RegionFiles, survey: &Survey, found: &Found) -> FolderEvidence {
+        let Health { generation: present, has_merged, .. } = *self.folder.health.borrow();
+        let all = survey.0.iter().map(|it| it.file.generation);
+        let mut earlier = all.filter(|it| Some(*it) != present && !found.foreign.contains(it));
+        let has_earlier_files =
+            has_merged || earlier.any(|it| self.header(files, survey, it).is_some_and(|it| !it.is_partial));
+        let unmerged = [found.unrestored.as_slice(), &found.of_lost_cluster].concat();
+        FolderEvidence { has_unmerged_files: !self.are_given_up(files, survey, &unmerged), has_earlier_files }
     }
 
     /// Returns whether an earlier store has gone on without these generations, at their present length or a greater one.
@@ -143,7 +164,7 @@ impl Inspector {
     fn check_same_folder(&self, survey: &Survey) -> anyhow::Result<()> {
         let is_absent = |id| !survey.0.iter().any(|it| it.file.generation.id == id);
         let has_dates = || self.folder.published.read(|regional, _| !regional.dates().is_empty());
-        if self.folder.ledger.last_written()?.is_some_and(is_absent) && has_dates() {
+        if self.folder.ledger().last_written()?.is_some_and(is_absent) && has_dates() {
             tracing::warn!("the backup folder lacks this store's last files, so deletion and expiry dates are held");
             self.hold_dates()?;
         }
@@ -190,7 +211,8 @@ impl Inspector {
         }
         let pass = Pass { source, files, is_certain, progress: &|| folder.progress() };
         let outcome = pass.run(survey, &input.0.keys().copied().collect(), &self.runtime);
-        let is_partial = outcome.as_ref().map_or(true, |it| it.is_partial);
+        let (is_partial, keeps_files) =
+            outcome.as_ref().map_or((true, false), |it| (it.is_partial, it.has_skipped_key));
         // A repeated pass finds nothing of what the one before has merged.
         let earlier = self.last_pass.as_ref().filter(|it| it.input.0 == input.0).and_then(|it| it.summary.clone());
         let found = match (earlier, outcome.as_ref().ok().and_then(|it| it.summary())) {
@@ -213,7 +235,7 @@ impl Inspector {
         if last.is_none_or(|last| last.problems != problems) || !merged.is_empty() {
             let merge =
                 FolderMerge { at_ms: source.clock.now().millis(), summary, problems: problems.clone(), is_partial };
-            folder.record_merge(&merged, merge)?;
+            folder.record_merge(&merged, merge, keeps_files)?;
         }
         let pause = last.map_or(RETRY_PAUSE, |last| (last.pause * 2).min(RETRY_PAUSE_MAX));
         self.last_pass = Some(LastPass { input, ended: Instant::now(), pause, problems, summary: found });
@@ -225,6 +247,25 @@ impl Inspector {
             tracing::warn!(%error, "the merge of the backup folder could not be recorded");
         }
     }
+}
+
+/// Returns whether another node has begun a generation after this run's `present` one, or after another such generation. That
+/// node ran beside this one, so its changes are not the lost past of this store.
+fn is_of_second_writer(
+    ledger: &Ledger,
+    (generation, header): (Generation, Option<&BackupHeader>),
+    present: Option<Generation>,
+) -> anyhow::Result<bool> {
+    if ledger.is_of_second_writer(generation.id)? {
+        return Ok(true);
+    }
+    let Some(follows) = header.map(|it| it.follows) else { return Ok(false) };
+    let is_second = present.is_some_and(|it| it.id == follows) || ledger.is_of_second_writer(follows)?;
+    if is_second {
+        tracing::error!(%generation, "another node writes to this Region's backup folder; its files are not merged");
+        ledger.note_second_writer(generation.id)?;
+    }
+    Ok(is_second)
 }
 
 /// Returns whether the Region may have written a file since it joined this cluster. An earlier file has keys that an operator

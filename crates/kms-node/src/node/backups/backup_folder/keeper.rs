@@ -5,12 +5,14 @@
 //! write the same file.
 
 use super::changes_file::Appender;
+use super::founding;
 use super::inspector::Inspector;
 use super::recorder::Recorder;
 use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
+use crate::node::backups::positions::random_id;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
@@ -50,8 +52,21 @@ struct Keeper {
     runtime: Handle,
     /// The ID of the next new generation. Failed attempts share it, because each ID leaves a row in the store.
     next_id: u64,
+    /// [`BackupHeader::authorities`] and [`BackupHeader::follows`] of the next file.
+    authorities: Vec<u64>,
+    follows: u64,
     /// The full backup of the open file of changes.
     full: Option<Full>,
+}
+
+/// A new file of changes, and the state at which it begins.
+struct Opened {
+    changes: FolderFile,
+    snapshot: Snapshot,
+    /// The positions that the state has reached, as covered files.
+    positions: Vec<(String, u64)>,
+    /// The files whose contents the state has.
+    survey: Survey,
 }
 
 struct Full {
@@ -83,6 +98,8 @@ pub(crate) fn start(
         shutdown,
         runtime: Handle::current(),
         next_id: random_id(),
+        authorities: Vec::new(),
+        follows: 0,
         full: None,
     };
     std::thread::Builder::new().name("backup-keeper".into()).spawn(move || {
@@ -96,6 +113,9 @@ impl Keeper {
     fn run(mut self) {
         let (source, started) = (Arc::clone(&self.source), Instant::now());
         while !source.registration.can_sign(&source.control) && !self.shutdown.is_cancelled() {
+            if source.control.status().is_unfounded {
+                self.folder.guard_founding(&self.files, &source.tls);
+            }
             std::thread::sleep(SHORT_PAUSE.max(started.elapsed() / 200).min(PAUSE));
         }
         let registered = Instant::now();
@@ -105,6 +125,11 @@ impl Keeper {
         self.folder.update(|health| health.enter(Phase::Opening));
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
+            // The newest file must name the authority in force.
+            let authorities = founding::authorities(&source.tls);
+            if std::mem::replace(&mut self.authorities, authorities) != self.authorities {
+                self.folder.replaced();
+            }
             match self.inspector.inspect(&self.files) {
                 Err(error) => self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}")),
                 Ok(survey) if Instant::now() >= not_before && self.is_due() => {
@@ -149,7 +174,7 @@ impl Keeper {
 
     /// Begins a file of changes and writes its full backup. Returns `false` if that backup failed.
     fn renew(&mut self, before: &Survey) -> bool {
-        let (changes, snapshot, survey) = match self.open(before) {
+        let Opened { changes, mut snapshot, positions, survey } = match self.open(before) {
             Ok(opened) => opened,
             Err(error) => {
                 self.folder.fail(&mut self.folder.recorder.lock(), format!("{error:#}"));
@@ -160,7 +185,8 @@ impl Keeper {
         let is_stamped = snapshot.header.signing_key_id.is_some();
         let removable = survey.removable(file, taken_at, is_stamped);
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
-        let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).collect();
+        let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).chain(positions).collect();
+        snapshot.header = self.marked(snapshot.header);
         let snapshot = snapshot.in_folder(covered, self.lacking(&survey));
         let written = self.write_full(file, snapshot).and_then(|bytes| {
             self.source.history.record(taken_at)?;
@@ -183,15 +209,19 @@ impl Keeper {
         }
         self.folder.leave(&Phase::CatchingUp, Phase::Current);
         tracing::info!(file = self.files.name(file), "full backup written to the backup folder");
-        if let Err(error) = removable.into_iter().try_for_each(|file| std::fs::remove_file(self.files.path(file))) {
+        let removed = removable.into_iter().try_for_each(|file| match std::fs::remove_file(self.files.path(file)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        });
+        if let Err(error) = &removed {
             tracing::warn!(%error, "old files could not be removed from the backup folder");
         }
+        self.folder.update(|health| health.removal_fault = removed.err().map(|error| error.to_string()));
         true
     }
 
-    /// Lets the regional writer continue in a new file. Returns the file, the state at which it begins, and a survey of
-    /// the files whose contents that state has.
-    fn open(&mut self, before: &Survey) -> anyhow::Result<(FolderFile, Snapshot, Survey)> {
+    /// Lets the regional writer continue in a new file.
+    fn open(&mut self, before: &Survey) -> anyhow::Result<Opened> {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         self.files.remove_unfinished()?;
         let needs_full = folder.needs_full.swap(false, Ordering::AcqRel);
@@ -203,7 +233,7 @@ impl Keeper {
         if let Some((file, _)) =
             open.filter(|(_, bytes)| self.full.is_none() && !needs_full && (is_stamped || *bytes == 0))
         {
-            return Ok((file, Snapshot::take(&source, &folder.recipient), before.clone()));
+            return Ok(self.state_at(file, before.clone()));
         }
         drop(recorder);
         // Without stamps a restore tells stores apart by their generations, so a store continues its own.
@@ -214,22 +244,23 @@ impl Keeper {
             Some(last) => FolderFile { number: last.number.saturating_add(1), kind: Kind::Changes, ..last },
             None => {
                 let number = before.0.last().map_or(1, |last| last.file.generation.number.saturating_add(1));
+                self.follows = self.newest_generation(before)?;
                 FolderFile { generation: Generation { number, id: self.next_id }, number: 1, kind: Kind::Changes }
             }
         };
-        let (generation, ledger) = (file.generation, &folder.ledger);
-        let batches = ledger.batches(generation)?;
+        let (generation, ledger) = (file.generation, folder.ledger());
+        let batches = ledger.batches(generation.id)?;
         if batches.is_none() {
             ledger.set_batches(generation, 0)?;
         }
-        let (sealer, start) = self.signed_start(header, before)?;
+        let (sealer, start) = self.signed_start(self.marked(header), before)?;
         let appender = Appender::create(&self.files.path(file), batches.unwrap_or_default(), &start)?;
         self.next_id = random_id();
         ledger.set_last_written(generation)?;
 
         let mut recorder = folder.recorder.lock();
         // Counts as a batch, because the full backup may have changes that no batch in the folder has.
-        let batches = ledger.batches(generation)?.unwrap_or_default() + 1;
+        let batches = ledger.batches(generation.id)?.unwrap_or_default() + 1;
         ledger.set_batches(generation, batches)?;
         appender.stored(batches);
         let (service, keyring) = (Arc::clone(&source.service), Arc::clone(&source.registration.keyring));
@@ -255,14 +286,38 @@ impl Keeper {
             }
             health.generation = Some(generation);
         });
-        let snapshot = Snapshot::take(&source, &folder.recipient);
+        let mut opened = self.state_at(file, before.clone());
         drop(recorder);
         // The previous file of changes has its final length only now.
-        let mut survey = before.clone();
-        for entry in survey.0.iter_mut().filter(|entry| Some(entry.file) == open.map(|(file, _)| file)) {
+        for entry in opened.survey.0.iter_mut().filter(|entry| Some(entry.file) == open.map(|(file, _)| file)) {
             entry.bytes = std::fs::metadata(self.files.path(entry.file))?.len();
         }
-        Ok((file, snapshot, survey))
+        Ok(opened)
+    }
+
+    /// Takes the present state. The caller holds the recorder, so that no batch is in progress.
+    fn state_at(&self, changes: FolderFile, survey: Survey) -> Opened {
+        // Before the rows, because a merge records its positions after them.
+        let positions = self.folder.reached.covered(&self.folder.recorded());
+        Opened { changes, positions, snapshot: Snapshot::take(&self.source, &self.folder.recipient), survey }
+    }
+
+    /// Returns the ID of the newest generation that no second writer has begun; zero if there is none.
+    fn newest_generation(&self, survey: &Survey) -> anyhow::Result<u64> {
+        for id in survey.0.iter().rev().map(|it| it.file.generation.id) {
+            if !self.folder.ledger().is_of_second_writer(id)? {
+                return Ok(id);
+            }
+        }
+        Ok(0)
+    }
+
+    /// Adds to a header who has written the file, and after whom, once every member can read that.
+    fn marked(&self, header: BackupHeader) -> BackupHeader {
+        if self.source.control.state().format_level() < FormatLevel::EVIDENCE {
+            return header;
+        }
+        BackupHeader { authorities: self.authorities.clone(), follows: self.follows, ..header }
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.
@@ -299,9 +354,4 @@ impl Keeper {
         new.finish()?;
         Ok(length)
     }
-}
-
-fn random_id() -> u64 {
-    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
-    high ^ low
 }

@@ -2,12 +2,12 @@
 
 use super::BackupFolder;
 use super::changes_file::Appender;
-use super::ledger::batches_key;
+use crate::node::backups::ledger::batches_key;
 use crate::node::process::system::SystemEntropy;
 use crate::signatures::RegionSigner;
 use kms_backup::FolderFile;
-use kms_core::backup::{KeyBackup, SharedBackup};
 use kms_core::control::ControlChange;
+use kms_core::recovery::backup::{KeyBackup, SharedBackup};
 use kms_core::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_crypto::{BackupSealer, KeyMaterial};
 use kms_proto::control_codec;
@@ -89,8 +89,18 @@ impl<'a> Batch<'a> {
         }
         self.is_counted.then(|| {
             recorder.batches += 1;
-            Row { key: batches_key(recorder.file.generation), value: Some(recorder.batches.to_be_bytes().to_vec()) }
+            Row { key: batches_key(recorder.file.generation.id), value: Some(recorder.batches.to_be_bytes().to_vec()) }
         })
+    }
+
+    /// Advances the Region's position, after [`Self::record`] of a batch in which a caller has changed something. Returns the
+    /// rows that the store must get with it.
+    pub(crate) fn note_own_change(&self, at: Timestamp) -> Vec<Row> {
+        let reached = &self.folder.reached;
+        match self.recorder.as_ref() {
+            Some(open) => vec![reached.note_change(open.file.generation.id, open.batches, at)],
+            None => reached.note_missed(at),
+        }
     }
 
     /// Records in the folder that the store has the batch.

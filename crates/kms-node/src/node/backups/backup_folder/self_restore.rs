@@ -5,8 +5,8 @@ use crate::node::backups::backup_file::BackupSource;
 use crate::signatures::RegionKeys;
 use kms_audit::{Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
-use kms_core::backup::SharedBackup;
-use kms_core::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
+use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
 use kms_proto::backup_codec::{BackupHeader, signed_bytes};
 use kms_service::{AuditDetails, KmsError, Materials, OfferedKey, RestoredItem};
 use kms_types::KeyId;
@@ -33,6 +33,8 @@ pub(super) struct Outcome {
     pub(super) merged: Vec<(String, u64)>,
     /// See [`kms_backup::Folder::is_partial`].
     pub(super) is_partial: bool,
+    /// Whether a key was skipped although nothing shows its destruction.
+    pub(super) has_skipped_key: bool,
     /// What has not returned, as sentences.
     problems: Vec<String>,
     is_incomplete: bool,
@@ -123,7 +125,9 @@ impl Pass<'_> {
                         futures::future::join_all(offered.iter().map(|key| keys.restore(&details, key))).await;
                     for (offered, report) in offered.iter().zip(reports) {
                         let report = report?;
-                        if report.fate != Fate::Left || !backup.source.has_destroyed(&offered.key) {
+                        let is_alive = !backup.source.has_destroyed(&offered.key);
+                        outcome.has_skipped_key |= is_alive && matches!(report.fate, Fate::Left | Fate::NoMaterial);
+                        if report.fate != Fate::Left || is_alive {
                             outcome.add_key(&report);
                         }
                     }
@@ -138,7 +142,7 @@ impl Outcome {
     fn add_key(&mut self, report: &KeyReport) {
         if let Some(obstacle) = &report.obstacle {
             self.is_incomplete = true;
-            return self.problems.push(format!("the key {} has not returned: {obstacle}", report.key_id));
+            return self.problems.push(format!("the key {} was not restored: {obstacle}", report.key_id));
         }
         match report.fate {
             Fate::Returns => drop(self.returned.insert(report.key_id)),
@@ -173,13 +177,13 @@ impl Outcome {
     /// Returns what was merged, as a sentence without its full stop; `None` if nothing was.
     pub(super) fn summary(&self) -> Option<String> {
         let counts = [
-            (self.returned.len(), "keys returned"),
+            (self.returned.len(), "keys restored"),
             (self.updated.len(), "keys updated"),
-            (self.aliases, "aliases returned"),
-            (self.grants, "grants returned"),
+            (self.aliases, "aliases restored"),
+            (self.grants, "grants restored"),
             (self.removed, "aliases or grants removed"),
             (self.held, "deletion dates held"),
-            (self.withdrawn, "withdrawals in the directory"),
+            (self.withdrawn, "revocations in the directory"),
         ];
         let counts: Vec<_> =
             counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("{what}: {count}")).collect();

@@ -1,6 +1,6 @@
 //! Compares the files in the folder with the [`Ledger`]. It reads names, sizes and headers only.
 
-use super::ledger::Ledger;
+use crate::node::backups::ledger::Ledger;
 use kms_backup::{FolderFile, Generation, Kind, Position, ReadError, RegionFiles, read_header};
 use kms_proto::backup_codec::BackupHeader;
 use kms_types::Timestamp;
@@ -78,6 +78,13 @@ impl Survey {
         own.find_map(|it| read_header(&files.path(it.file), it.file.kind).inspect_err(unreadable).ok())
     }
 
+    /// Names the first file that this store lacks and cannot open, with the reason.
+    pub(super) fn read_fault(&self, files: &RegionFiles) -> Option<String> {
+        let mut lacking = self.0.iter().filter(|it| it.standing == Standing::Lacking);
+        lacking
+            .find_map(|it| File::open(files.path(it.file)).err().map(|why| format!("{}: {why}", files.name(it.file))))
+    }
+
     /// Returns the files before `full` whose contents this store has.
     pub(super) fn covered(&self, full: FolderFile) -> impl Iterator<Item = &Entry> {
         self.0.iter().filter(move |it| it.file < full && it.standing != Standing::Lacking)
@@ -108,7 +115,7 @@ impl Survey {
 
 /// Returns whether this store has begun a generation, and has every batch in its files.
 fn is_written(files: &RegionFiles, ledger: &Ledger, generation: &[FolderFile]) -> anyhow::Result<bool> {
-    let Some(stored) = generation.first().map(|file| ledger.batches(file.generation)).transpose()?.flatten() else {
+    let Some(stored) = generation.first().map(|file| ledger.batches(file.generation.id)).transpose()?.flatten() else {
         return Ok(false);
     };
     // The file before the last one gets changes until the node has switched over.

@@ -114,6 +114,7 @@ pub(in crate::node) mod tests {
             founds_at_once: false,
             data_dir: "",
             api_listen: local,
+            api_url: None,
             api_tls: None,
             grpc_listen: local,
             ops_listen: local,

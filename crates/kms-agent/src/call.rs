@@ -1,0 +1,234 @@
+//! What a request asks for, whether that is safe in another Region, and its body for that Region. No I/O and no clock.
+
+use crate::aliases::{Alias, Aliases};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http::request::Parts;
+use kms_aws::{Content, RequestKind, SignedRequest};
+use kms_types::{AliasArn, AliasName, KeyArn, KeyId, KeyRef, KmsOperation, RegionName};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// What the agent may do with a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// It may change something, so it is sent once. Includes everything that the agent does not know.
+    Change,
+    /// It reads what belongs to one Region.
+    Query,
+    /// It uses or describes keys, and may fail over if they are multi-Region keys.
+    WithKeys,
+    /// `GenerateRandom`.
+    Random,
+    /// A signed request to STS.
+    Sts,
+    /// `AssumeRoleWithWebIdentity`, which has a token instead of a signature.
+    WebIdentity,
+}
+
+/// A key of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct Named {
+    /// The member of the request that names the key, or could name it.
+    member: &'static str,
+    /// The member of the answer with the key's ARN.
+    pub(crate) answered_in: &'static str,
+    /// Absent if the request names no valid key.
+    key: Option<KeyRef>,
+}
+
+/// The members of requests that name keys. A repeated member is an error, so the Region cannot read another key.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Members {
+    key_id: Option<String>,
+    source_key_id: Option<String>,
+    destination_key_id: Option<String>,
+    ciphertext_blob: Option<String>,
+    alias_name: Option<String>,
+    target_key_id: Option<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Call {
+    pub(crate) kind: Kind,
+    pub(crate) operation: Option<KmsOperation>,
+    pub(crate) keys: Vec<Named>,
+    /// The alias that the request creates or updates, with its new key.
+    pub(crate) new_alias: Option<(AliasName, KeyId)>,
+}
+
+impl Call {
+    pub(crate) fn read(head: &Parts, body: &[u8], signed: Option<&SignedRequest>) -> Self {
+        let targets: Vec<_> = head.headers.get_all("x-amz-target").iter().collect();
+        let name = if let [target] = targets[..] { target.to_str().ok() } else { None };
+        let operation = name.and_then(|name| KmsOperation::parse(name.strip_prefix("TrentService.")?));
+        let kind = match (operation, signed.map(|signed| signed.service.as_str())) {
+            (Some(operation), Some("kms")) => return Self::of_kms(operation, body),
+            _ if !targets.is_empty() => Kind::Change,
+            _ if RequestKind::of(head).content(head, body) == Content::WebIdentity => Kind::WebIdentity,
+            (_, Some("sts")) => Kind::Sts,
+            _ => Kind::Change,
+        };
+        Self { kind, operation: None, keys: Vec::new(), new_alias: None }
+    }
+
+    fn of_kms(operation: KmsOperation, body: &[u8]) -> Self {
+        use KmsOperation as O;
+        let kind = match operation {
+            O::GenerateRandom => Kind::Random,
+            O::DescribeKey | O::GetPublicKey => Kind::WithKeys,
+            _ if operation.uses_material() => Kind::WithKeys,
+            _ if operation.is_read_only() => Kind::Query,
+            _ => Kind::Change,
+        };
+        let members: Members = serde_json::from_slice(body).unwrap_or_default();
+        let parse = |text: &Option<String>| KeyRef::parse(text.as_deref()?).ok();
+        let or_of_blob = |text: &Option<String>| match text {
+            Some(_) => parse(text),
+            None => key_of_blob(members.ciphertext_blob.as_deref()?),
+        };
+        let named = |member, answered_in, key| Named { member, answered_in, key };
+        let keys = match operation {
+            O::Decrypt => vec![named("KeyId", "KeyId", or_of_blob(&members.key_id))],
+            O::ReEncrypt => vec![
+                named("SourceKeyId", "SourceKeyId", or_of_blob(&members.source_key_id)),
+                named("DestinationKeyId", "KeyId", parse(&members.destination_key_id)),
+            ],
+            _ if kind == Kind::WithKeys => vec![named("KeyId", "KeyId", parse(&members.key_id))],
+            _ => Vec::new(),
+        };
+        let new_alias = match (operation, parse(&members.alias_name), parse(&members.target_key_id)) {
+            (
+                O::CreateAlias | O::UpdateAlias,
+                Some(KeyRef::Alias(name)),
+                Some(KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. })),
+            ) => Some((name, key_id)),
+            _ => None,
+        };
+        Self { kind, operation: Some(operation), keys, new_alias }
+    }
+
+    /// Returns why a key keeps the call in its own Region, if one does.
+    pub(crate) fn bound_by_key(&self, home: &RegionName, aliases: &Aliases) -> Option<String> {
+        self.keys.iter().find_map(|named| match &named.key {
+            None => Some("The request names no valid key".to_owned()),
+            // Its own Region refuses such an ARN, so no other Region may serve it.
+            Some(KeyRef::Arn(KeyArn { region, .. }) | KeyRef::AliasArn(AliasArn { region, .. })) if region != home => {
+                Some(format!("The request has an ARN of {region}"))
+            }
+            Some(KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. })) => {
+                (!key_id.is_multi_region()).then(|| format!("{key_id} is a single-Region key"))
+            }
+            Some(KeyRef::Alias(name) | KeyRef::AliasArn(AliasArn { name, .. })) => {
+                let seen = aliases.keys(&named.alias(home)?);
+                let is_single = !seen.is_empty() && !seen.iter().any(KeyId::is_multi_region);
+                is_single.then(|| format!("{name} is a single-Region key"))
+            }
+        })
+    }
+
+    /// Returns the body for another Region. `exact` replaces the names of keys: a bare ID by the ARN with that ID, and an
+    /// alias by a key ID.
+    pub(crate) fn body_for(&self, region: &RegionName, body: &[u8], exact: Exact<'_>) -> Option<Vec<u8>> {
+        if self.keys.is_empty() {
+            return Some(body.to_vec());
+        }
+        let mut members: Map<String, Value> = serde_json::from_slice(body).ok()?;
+        // Grants and their tokens belong to one Region, and every other one refuses a request with such a token.
+        members.remove("GrantTokens");
+        for named in &self.keys {
+            let in_region = |arn: &KeyArn| KeyArn { region: region.clone(), ..arn.clone() }.to_string();
+            let name = match (named.key.as_ref()?, exact.for_alias) {
+                (KeyRef::Id(id), _) => exact.arns.iter().find(|it| it.key_id == *id).map_or(id.to_string(), in_region),
+                (KeyRef::Arn(arn), _) => in_region(arn),
+                (KeyRef::Alias(name), None) => name.to_string(),
+                (KeyRef::Alias(_), Some(key_id)) => key_id.to_string(),
+                (KeyRef::AliasArn(arn), None) => AliasArn { region: region.clone(), ..arn.clone() }.to_string(),
+                (KeyRef::AliasArn(arn), Some(key_id)) => in_region(&KeyArn {
+                    partition: arn.partition,
+                    region: region.clone(),
+                    account: arn.account,
+                    key_id,
+                }),
+            };
+            // This also names the key of a ciphertext. A Region without a replica then says so, instead of denying.
+            members.insert(named.member.to_owned(), name.into());
+        }
+        serde_json::to_vec(&members).ok()
+    }
+}
+
+/// More exact names for the keys of a request.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Exact<'a> {
+    /// The ARNs of bare key IDs.
+    pub(crate) arns: &'a [KeyArn],
+    /// The key that replaces an alias.
+    pub(crate) for_alias: Option<KeyId>,
+}
+
+impl Named {
+    pub(crate) fn alias(&self, home: &RegionName) -> Option<Alias> {
+        let (name, account) = match self.key.as_ref()? {
+            KeyRef::Alias(name) => (name, None),
+            KeyRef::AliasArn(arn) => (&arn.name, Some(arn.account)),
+            KeyRef::Id(_) | KeyRef::Arn(_) => return None,
+        };
+        Some(Alias { home: home.clone(), name: name.clone(), account })
+    }
+}
+
+fn key_of_blob(base64: &str) -> Option<KeyRef> {
+    Some(KeyRef::Id(kms_crypto::parse_header(&STANDARD.decode(base64).ok()?).ok()?.key_id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    const KEY: &str = "mrk-1234abcd12ab34cd56ef1234567890ab";
+
+    fn region(name: &str) -> RegionName {
+        RegionName::parse(name).unwrap()
+    }
+
+    #[test]
+    fn only_cryptography_and_three_queries_may_fail_over_and_every_change_is_sent_once() {
+        for operation in KmsOperation::ALL {
+            let kind = Call::of_kms(operation, b"{}").kind;
+            let is_named = ["DescribeKey", "GetPublicKey", "GenerateRandom"].contains(&operation.name());
+            assert_eq!(matches!(kind, Kind::WithKeys | Kind::Random), is_named || operation.uses_material());
+            assert_eq!(kind == Kind::Change, !operation.is_read_only(), "{operation}");
+        }
+    }
+
+    #[test]
+    fn each_key_of_a_request_must_be_a_multi_region_key_of_its_own_region() {
+        let bound = |body: String| {
+            Call::of_kms(KmsOperation::ReEncrypt, body.as_bytes())
+                .bound_by_key(&region("us-east-1"), &Aliases::default())
+        };
+        let between = |from: &str, to: &str| bound(json!({"SourceKeyId": from, "DestinationKeyId": to}).to_string());
+        assert_eq!(between(KEY, "alias/unseen"), None);
+        let foreign = format!("arn:aws:kms:eu-west-1:111122223333:key/{KEY}");
+        for (key, why) in [("1234abcd-12ab-34cd-56ef-1234567890ab", "single-Region"), (&foreign, "ARN"), ("", "valid")]
+        {
+            assert!(between(key, KEY).unwrap().contains(why) && between(KEY, key).unwrap().contains(why), "{key}");
+        }
+        let repeated = format!(r#"{{"SourceKeyId":"{KEY}","DestinationKeyId":"a","DestinationKeyId":"{KEY}"}}"#);
+        assert!(bound(repeated).unwrap().contains("valid"));
+    }
+
+    #[test]
+    fn only_the_names_of_keys_are_translated_and_grant_tokens_stay_behind() {
+        let arn = |region: &str| format!("arn:aws:kms:{region}:111122223333:key/{KEY}");
+        let context = json!({"KeyId": arn("us-east-1")});
+        let body = json!({"KeyId": arn("us-east-1"), "EncryptionContext": context, "GrantTokens": ["t"]}).to_string();
+        let call = Call::of_kms(KmsOperation::Encrypt, body.as_bytes());
+        let sent = call.body_for(&region("eu-west-1"), body.as_bytes(), Exact::default()).unwrap();
+        let expected = json!({"KeyId": arn("eu-west-1"), "EncryptionContext": context});
+        assert_eq!(serde_json::from_slice::<Value>(&sent).unwrap(), expected);
+    }
+}

@@ -1,0 +1,173 @@
+//! The folders of a mirror.
+
+use super::{Mirror, MirrorError, head_before};
+use crate::chain::SealedLine;
+use crate::compression::compress_day;
+use crate::writer::head_note::HeadFile;
+use crate::{DiskVolume, Event, Filter, Head, LogFiles, LogName, Volume as _, VolumeFile, tail};
+use kms_types::{ClusterId, RegionName};
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+/// The file with the cluster's name.
+const CLUSTER_FILE: &str = "cluster";
+/// Most copies of one Region. Only a faulty Region breaks its chain so often.
+const FOLDERS_MAX: u16 = 9_999;
+
+/// The directory of a mirror, locked by this process.
+#[derive(Debug)]
+pub struct MirrorDirectory {
+    root: PathBuf,
+    cluster: ClusterId,
+    _lock: Box<dyn VolumeFile>,
+}
+
+/// One unbroken chain in a mirror.
+#[derive(Clone, Debug)]
+pub struct MirroredLog {
+    /// Its folder.
+    pub folder: PathBuf,
+    /// Its files.
+    pub files: LogFiles,
+}
+
+impl MirrorDirectory {
+    /// Opens a mirror for writing. Creates its directory, but no parent: that may be a volume which is not mounted.
+    ///
+    /// # Errors
+    /// When another process has it open, it belongs to another cluster, or the file system fails.
+    pub fn open(root: &Path, cluster: &ClusterId) -> Result<Self, MirrorError> {
+        create_folder(root)?;
+        let volume = DiskVolume::for_group(root.to_owned());
+        let mut lock = volume.open_or_create(CLUSTER_FILE)?;
+        if !lock.try_lock()? {
+            return Err(MirrorError::InUse);
+        }
+        match std::fs::read_to_string(root.join(CLUSTER_FILE))?.trim_end() {
+            "" => {
+                lock.write_at(format!("{cluster}\n").as_bytes(), 0)?;
+                lock.sync()?;
+                volume.sync_names()?;
+            }
+            other if other != cluster.as_str() => return Err(MirrorError::OtherCluster(other.to_owned())),
+            _ => {}
+        }
+        Ok(Self { root: root.to_owned(), cluster: cluster.clone(), _lock: lock })
+    }
+
+    /// Opens the copies of a Region's logs.
+    ///
+    /// # Errors
+    /// When the end of the newest copy is damaged, or the file system fails.
+    pub fn region(&self, region: &RegionName) -> Result<Mirror, MirrorError> {
+        Mirror::open(self.root.join(region.as_str()), LogName::new(self.cluster.clone(), region.clone()))
+    }
+
+    /// Lists the logs in the directory of a mirror, which may be running: by Region, and then oldest first.
+    ///
+    /// # Errors
+    /// When it is no such directory, or cannot be read.
+    pub fn logs(root: &Path) -> io::Result<Vec<MirroredLog>> {
+        let name = std::fs::read_to_string(root.join(CLUSTER_FILE))?;
+        let cluster = ClusterId::parse(name.trim_end()).map_err(io::Error::other)?;
+        let names = DiskVolume::new(root.to_owned()).names()?;
+        let mut regions: Vec<RegionName> = names.iter().filter_map(|name| RegionName::parse(name).ok()).collect();
+        regions.sort();
+        let of_region =
+            |region: RegionName| logs_in(&root.join(region.as_str()), &LogName::new(cluster.clone(), region));
+        Ok(regions.into_iter().map(of_region).collect::<io::Result<Vec<_>>>()?.concat())
+    }
+
+    /// Compresses the closed days whose files have not changed since a time. Stops soon after `continues` returns `false`.
+    ///
+    /// # Errors
+    /// The first failure, after all days were tried. Their plain files are unchanged.
+    pub fn compress(&self, unchanged_since: SystemTime, continues: &dyn Fn() -> bool) -> io::Result<()> {
+        let mut first = Ok(());
+        for MirroredLog { folder, files } in Self::logs(&self.root)? {
+            let closed = files.days().split_last().map(|(_, closed)| closed).unwrap_or_default();
+            for day in closed.iter().copied().filter(|day| !files.is_compressed(*day) && continues()) {
+                let file = folder.join(files.name(day));
+                if std::fs::metadata(&file)?.modified()? <= unchanged_since {
+                    let done = compress_day(&DiskVolume::for_group(folder.clone()), files.log(), day, continues);
+                    first = first.and(done.map_err(|error| io::Error::other(format!("{}: {error}", file.display()))));
+                }
+            }
+        }
+        first
+    }
+}
+
+impl MirroredLog {
+    /// Returns the head before the first record; `None` if there is no record.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn before(&self) -> io::Result<Option<Head>> {
+        let Some(day) = self.files.days().first() else { return Ok(None) };
+        let mut lines = self.files.lines(*day, 0)?;
+        while let Some(line) = lines.next_line()? {
+            if let Some(record) = SealedLine::parse(line.bytes) {
+                return Ok(Some(head_before(&record)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the last record.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn last(&self) -> io::Result<Option<Event>> {
+        Ok(tail(&self.files, &Filter::default(), 1)?.pop().map(|found| found.event))
+    }
+
+    /// Returns the last record that the mirror is known to have stored.
+    ///
+    /// # Errors
+    /// When the head file cannot be read.
+    pub fn stored(&self) -> io::Result<Option<Head>> {
+        let note = HeadFile::peek(&DiskVolume::new(self.folder.clone()), self.files.log())?;
+        Ok(note.filter(|note| note.offset > 0).map(|note| note.head))
+    }
+}
+
+pub(super) fn logs_in(directory: &Path, log: &LogName) -> io::Result<Vec<MirroredLog>> {
+    let listed = folders(directory)?.into_iter().map(|(_, folder)| {
+        Ok(MirroredLog { files: LogFiles::of(Arc::new(DiskVolume::new(folder.clone())), log.clone())?, folder })
+    });
+    listed.collect()
+}
+
+/// Lists the folders of a Region with their numbers, in ascending order.
+pub(super) fn folders(directory: &Path) -> io::Result<Vec<(u16, PathBuf)>> {
+    let names = match DiskVolume::new(directory.to_owned()).names() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        names => names?,
+    };
+    let mut folders: Vec<_> =
+        names.iter().filter_map(|name| Some((name.parse().ok()?, directory.join(name)))).collect();
+    folders.sort();
+    Ok(folders)
+}
+
+pub(super) fn create_next_folder(directory: &Path) -> io::Result<()> {
+    let last = folders(directory)?.pop().map_or(0, |(number, _)| number);
+    if last >= FOLDERS_MAX {
+        return Err(io::Error::other(format!("the Region has begun {FOLDERS_MAX} logs, which is the limit")));
+    }
+    create_folder(directory)?;
+    create_folder(&directory.join(format!("{:04}", last + 1)))
+}
+
+/// Creates a durable folder that its group can read, unless it exists.
+fn create_folder(folder: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o750).create(folder) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        created => created.and_then(|()| File::open(folder.join(".."))?.sync_all()),
+    }
+}

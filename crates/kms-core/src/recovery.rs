@@ -1,0 +1,12 @@
+//! Everything that brings state back after a loss. `OVERVIEW.md` names the disaster that each module exists for.
+
+pub mod backup;
+pub mod backup_folder;
+pub mod behind;
+pub mod copies;
+pub(crate) mod lost_versions;
+pub mod merge;
+pub mod restore;
+pub mod set_aside;
+pub mod survivors;
+pub mod unstamped;

@@ -1,0 +1,134 @@
+//! The rules of the backup folder: which commands need it, whether a store is complete, and which keys have no other
+//! copy without it.
+
+use crate::control::{ControlBody, ControlState};
+use crate::regional::{KeyRecord, RegionalBody, RegionalState};
+use kms_types::Timestamp;
+
+impl RegionalBody {
+    /// Returns whether the command creates a key or key material that the loss of this Region's disk would destroy.
+    /// Installed material is also in the control log, and restored material is in a backup.
+    #[must_use]
+    pub const fn adds_material(&self) -> bool {
+        matches!(
+            self,
+            Self::AdmitMaterial
+                | Self::CreateKey(_)
+                | Self::RotateMaterial(_)
+                | Self::ImportMaterial(_)
+                | Self::RotateToImported { .. }
+        )
+    }
+
+    /// Returns whether the command makes a change that a later store could not derive from the control log, a date or a
+    /// backup. Such a change advances the Region's [`crate::control::Position`].
+    #[must_use]
+    pub const fn is_own_change(&self) -> bool {
+        match self {
+            Self::CreateKey(_)
+            | Self::RotateMaterial(_)
+            | Self::ImportMaterial(_)
+            | Self::RotateToImported { .. }
+            | Self::DeleteImportedMaterial { .. }
+            | Self::EnableKey(_)
+            | Self::DisableKey(_)
+            | Self::SetDescription(..)
+            | Self::PutKeyPolicy(..)
+            | Self::Tag(..)
+            | Self::Untag(..)
+            | Self::CreateAlias(_)
+            | Self::UpdateAlias(_)
+            | Self::DeleteAlias(..)
+            | Self::CreateGrant(_)
+            | Self::DeleteGrant { .. }
+            | Self::SetRotation(..)
+            | Self::ScheduleDeletion(_)
+            | Self::CancelDeletion(_) => true,
+            Self::CreateReplica(_)
+            | Self::InstallMaterial(_)
+            | Self::RewrapMaterial(_)
+            | Self::ExpireMaterial { .. }
+            | Self::ExpectMaterial(_)
+            | Self::SettleMaterial { .. }
+            | Self::ForgetMaterial { .. }
+            | Self::RecordUse(_)
+            | Self::StartDeletionClock { .. }
+            | Self::AwaitReplicaDeletion(_)
+            | Self::BeginDeletion(_)
+            | Self::DestroyKey(_)
+            | Self::DestroyReplica { .. }
+            | Self::RenewReplica { .. }
+            | Self::DestroyRecorded(_)
+            | Self::HoldDates(_)
+            | Self::ResolveDates(..)
+            | Self::Merge(_)
+            | Self::DropTombstones(..)
+            | Self::AdmitMaterial
+            | Self::ForgetDestroyed(_) => false,
+        }
+    }
+}
+
+/// What a Region knows about whether its store has all its changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Evidence {
+    /// Whether the control log has a position that the store has not reached, and that no operator has given up.
+    pub lacks_position: bool,
+    /// Whether the store was found to be new or a copy, or to lack files. The control log may not have the position of the
+    /// last changes, so only the folder or an operator ends this.
+    pub is_suspect: bool,
+    /// What the folder shows; `None` until it has been read since the start.
+    pub folder: Option<FolderEvidence>,
+}
+
+/// What a Region has seen in its folder.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct FolderEvidence {
+    /// Whether it has files that the store lacks, and that no operator has given up.
+    pub has_unmerged_files: bool,
+    /// Whether it has files of an earlier, complete store, or the Region has merged such files from elsewhere. An empty
+    /// mount point has none, and neither has what a waiting Region writes there.
+    pub has_earlier_files: bool,
+}
+
+impl Evidence {
+    /// Returns whether the store stays suspect.
+    #[must_use]
+    pub fn stays_suspect(self) -> bool {
+        self.is_suspect && self.folder.is_none_or(|folder| folder.has_unmerged_files || !folder.has_earlier_files)
+    }
+
+    /// Returns whether the store may lack changes. A Region that restores itself then waits: it does not say that a key,
+    /// an alias or a grant does not exist.
+    #[must_use]
+    pub fn lacks_changes(self) -> bool {
+        self.lacks_position || self.stays_suspect()
+    }
+}
+
+impl ControlBody {
+    /// Returns whether the command creates a key or key material in the proposing Region.
+    #[must_use]
+    pub const fn adds_material(&self) -> bool {
+        matches!(self, Self::CreateKeySet(_) | Self::StageMaterial(_) | Self::OfferImportedMaterial(_))
+    }
+}
+
+/// Counts the keys with material that only this Region's disk has. `backed_up` is the time of its last backup.
+#[must_use]
+pub fn keys_without_backup(regional: &RegionalState, control: &ControlState, backed_up: Option<Timestamp>) -> usize {
+    regional.keys_after(None).filter(|record| is_without_backup(record, control, backed_up)).count()
+}
+
+/// Returns whether [`keys_without_backup`] counts a key.
+#[must_use]
+pub fn is_without_backup(record: &KeyRecord, control: &ControlState, backed_up: Option<Timestamp>) -> bool {
+    let set = control.key_set(&record.key_id);
+    record.materials.iter().any(|version| {
+        // The control log has generated material of a multi-Region key, and each Region its own import.
+        let is_elsewhere = set
+            .and_then(|set| set.material(&version.material_id))
+            .is_some_and(|shared| version.import.is_none() || shared.imported_by.len() > 1);
+        version.is_present() && !is_elsewhere && backed_up.is_none_or(|at| version.created_at >= at)
+    })
+}

@@ -1,0 +1,142 @@
+//! What a Region may do before it knows that it is up to date, and what it then takes from the control log.
+//!
+//! After a start, the control state may be old or a step of a replay, and the whole store may be an older copy. The
+//! Region takes a [`Baseline`] before it applies any entry, and works with [`Knowledge::MayBeBehind`]. After its first
+//! linearisable read it submits [`Baseline::corrections`] until there are none. From then on it is
+//! [`Knowledge::Current`].
+
+use crate::control::{ControlState, FormatLevel, Holder, KeySet};
+use crate::reconcile::{Step, next_step};
+use crate::recovery::merge::Cells;
+use crate::recovery::set_aside::{deleted_in, is_set_aside};
+use crate::recovery::unstamped;
+use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
+use kms_types::{KeyId, RegionName, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Most dates or tombstones in one command, whose rows the store writes as one batch.
+const ROWS_PER_COMMAND: usize = 1_000;
+
+/// Whether a Region has compared its store with the control log since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Knowledge {
+    /// Not yet. The Region serves the keys that it has, but destroys, creates and reports nothing.
+    MayBeBehind,
+    /// It has.
+    Current,
+}
+
+/// What a Region's store had at its start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Baseline {
+    region: RegionName,
+    started: Stamp,
+    dates: BTreeSet<KeyDate>,
+    /// The key sets below [`FormatLevel::STAMPS`], whose copies of properties show no age.
+    unstamped: BTreeMap<KeyId, Arc<KeySet>>,
+    /// Whether the store had reached that level. Properties without stamps are then no later than its own.
+    is_stamped: bool,
+}
+
+impl Baseline {
+    /// Records the states at a start. `started` is the time of the first start since the last comparison.
+    /// `interrupted` says that an earlier run has applied entries of the control log and ended before its corrections.
+    /// The control state then no longer shows what the store knew.
+    #[must_use]
+    pub fn take(
+        region: &RegionName,
+        (regional, control): (&RegionalState, &ControlState),
+        started: Timestamp,
+        interrupted: bool,
+    ) -> Self {
+        let keys =
+            regional.multi_region_keys().filter(|_| !interrupted && control.format_level() < FormatLevel::STAMPS);
+        let unstamped = keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
+        let is_stamped = !interrupted && control.format_level() >= FormatLevel::STAMPS;
+        Self { region: region.clone(), started: Stamp::at(started), dates: regional.dates(), unstamped, is_stamped }
+    }
+
+    /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
+    /// `is_copy` is true if evidence outside these states shows that the store is a copy.
+    #[must_use]
+    pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
+        let mut later: Vec<RegionalBody> = self.destroyed(regional, control).collect();
+        let (is_copy, mut gone) = (is_copy || !later.is_empty(), Vec::new());
+        for record in regional.multi_region_keys().filter_map(|key_id| regional.key(key_id)) {
+            let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
+            if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {
+                let destroy = RegionalBody::DestroyReplica { key_id, created_at: record.created_at };
+                // A successor may have to take over requests that this resource has acknowledged.
+                let has_successor = set.is_some_and(|set| set.is_held_by(&self.region));
+                gone.extend((!has_successor && !is_set_aside(&self.region, control, record)).then_some(destroy));
+            } else if let Some(holder) = set.and_then(|set| set.holders.get(&self.region)) {
+                later.extend(later_in_log(regional, record, holder));
+                let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
+                let copy = unstamped::OlderCopy { region: &self.region, regional, control, started: self.started };
+                later.extend(
+                    (is_copy && !self.is_stamped)
+                        .then(|| copy.later_in_log(record, then, holder))
+                        .flatten()
+                        .and_then(|it| change(regional, it)),
+                );
+            }
+        }
+        // The holds come first, because the other commands remove the evidence of a copy.
+        let dates = self.dates.iter().filter(|_| is_copy || !later.is_empty());
+        hold(regional, dates.copied())
+            .into_iter()
+            .chain(gone)
+            .chain(later)
+            .chain(self.tombstones(regional, control))
+            .collect()
+    }
+
+    /// Gives the store the destructions that only the control log has, so that its backups have them if the cluster is lost.
+    fn tombstones(&self, regional: &RegionalState, control: &ControlState) -> Vec<RegionalBody> {
+        if control.format_level() < FormatLevel::STAMPS {
+            return Vec::new();
+        }
+        let recorded = control.destroyed_in(&self.region).into_iter().chain(deleted_in(&self.region, control));
+        let dropped = regional.removal(&Removal::Tombstones);
+        let is_lacking = |(key_id, at): &(KeyId, Timestamp)| {
+            let known = regional.removal(&Removal::Key(*key_id));
+            regional.key(key_id).is_none() && known.is_none() && dropped < Some(Stamp::at(*at))
+        };
+        let lacking: Vec<_> =
+            recorded.filter(is_lacking).map(|(id, at)| (Removal::Key(id), Stamp::end_of(at))).collect();
+        lacking.chunks(ROWS_PER_COMMAND).map(|some| Cells::of_removals(some.iter().cloned()).into()).collect()
+    }
+
+    /// Destroys the single-Region keys that exist here although the control log has their destruction on record.
+    fn destroyed(&self, regional: &RegionalState, control: &ControlState) -> impl Iterator<Item = RegionalBody> {
+        let holds = |(key_id, at): &(KeyId, Timestamp)| {
+            regional.key(key_id).is_some_and(|record| regional.stamps(record).of(&Property::State).time() <= *at)
+        };
+        control
+            .destroyed_in(&self.region)
+            .into_iter()
+            .filter(holds)
+            .map(|(key_id, _)| RegionalBody::DestroyRecorded(key_id))
+    }
+}
+
+/// Returns the commands that hold dates of a store that may lack changes.
+pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = KeyDate>) -> Vec<RegionalBody> {
+    let unheld: Vec<KeyDate> = dates.into_iter().filter(|it| regional.has_date(it) && !regional.is_held(it)).collect();
+    unheld.chunks(ROWS_PER_COMMAND).map(|dates| RegionalBody::HoldDates(dates.into())).collect()
+}
+
+/// Returns the merge of the properties that the control log keeps of a key resource, if any of them is later.
+pub(crate) fn later_in_log(regional: &RegionalState, record: &KeyRecord, holder: &Holder) -> Option<RegionalBody> {
+    let own = regional.stamps(record);
+    let kept = holder.kept.as_ref().filter(|kept| !kept.match_record(record, &own, FormatLevel::STAMPS))?;
+    let (in_log, mut stamps) = (kept.stamps.as_ref()?, kept.stamps.clone()?);
+    stamps.own.extend(own.missed_tombstones(record, (&kept.properties.tags, in_log)));
+    change(regional, Cells::of_kept(record, kept, &stamps))
+}
+
+/// Returns the command that merges cells, unless it would change nothing.
+pub(crate) fn change(regional: &RegionalState, cells: Cells) -> Option<RegionalBody> {
+    regional.merged_rows(&cells, GrantRange::default()).is_ok_and(|rows| !rows.is_empty()).then(|| cells.into())
+}

@@ -1,0 +1,243 @@
+//! The decisions of a restore: what returns from a backup, and the commands that bring it back.
+//!
+//! [`Source::batches`] gives the order. [`Restorer::plan`] compares one key with the two states and returns the next step.
+//! The caller takes the step and plans again until none is left, so an interrupted restore continues where it stopped.
+//!
+//! The Region's own rows get their [merge](crate::recovery::merge) with the source. A key set gets the versions that it lacks, and
+//! later settings.
+
+mod addition;
+mod diverged;
+mod key_set;
+mod report;
+mod rows;
+mod settings;
+mod shared;
+mod source;
+mod step;
+
+pub(crate) use addition::{Addition, Offered};
+pub use diverged::LostChanges;
+pub use report::{Fate, KeyReport, Obstacle};
+pub use shared::{SharedFate, SharedItem, SharedPlan};
+pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
+pub use step::{Action, Step};
+
+use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
+use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
+use crate::recovery::merge::is_destroyed;
+use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal};
+use kms_types::{GrantId, KeyId, NameEpoch, RegionName, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use step::Draft;
+
+/// Where the stamps of a source come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stamping {
+    /// The source has them.
+    Recorded,
+    /// It is a folder without stamps that has the Region's present store too. They are the times of its records.
+    Folder,
+    /// It has none, and the store has missed its state ([`crate::recovery::unstamped::StoreHistory`]).
+    Missed,
+    /// It is a file without stamps that the store has made. So the store has lost nothing of it.
+    Own,
+}
+
+/// How a source is restored.
+#[derive(Clone, Debug)]
+pub struct Terms {
+    /// When the source was last written, and by which store.
+    pub origin: BackupOrigin,
+    /// Where its stamps come from.
+    pub stamping: Stamping,
+    /// Whether the control state is current. Otherwise no key set changes, and a later restore must complete this one.
+    pub is_certain: bool,
+    /// Whether the cluster was created again after a total loss.
+    pub new_cluster: bool,
+    /// The [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do not return. In a
+    /// new cluster, names then mean the present principals, and grants for users and roles are skipped.
+    pub landmarks: Option<SharedBackup>,
+    /// Whether only single-Region keys return, without aliases and grants.
+    pub keys_only: bool,
+    /// Keys that the operator brings back although they, or their imported material, count as destroyed.
+    pub brought_back: BTreeSet<KeyId>,
+}
+
+impl Terms {
+    /// Returns the terms of a restore without options.
+    #[must_use]
+    pub const fn new(origin: BackupOrigin, stamping: Stamping) -> Self {
+        Self {
+            origin,
+            stamping,
+            is_certain: true,
+            new_cluster: false,
+            landmarks: None,
+            keys_only: false,
+            brought_back: BTreeSet::new(),
+        }
+    }
+}
+
+/// Whether a source with later stamps may replace properties, aliases and grants that exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consent {
+    /// It may. Plans are made with this too.
+    Given,
+    /// The plan showed no replacement. If one is needed now, the key stays as it is.
+    Withheld,
+    /// The caller only wants additions.
+    NotAsked,
+}
+
+/// One key of a backup, or one part of it.
+#[derive(Clone, Copy, Debug)]
+pub struct Offer<'a> {
+    /// The rows.
+    pub key: &'a KeyBackup,
+    /// The last grant of the part before.
+    pub grants_after: Option<GrantId>,
+    /// The operator's consent.
+    pub consent: Consent,
+}
+
+/// The present state of the Region.
+#[derive(Clone, Copy)]
+pub struct Present<'a> {
+    /// The regional state.
+    pub regional: &'a RegionalState,
+    /// The control state.
+    pub control: &'a ControlState,
+    /// The time for the stamps of an operator's request.
+    pub now: Timestamp,
+    /// Returns whether the principals file has an ARN.
+    pub in_principals_file: &'a dyn Fn(&str) -> bool,
+    /// Returns whether these bytes have this signature under a present or former signing key of the Region.
+    pub has_signed: &'a dyn Fn(&[u8], &[u8]) -> bool,
+    /// Returns whether the store has the tombstone of a grant, which `regional` may lack.
+    pub is_revoked: &'a dyn Fn(&Removal) -> bool,
+}
+
+impl std::fmt::Debug for Present<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Present({:?})", self.now)
+    }
+}
+
+/// What is left to do for a key.
+#[derive(Clone, Debug)]
+pub struct KeyPlan {
+    /// The effect of all remaining steps.
+    pub report: KeyReport,
+    /// The next step.
+    pub step: Option<Step>,
+}
+
+/// Compares a backup with the present state of its Region.
+#[derive(Clone, Debug)]
+pub struct Restorer {
+    region: RegionName,
+    terms: Terms,
+    /// The destructions that the control log has on record.
+    destroyed: BTreeMap<KeyId, Timestamp>,
+    /// The epochs of the landmarks in this cluster, by their epochs in the backup.
+    epochs: BTreeMap<NameEpoch, NameEpoch>,
+}
+
+impl Restorer {
+    /// Prepares the comparison.
+    #[must_use]
+    pub fn new(region: &RegionName, terms: Terms, control: &ControlState) -> Self {
+        let destroyed = control.destroyed_in(region);
+        let landmarks = terms.landmarks.iter().flat_map(|landmarks| landmarks.directory.former_principals());
+        let here = landmarks.filter_map(|former| {
+            Some((former.deleted, control.identities().deletion_of(&former.id, &former.unique_id)?))
+        });
+        let epochs = here.collect();
+        Self { region: region.clone(), terms, destroyed, epochs }
+    }
+
+    /// Returns what is left to do for a key.
+    #[must_use]
+    pub fn plan(&self, offer: &Offer<'_>, present: &Present<'_>) -> KeyPlan {
+        let key = offer.key;
+        let (saved, mut report) = (self.translated(key, present), KeyReport::new(key.record.key_id));
+        let step = match key.record.is_multi_region() {
+            true if self.terms.keys_only => None,
+            true if !self.terms.is_certain => {
+                let existing = present.regional.key(&report.key_id).filter(|it| it.created_at == key.record.created_at);
+                let step = existing.and_then(|it| self.plan_rows(offer, &saved, Some(it), present, &mut report));
+                step.filter(|step| matches!(step.0, Draft::Rows(..)))
+            }
+            true => self.plan_multi_region(offer, &saved, present, &mut report),
+            false => self.plan_single_region(offer, &saved, present, &mut report),
+        };
+        let step = step.or_else(|| self.plan_orphaned_aliases(offer, present, &mut report));
+        report.settle();
+        if key.part == 0 {
+            return KeyPlan { report, step };
+        }
+        // Only the first part comes with material.
+        (report.materials, report.imports, report.imports_left_out) = (0, 0, 0);
+        KeyPlan { report, step: step.filter(|step| !step.needs_material()) }
+    }
+
+    fn plan_single_region(
+        &self,
+        offer: &Offer<'_>,
+        saved: &(KeyRecord, KeyStamps),
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        let key_id = saved.0.key_id;
+        let Some(existing) = present.regional.key(&key_id) else {
+            if self.is_destroyed(saved, present) {
+                report.fate = Fate::Destroyed;
+                return None;
+            }
+            // No residency rule applies: the key can be in no other Region.
+            report.fate = Fate::Returns;
+            if self.terms.stamping == Stamping::Own && !self.terms.brought_back.contains(&key_id) {
+                // The record of its destruction may have been dropped.
+                report.obstacle = Some(Obstacle::Unexplained);
+                return None;
+            }
+            return self.plan_rows(offer, saved, None, present, report);
+        };
+        self.plan_rows(offer, saved, Some(existing), present, report).or_else(|| {
+            // A void record would keep the key from returning once more from an older backup.
+            let state = present.regional.stamps(existing).of(&Property::State).time();
+            let reported_at = *self.destroyed.get(&key_id).filter(|at| **at < state)?;
+            let body = ControlBody::Recovery(RecoveryBody::WithdrawDestruction { key_id, reported_at });
+            let is_left = present.control.has_destruction(&self.region, key_id, reported_at);
+            let may_propose = self.terms.is_certain && present.control.format_level() >= FormatLevel::COPIES;
+            (is_left && may_propose).then(|| Step(Draft::Ready(Box::new(Action::Propose(body)))))
+        })
+    }
+
+    /// Returns whether a key that the Region lacks was destroyed after its last state in the source.
+    fn is_destroyed(&self, (record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> bool {
+        let (key_id, destroyed) = (&record.key_id, self.destruction(&record.key_id, present));
+        let is_unstamped = match self.terms.stamping {
+            _ if record.is_multi_region() || self.terms.brought_back.contains(key_id) => false,
+            Stamping::Recorded | Stamping::Folder => false,
+            // A later file may be from an older copy. Below this level the record also outlasts a key's return.
+            Stamping::Missed => destroyed.is_some() && present.control.format_level() >= FormatLevel::COPIES,
+            Stamping::Own => destroyed.is_some(),
+        };
+        let is_unreported = present.regional.is_unreported(key_id) && destroyed.is_none();
+        is_unstamped
+            || is_destroyed(stamps.of(&Property::State), destroyed)
+            || is_unreported && !self.terms.brought_back.contains(key_id)
+    }
+
+    /// Returns the epoch in this cluster for a text of the backup.
+    fn names(&self, epoch: NameEpoch, control: &ControlState) -> NameEpoch {
+        match (self.terms.new_cluster, &self.terms.landmarks) {
+            (false, _) => epoch,
+            (true, None) => control.identities().latest_epoch(),
+            (true, Some(_)) => self.epochs.range(..=epoch).next_back().map_or(NameEpoch::FIRST, |(_, here)| *here),
+        }
+    }
+}

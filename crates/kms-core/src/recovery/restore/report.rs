@@ -1,0 +1,172 @@
+//! What a restore does with a key, for the operator.
+
+use crate::regional::{KeyRecord, RegionalChange, RegionalState};
+use kms_types::{AliasName, GrantId, KeyId, KeyState};
+
+/// Whether a key returns, and if not, why.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// The Region does not have the key any more, and it returns.
+    Returns,
+    /// The key exists and gets what it lacks.
+    Completes,
+    /// The key exists and stays as it is.
+    Exists,
+    /// The key was destroyed on purpose after the backup.
+    Destroyed,
+    /// The multi-Region key exists, but this Region no longer holds it.
+    Left,
+    /// The key was still being created, so the backup has no material of it.
+    NoMaterial,
+}
+
+/// Why something that the backup has does not return.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Obstacle {
+    /// A residency rule forbids the key here.
+    #[error("the residency rule {0} does not allow it here")]
+    Forbidden(String),
+    /// The command needs a higher format level.
+    #[error("it can return once the upgrade is finished: run `meridian upgrade finish`, then repeat the restore")]
+    Upgrade,
+    /// Only a holder can get the material.
+    #[error("only a replica can take its material: replicate the key to this Region, then repeat the restore")]
+    NotHeld,
+    /// The existing key and the backup are of different kinds, or share no material and the backup has no vouchers.
+    #[error("the existing key has other material than the backup, and nothing shows that they are the same key")]
+    OtherKey,
+    /// The store has made the source and lacks the key, but has no record of its destruction.
+    #[error(
+        "this Region has removed it, and nothing shows that it was destroyed: name it with `--destroyed` to restore it"
+    )]
+    Unexplained,
+    /// More would be replaced than the operator agreed to.
+    #[error("it has changed since the plan was made: repeat the restore")]
+    Changed,
+    /// The steps did not end in time.
+    #[error("the Region has not installed it yet: repeat the restore")]
+    Unfinished,
+    /// A log refused a step.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// What a restore does with a key, or with a part of one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyReport {
+    /// The key.
+    pub key_id: KeyId,
+    /// Whether it returns.
+    pub fate: Fate,
+    /// Why it does not return completely.
+    pub obstacle: Option<Obstacle>,
+    /// Generated material versions that are added to a key which exists in the cluster.
+    pub materials: usize,
+    /// Versions of imported material that return.
+    pub imports: usize,
+    /// Versions of imported material that are skipped, because they were deleted after the backup.
+    pub imports_left_out: usize,
+    /// Whether the key has a version afterwards of which no Region has the material.
+    pub lacks_material: bool,
+    /// Whether other Regions must import a version that returns before they can use the key again.
+    pub others_must_import: bool,
+    /// Aliases that return.
+    pub aliases: Vec<AliasName>,
+    /// Aliases that are skipped, because they name another key now.
+    pub aliases_left_out: Vec<AliasName>,
+    /// Grants that return.
+    pub grants: Vec<GrantId>,
+    /// Grants that are skipped, because their grantee was deleted or is another principal of the same name now.
+    pub grants_left_out: usize,
+    /// Whether the source has later properties than the Region, or removes or moves aliases, grants or imports.
+    pub replaces: bool,
+    /// Whether the key is enabled again.
+    pub enables: bool,
+    /// Whether the key gets another policy.
+    pub has_other_policy: bool,
+    /// Aliases that are deleted or moved.
+    pub aliases_removed: usize,
+    /// Grants that are revoked.
+    pub grants_revoked: usize,
+    /// Whether the key gets a deletion date, which is held.
+    pub was_pending_deletion: bool,
+    /// Whether the source is older than the Region's tombstones, so that its aliases and grants are skipped. So are
+    /// the tags and pending imports of which an existing key knows nothing.
+    pub is_outdated: bool,
+}
+
+impl KeyReport {
+    pub(super) const fn new(key_id: KeyId) -> Self {
+        Self {
+            key_id,
+            fate: Fate::Exists,
+            obstacle: None,
+            materials: 0,
+            imports: 0,
+            imports_left_out: 0,
+            lacks_material: false,
+            others_must_import: false,
+            aliases: Vec::new(),
+            aliases_left_out: Vec::new(),
+            grants: Vec::new(),
+            grants_left_out: 0,
+            replaces: false,
+            enables: false,
+            has_other_policy: false,
+            aliases_removed: 0,
+            grants_revoked: 0,
+            was_pending_deletion: false,
+            is_outdated: false,
+        }
+    }
+
+    /// Adds a row that the merge changes in a store.
+    pub(super) fn add(&mut self, row: &RegionalChange, store: &RegionalState) {
+        match row {
+            RegionalChange::PutKey(new) => store.key(&new.key_id).into_iter().for_each(|old| self.add_key(old, new)),
+            RegionalChange::PutAlias(alias) => {
+                let old = store.alias(&alias.account, &alias.name).map(|old| old.target);
+                self.aliases.extend((old != Some(alias.target)).then(|| alias.name.clone()));
+                let is_moved = old.is_some_and(|old| old != alias.target);
+                self.aliases_removed = self.aliases_removed.saturating_add(is_moved.into());
+            }
+            RegionalChange::DeleteAlias(..) => self.aliases_removed = self.aliases_removed.saturating_add(1),
+            RegionalChange::PutGrant(grant) => self.grants.push(grant.grant_id),
+            RegionalChange::DeleteGrant(..) => self.grants_revoked = self.grants_revoked.saturating_add(1),
+            RegionalChange::DeleteMaterial(..) => self.replaces = true,
+            RegionalChange::PutHeldDate(date) => self.was_pending_deletion |= date.material_id.is_none(),
+            _ => {}
+        }
+        self.replaces |= self.aliases_removed > 0 || self.grants_revoked > 0;
+    }
+
+    fn add_key(&mut self, old: &KeyRecord, new: &KeyRecord) {
+        let has_other_expiry = old.materials.iter().filter(|version| version.is_present()).any(|version| {
+            new.material(&version.material_id).is_some_and(|later| later.expires_at() != version.expires_at())
+        });
+        let mut pending = old.materials.iter().filter(|version| version.is_pending());
+        let rotates = pending.any(|version| new.material(&version.material_id).is_some_and(|it| !it.is_pending()));
+        self.has_other_policy = (&old.policy, old.policy_names) != (&new.policy, new.policy_names);
+        self.enables = new.state() == KeyState::Enabled && old.lifecycle != new.lifecycle;
+        self.replaces |= self.has_other_policy
+            || has_other_expiry
+            || rotates
+            || (old.lifecycle, &old.description, &old.tags, old.rotation)
+                != (new.lifecycle, &new.description, &new.tags, new.rotation);
+    }
+
+    /// Counts imports as returning that the merge has left out only because the key set has yet to get these `versions`.
+    pub(super) fn add_imports(&mut self, versions: usize) {
+        let added = versions.min(self.imports_left_out);
+        self.imports = self.imports.saturating_add(added);
+        self.imports_left_out = self.imports_left_out.saturating_sub(added);
+    }
+
+    /// Gives an existing key the fate that its changes amount to.
+    pub(super) fn settle(&mut self) {
+        let adds = self.materials > 0 || self.imports > 0 || !self.aliases.is_empty() || !self.grants.is_empty();
+        if self.fate == Fate::Exists && (adds || self.replaces) {
+            self.fate = Fate::Completes;
+        }
+    }
+}

@@ -1,0 +1,322 @@
+//! What a restore changes in the Region's own rows: it offers the source's cells to the merge, and reports the difference.
+
+use super::step::Draft;
+use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
+use crate::control::identity::{IdentityState, Meant};
+use crate::control::{ControlState, FormatLevel};
+use crate::recovery::backup::KeyBackup;
+use crate::recovery::merge::{Cell, Cells, KeyCells, Replica, is_destroyed};
+use crate::recovery::unstamped;
+use crate::regional::{
+    ANY_VERSION, AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
+    RegionalChange, RegionalState, Removal, Stamp,
+};
+use kms_types::{KeyId, KeyMaterialId, KeySpec, Origin};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Restorer {
+    /// Plans tombstones. Returns a report for each key that they change, and the command.
+    #[must_use]
+    pub fn plan_removals(
+        &self,
+        removals: &[(Removal, Stamp)],
+        regional: &RegionalState,
+    ) -> (Vec<KeyReport>, Option<RegionalBody>) {
+        let cells = Cells::of_removals(removals.iter().cloned());
+        let rows = regional.merged_rows(&cells, GrantRange::default()).unwrap_or_default();
+        let mut reports = BTreeMap::new();
+        for row in &rows {
+            let key_id = match row {
+                RegionalChange::PutKey(record) => Some(record.key_id),
+                RegionalChange::PutHeldDate(date) => Some(date.key_id),
+                RegionalChange::DeleteGrant(key_id, _) | RegionalChange::DeleteMaterial(key_id, _) => Some(*key_id),
+                RegionalChange::DeleteAlias(account, name) => regional.alias(account, name).map(|alias| alias.target),
+                _ => None,
+            };
+            key_id
+                .into_iter()
+                .for_each(|it| reports.entry(it).or_insert_with(|| KeyReport::new(it)).add(row, regional));
+        }
+        reports.values_mut().for_each(KeyReport::settle);
+        (reports.into_values().collect(), (!rows.is_empty()).then(|| cells.into()))
+    }
+
+    /// Returns a key as it is offered to this cluster: with stamps, and with the epochs that its names have here.
+    pub(super) fn translated(&self, key: &KeyBackup, present: &Present<'_>) -> (KeyRecord, KeyStamps) {
+        let (origin, key_id) = (self.terms.origin, key.record.key_id);
+        let mut stamps =
+            key.stamps.clone().unwrap_or_else(|| unstamped::stamps(&key.record, origin.taken_at, origin.store_since));
+        let mut record = KeyRecord::clone(&key.record);
+        let stored = present.regional.key(&key_id);
+        record.policy_names = match stored.filter(|stored| self.terms.new_cluster && stored.policy == record.policy) {
+            // The epoch in a new cluster depends on the time of the restore.
+            Some(stored) => stored.policy_names,
+            None => self.names(record.policy_names, present.control),
+        };
+        if self.terms.brought_back.contains(&key_id) {
+            let own = stored.map(|stored| present.regional.stamps(stored).of(&Property::State));
+            let (state, destroyed) = (stamps.of(&Property::State), self.destruction(&key_id, present));
+            // The operator's request is a later key state than the destruction.
+            if own.is_none_or(|own| is_destroyed(own, destroyed)) {
+                let last = state.max(destroyed.unwrap_or_default());
+                stamps.own.insert(Property::State, last.replaced_at(present.now));
+                record.lifecycle =
+                    if record.state().is_pending_deletion() { Lifecycle::Disabled } else { record.lifecycle };
+            }
+        }
+        (record, stamps)
+    }
+
+    /// Plans the rows of a key. `existing` is the Region's resource, unless that is of an earlier replica.
+    pub(super) fn plan_rows(
+        &self,
+        offer: &Offer<'_>,
+        (record, stamps): &(KeyRecord, KeyStamps),
+        existing: Option<&Arc<KeyRecord>>,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        let (key, regional) = (offer.key, present.regional);
+        let is_named = self.terms.brought_back.contains(&record.key_id);
+        let is_same = existing.is_some_and(|existing| existing.created_at == record.created_at);
+        if is_same && self.terms.stamping == Stamping::Own && !is_named {
+            return None;
+        }
+        let mut offered = KeyBackup { record: Arc::new(record.clone()), grants: Vec::new(), ..key.clone() };
+        offered.grants = key.grants.iter().filter_map(|grant| self.translated_grant(grant, present)).collect();
+        report.grants_left_out = key.grants.len().saturating_sub(offered.grants.len());
+        let mut cells = Cells::of_key(&offered, stamps);
+        cells.grants.retain(|(key_id, grant_id), _| !(present.is_revoked)(&Removal::Grant(*key_id, *grant_id)));
+        if let Some(existing) = existing {
+            cells.close_former(record.key_id, Replica::of(existing, &regional.stamps(existing)));
+        }
+        let dropped = regional.removal(&Removal::Tombstones);
+        report.is_outdated = dropped.is_some_and(|dropped| dropped.time() >= self.terms.origin.taken_at);
+        let lists = !(self.terms.keys_only || report.is_outdated);
+        if !lists {
+            (cells.aliases, cells.grants) = Default::default();
+        }
+        let cell = cells.keys.get_mut(&record.key_id)?;
+        if !lists || offer.consent == Consent::NotAsked {
+            cell.listed = Stamp::UNKNOWN;
+        }
+        let state_waits = existing.is_some_and(|it| self.settle(cell, (offer, record, stamps), it, present, report));
+        if present.control.format_level() < FormatLevel::STAMPS {
+            // Earlier versions refuse a store in which two imports of a key wait.
+            cell.keep_one_pending(existing.map(AsRef::as_ref));
+        }
+        let until = key.grants.last().map(|grant| grant.grant_id).filter(|_| key.more);
+        let grants = GrantRange { after: offer.grants_after, until };
+        // A part that follows an unknown one shows no removals.
+        if key.part > 0 && grants.after.is_none() || key.more && until.is_none() {
+            cell.listed = Stamp::UNKNOWN;
+        }
+        let Ok(rows) = regional.merged_rows(&cells, grants) else {
+            report.obstacle = Some(Obstacle::OtherKey);
+            return None;
+        };
+        rows.iter().for_each(|row| report.add(row, regional));
+        let materials: Vec<_> = rows
+            .iter()
+            .filter_map(|row| match row {
+                RegionalChange::PutMaterial(_, material) => Some(material.material_id),
+                _ => None,
+            })
+            .collect();
+        count_materials(report, record, existing.or(regional.key(&record.key_id)), &materials);
+        let has_other = |alias: &&Arc<AliasRecord>| {
+            let is_taken = regional.alias(&alias.account, &alias.name).is_some_and(|it| it.target != alias.target);
+            lists && is_taken && !report.aliases.contains(&alias.name)
+        };
+        report.aliases_left_out = key.aliases.iter().filter(has_other).map(|alias| alias.name.clone()).collect();
+        if report.replaces && offer.consent == Consent::Withheld {
+            *report = KeyReport { obstacle: Some(Obstacle::Changed), ..KeyReport::new(record.key_id) };
+            return None;
+        }
+        if rows.is_empty() {
+            return state_waits.then_some(Step(Draft::Reconcile));
+        }
+        let merge = Merge { cells, grants, materials: Vec::new() };
+        Some(Step(Draft::Rows(Box::new(merge), materials.into_iter().map(|id| (record.key_id, id)).collect())))
+    }
+
+    /// Plans the aliases that do not return, such as those of a deleted replica. They become tombstones, because they
+    /// have left their earlier keys.
+    pub(super) fn plan_orphaned_aliases(
+        &self,
+        offer: &Offer<'_>,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> Option<Step> {
+        let is_wanted = self.terms.stamping == Stamping::Recorded && !self.terms.keys_only;
+        let is_orphaned = |it: &&Arc<AliasRecord>| {
+            let known = present.regional.alias(&it.account, &it.name).filter(|known| known.updated_at >= it.updated_at);
+            known.is_none() || present.regional.key(&report.key_id).is_none()
+        };
+        let mut orphaned = offer.key.aliases.iter().filter(is_orphaned).peekable();
+        orphaned.peek().filter(|_| is_wanted)?;
+        let removal = |it: &Arc<AliasRecord>| (Removal::Alias(it.account, it.name.clone()), Stamp::at(it.updated_at));
+        let cells = Cells::of_removals(orphaned.map(removal));
+        let rows = present.regional.merged_rows(&cells, GrantRange::default()).ok().filter(|rows| !rows.is_empty())?;
+        if offer.consent != Consent::Given && rows.iter().any(|row| matches!(row, RegionalChange::DeleteAlias(..))) {
+            report.obstacle =
+                report.obstacle.take().or((offer.consent == Consent::Withheld).then_some(Obstacle::Changed));
+            return None;
+        }
+        rows.iter().for_each(|row| report.add(row, present.regional));
+        Some(Step(Draft::Rows(Box::new(Merge { cells, ..Merge::default() }), Vec::new())))
+    }
+
+    /// Adapts the cells of a source to a key resource that exists. Returns whether its key state must wait for the material.
+    fn settle(
+        &self,
+        cell: &mut KeyCells,
+        (offer, record, stamps): (&Offer<'_>, &KeyRecord, &KeyStamps),
+        existing: &KeyRecord,
+        present: &Present<'_>,
+        report: &mut KeyReport,
+    ) -> bool {
+        let regional = present.regional;
+        let own = KeyCells::of(existing, &regional.stamps(existing));
+        // Without stamps, the control log has later properties of a multi-Region key than any file of its cluster.
+        let is_kept = existing.created_at == record.created_at
+            && record.is_multi_region()
+            && self.terms.stamping == Stamping::Missed;
+        if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
+            cell.take_properties(&own);
+        }
+        if report.is_outdated {
+            cell.keep_removable_of(&own);
+        }
+        if !record.is_multi_region() && !may_add_versions(offer.key, existing, present) {
+            // A refused version keeps no revocation from the key.
+            report.obstacle = Some(Obstacle::OtherKey);
+            cell.keep_versions_of(&own);
+        }
+        self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
+        let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
+        // A resource becomes usable only after its material. The other cells do not wait for that.
+        let state_waits = existing.lifecycle == Lifecycle::Creating && is_later && !cell.state.value.is_deletion();
+        if state_waits {
+            cell.state = own.state;
+        }
+        state_waits
+    }
+
+    /// Adapts the imports of a source where their stamps alone do not decide.
+    fn settle_imports(
+        &self,
+        offered: &mut KeyCells,
+        own: &KeyCells,
+        (saved, listed): (&KeyRecord, Stamp),
+        existing: &KeyRecord,
+        present: &Present<'_>,
+    ) {
+        let key_id = saved.key_id;
+        let is_named = self.terms.brought_back.contains(&key_id);
+        if self.terms.stamping == Stamping::Missed && !is_named {
+            let had = |_: &_| Stamp::at(self.terms.origin.taken_at);
+            for (id, stamp) in unstamped::deleted_imports((&self.region, present.control), saved, had) {
+                // The store may have imported it again.
+                offered.imports.insert(
+                    id,
+                    Cell {
+                        stamp: if existing.has_material(&id) { Stamp::UNKNOWN } else { stamp },
+                        value: Default::default(),
+                    },
+                );
+            }
+        }
+        let stamps = present.regional.stamps(existing);
+        // An import from before belongs to an earlier replica. A folder can have both replicas.
+        let began = stamps.listed.min(stamps.base).max(listed.min(Stamp::at(saved.created_at)));
+        let any = [own, &*offered].map(|cells| cells.imports.get(&ANY_VERSION).map(|cell| cell.stamp));
+        let any = any.into_iter().flatten().max().unwrap_or_default();
+        for (id, cell) in
+            offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
+        {
+            let withdrawn = present.regional.removal(&Removal::Import(key_id, *id));
+            let absent = own.imports.get(id).map(|absent| absent.stamp).max(withdrawn).unwrap_or_default();
+            let has_own_stamp = withdrawn.is_some() || stamps.own.contains_key(&Property::Import(*id));
+            let is_earlier = saved.is_multi_region() && cell.stamp < began;
+            // Either the earlier replica had the last copy, or the control log has lost it, so no caller has deleted it.
+            let is_inherited = || {
+                let set = present.control.key_set(&key_id);
+                set.is_some_and(|set| {
+                    self.no_other_has(set, id, present.control) || !self.has_given_up(&key_id, id, present.control)
+                })
+            };
+            if is_named && (absent.max(any) > cell.stamp || is_earlier) {
+                cell.stamp = absent.max(any).max(began).replaced_at(present.now);
+            } else if any > cell.stamp {
+                *cell = Cell { stamp: any, value: Default::default() };
+            } else if is_earlier && !has_own_stamp && is_inherited() {
+                cell.stamp = absent.max(began);
+            } else if is_earlier {
+                *cell = Cell { stamp: Stamp::UNKNOWN, value: Default::default() };
+            }
+        }
+    }
+
+    /// Returns whether the control log has on record that this Region ceased to have a version.
+    pub(super) fn has_given_up(&self, key_id: &KeyId, id: &KeyMaterialId, control: &ControlState) -> bool {
+        let mut holdings = control.history(key_id).into_iter().flat_map(|history| &history.holdings);
+        holdings.any(|it| it.material_id == *id && it.region == self.region && it.ended.is_some())
+    }
+
+    /// Returns the latest destruction of a key that the store or the control log has on record.
+    pub(super) fn destruction(&self, key_id: &KeyId, present: &Present<'_>) -> Option<Stamp> {
+        // The control log keeps the millisecond only.
+        let reported = self.destroyed.get(key_id).map(|at| Stamp::end_of(*at));
+        present.regional.removal(&Removal::Key(*key_id)).max(reported)
+    }
+
+    /// Returns a grant with the epoch that its names have here; `None` if its grantee is no longer the same principal.
+    fn translated_grant(&self, grant: &Arc<GrantRecord>, present: &Present<'_>) -> Option<Arc<GrantRecord>> {
+        if let Some(stored) = present.regional.grant(&grant.key_id, &grant.grant_id) {
+            return Some(Arc::clone(stored));
+        }
+        let names = self.names(grant.names, present.control);
+        let is_same = match grant.grantee.arn().filter(|arn| !(present.in_principals_file)(arn)) {
+            None => true,
+            // An empty directory lacks exactly the principals that a directory can have.
+            Some(arn) if self.terms.new_cluster && self.terms.landmarks.is_none() => {
+                !IdentityState::default().lacks(arn)
+            }
+            Some(arn) => !matches!(present.control.identities().meant(arn, names), Meant::Gone { .. }),
+        };
+        is_same.then(|| Arc::new(GrantRecord { names, ..GrantRecord::clone(grant) }))
+    }
+}
+
+/// Returns whether a source may add its versions to a single-Region key. A made-up one could otherwise choose the key's next
+/// material.
+fn may_add_versions(key: &KeyBackup, existing: &KeyRecord, present: &Present<'_>) -> bool {
+    let (is_symmetric, is_imported) = (existing.spec == KeySpec::SymmetricDefault, existing.origin == Origin::External);
+    let (versions, is_known) = (&key.record.materials, |id: &KeyMaterialId| existing.material(id).is_some());
+    let takes_any = existing.materials.is_empty() || is_symmetric && is_imported;
+    let shares_material = versions.iter().any(|it| it.is_present() && is_known(&it.material_id));
+    let is_vouched = |id: &KeyMaterialId| is_known(id) || key.has_voucher(id, present.has_signed);
+    // No request gives an asymmetric or HMAC key a second version, but two stores can each accept a first import.
+    takes_any
+        || shares_material && (is_symmetric || is_imported)
+        || versions.iter().all(|it| is_vouched(&it.material_id))
+}
+
+/// Reports the versions that a merge brings, and the imports of the source that it leaves out.
+fn count_materials(
+    report: &mut KeyReport,
+    record: &KeyRecord,
+    existing: Option<&Arc<KeyRecord>>,
+    materials: &[KeyMaterialId],
+) {
+    if record.origin == Origin::External {
+        let is_left_out = |id| !(materials.contains(id) || existing.is_some_and(|it| it.has_material(id)));
+        let imports = record.materials.iter().filter(|version| version.is_present());
+        (report.imports, report.imports_left_out) =
+            (materials.len(), imports.filter(|it| is_left_out(&it.material_id)).count());
+    } else if existing.is_some() && !record.is_multi_region() {
+        report.materials = materials.len();
+    }
+}

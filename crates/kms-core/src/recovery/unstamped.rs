@@ -1,0 +1,127 @@
+//! Gives stamps to what has none: the stores of 0.1 and 0.2, and backups, folders and kept properties from below
+//! [`crate::control::FormatLevel::STAMPS`]. Everything else in a restore deals with stamps only.
+//!
+//! A source gets the time at which it was last written, never the time of the upgrade: an old copy may be upgraded last.
+//! It had no tombstones, so whatever it lacks from before that time counts as removed ([`KeyStamps::listed`]).
+
+mod amendment;
+mod generation;
+mod store_history;
+
+pub use amendment::Amendment;
+pub use generation::Generation;
+pub use store_history::StoreHistory;
+
+use crate::control::{ControlState, Holder, HoldingEnd};
+use crate::recovery::merge::Cells;
+use crate::regional::{KeyRecord, KeyStamps, Property, RegionalChange, RegionalState, Stamp};
+use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Returns the stamps of a key resource in a source that was last written at `written`, by a store that exists `since`.
+#[must_use]
+pub fn stamps(record: &KeyRecord, written: Timestamp, since: Timestamp) -> KeyStamps {
+    let base = Stamp::at(written);
+    KeyStamps { listed: if is_recovered(record, since) { Stamp::UNKNOWN } else { base }, ..KeyStamps::since(base) }
+}
+
+/// Returns the rows that stamp a store which an earlier version has last written at `written`. `is_restored` says
+/// whether that version has restored a key from a backup.
+pub fn stamp_store(
+    state: &RegionalState,
+    (written, since): (Timestamp, Timestamp),
+    is_restored: impl Fn(&KeyId) -> bool,
+) -> Vec<RegionalChange> {
+    let records = state.multi_region_keys().filter_map(|key_id| state.key(key_id));
+    let recovered = records.filter(|record| is_recovered(record, since) && !is_restored(&record.key_id));
+    let own =
+        recovered.map(|record| RegionalChange::PutStamps(record.key_id, Arc::new(stamps(record, written, since))));
+    own.chain([RegionalChange::PutUnstampedUntil(Stamp::at(written))]).collect()
+}
+
+/// Returns whether a store has a key from the control log, and so without the aliases, grants and imports of the store
+/// before it.
+fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
+    record.is_multi_region() && record.created_at < since
+}
+
+/// Returns the imports of a multi-Region key whose removal a Region has reported after `had`, each with that time. A
+/// Region also reports imports as removed after the loss of its disk, so a report after such a loss does not count.
+pub(crate) fn deleted_imports(
+    (region, control): (&RegionName, &ControlState),
+    record: &KeyRecord,
+    had: impl Fn(&KeyMaterialId) -> Stamp,
+) -> Vec<(KeyMaterialId, Stamp)> {
+    let lost_at = control.region(region).and_then(|entry| entry.recovery.store_lost_at);
+    let deleted = record.materials.iter().filter(|it| it.import.is_some() && it.is_present()).filter_map(|version| {
+        let (id, holdings) = (version.material_id, &control.history(&record.key_id)?.holdings);
+        let (mark, end) = holdings.iter().rfind(|it| it.region == *region && it.material_id == id)?.ended?;
+        let since = had(&id).time();
+        let is_loss = lost_at.is_some_and(|lost_at| (since..=mark.at).contains(&lost_at));
+        (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((id, Stamp::at(mark.at)))
+    });
+    deleted.collect()
+}
+
+/// Returns the properties in which two states of a key resource differ.
+fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
+    let single = [
+        (Property::State, old.lifecycle != new.lifecycle),
+        (Property::Policy, (&old.policy, old.policy_names) != (&new.policy, new.policy_names)),
+        (Property::Description, old.description != new.description),
+        (Property::Rotation, old.rotation != new.rotation && !new.is_multi_region()),
+    ];
+    let names: BTreeSet<&String> = old.tags.keys().chain(new.tags.keys()).collect();
+    let tags = names.into_iter().map(|name| (Property::Tag(name.clone()), old.tags.get(name) != new.tags.get(name)));
+    let import = |record: &KeyRecord, id| {
+        let import = record.material(id)?.import.as_ref().filter(|import| import.present)?;
+        Some((import.expires_at, import.description.clone()))
+    };
+    let ids: BTreeSet<_> = old.materials.iter().chain(&new.materials).map(|version| &version.material_id).collect();
+    let imports = ids.into_iter().map(|id| (Property::Import(*id), import(old, id) != import(new, id)));
+    single
+        .into_iter()
+        .chain(tags)
+        .chain(imports)
+        .filter(|(_, differs)| *differs)
+        .map(|(property, _)| property)
+        .collect()
+}
+
+/// A store that is an older copy, in a cluster whose control log keeps properties without stamps.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OlderCopy<'a> {
+    pub(crate) region: &'a RegionName,
+    pub(crate) regional: &'a RegionalState,
+    pub(crate) control: &'a ControlState,
+    /// Requests from this stamp on have reached the copy.
+    pub(crate) started: Stamp,
+}
+
+impl OlderCopy<'_> {
+    /// Returns what the control log has kept since the copy was made. `then` is the holder that the copy knew. Each value
+    /// gets the step after the copy's own stamp, so that a backup folder still wins against it.
+    pub(crate) fn later_in_log(&self, record: &KeyRecord, then: Option<&Holder>, now: &Holder) -> Option<Cells> {
+        let kept = now.kept.as_ref().filter(|kept| kept.stamps.is_none())?;
+        let (own, later) = (self.regional.stamps(record), kept.applied_to(record));
+        let known = then.and_then(|holder| holder.kept.as_ref()).map(|known| known.applied_to(record));
+        let changed = known.map(|known| differences(&known, &later));
+        let mut stamps = KeyStamps::default();
+        for property in differences(record, &later) {
+            let is_later = match property {
+                Property::Import(_) => false,
+                // The control log keeps a scheduled deletion as disabled. The key may have been enabled in between.
+                Property::State if !kept.enabled => record.deletion().is_none() && !own.waits_disabled,
+                // Any other property may have been changed without a majority.
+                _ => changed.as_ref().is_none_or(|changed| changed.contains(&property)),
+            };
+            let stamp = own.of(&property);
+            stamps.own.extend((is_later && stamp < self.started).then(|| (property, stamp.next_step())));
+        }
+        let had = |id: &KeyMaterialId| own.of(&Property::Import(*id));
+        let deleted = deleted_imports((self.region, self.control), record, had);
+        stamps.own.extend(deleted.into_iter().map(|(id, stamp)| (Property::Import(id), stamp)));
+        Some(Cells::of_kept(record, kept, &stamps)).filter(|_| !stamps.own.is_empty() && own.base != Stamp::UNKNOWN)
+    }
+}

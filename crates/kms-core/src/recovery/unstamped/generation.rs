@@ -1,0 +1,113 @@
+//! Reads the files that one store has written to a backup folder without stamps. Each record has its time, which becomes
+//! the stamp of what the record changes.
+
+use super::{differences, is_recovered};
+use crate::recovery::merge::Cells;
+use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, RegionalChange, RegionalState, Removal, Stamp};
+use kms_types::{KeyId, Timestamp};
+use std::sync::Arc;
+
+/// The files of one store so far.
+#[derive(Clone, Debug)]
+pub struct Generation {
+    state: RegionalState,
+    store_since: Timestamp,
+    /// Whether no earlier store has written to the folder. Any later one may have begun with outdated rows.
+    is_first: bool,
+    has_full: bool,
+}
+
+impl Generation {
+    /// Begins the generation of a store that exists since a time.
+    #[must_use]
+    pub fn new(store_since: Timestamp, is_first: bool) -> Self {
+        Self { state: RegionalState::default(), store_since, is_first, has_full: false }
+    }
+
+    /// Adds a full backup. Its differences from the rows so far were made while the folder was away.
+    pub fn full(&mut self, at: Timestamp, full: &RegionalState) {
+        let is_start = !std::mem::replace(&mut self.has_full, true);
+        // A missing key may be one whose creation the store has missed in a crash, so it leaves no tombstone.
+        let exists = |key_id| full.key(key_id).is_some();
+        let aliases =
+            self.state.aliases().filter(|it| exists(&it.target) && full.alias(&it.account, &it.name).is_none());
+        let aliases = aliases.map(|alias| RegionalChange::DeleteAlias(alias.account, alias.name.clone()));
+        let grants =
+            self.state.grants().filter(|it| exists(&it.key_id) && full.grant(&it.key_id, &it.grant_id).is_none());
+        let grants = grants.map(|grant| RegionalChange::DeleteGrant(grant.key_id, grant.grant_id));
+        let removed: Vec<_> = aliases.chain(grants).collect();
+        for change in removed {
+            self.change(at, &change, false);
+        }
+        full.rows().for_each(|row| self.change(at, &row, false));
+        let is_first = is_start && self.is_first;
+        for record in full.keys_after(None).filter(|_| is_first) {
+            let stamps = super::stamps(record, at, self.store_since);
+            self.put_stamps(record.key_id, stamps);
+        }
+    }
+
+    /// Adds a changed row. `is_correction` says that it comes from the control log or a backup, and not from a caller.
+    pub fn change(&mut self, at: Timestamp, change: &RegionalChange, is_correction: bool) {
+        let tombstone = match change {
+            RegionalChange::PutKey(record) => {
+                let stamps = self.stamps_after(at, record, is_correction);
+                self.put_stamps(record.key_id, stamps);
+                None
+            }
+            // The key stays, so that an operator can bring it back.
+            RegionalChange::DeleteKey(key_id) => return self.destroy(key_id),
+            RegionalChange::PutAlias(alias) => {
+                // A restore may delete an alias and then return it with its earlier time.
+                let removal = Removal::Alias(alias.account, alias.name.clone());
+                if let Some(removed) = self.state.removal(&removal) {
+                    self.state.absorb(&RegionalChange::PutRemoval(removal, removed.min(Stamp::at(alias.updated_at))));
+                }
+                None
+            }
+            RegionalChange::DeleteAlias(account, name) => Some(Removal::Alias(*account, name.clone())),
+            RegionalChange::DeleteGrant(key_id, grant_id) => Some(Removal::Grant(*key_id, *grant_id)),
+            _ => None,
+        };
+        tombstone.into_iter().for_each(|it| self.state.absorb(&RegionalChange::PutRemoval(it, Stamp::at(at))));
+        self.state.absorb(change);
+    }
+
+    /// Returns what the files add up to.
+    #[must_use]
+    pub fn cells(&self) -> Cells {
+        Cells::of_state(&self.state)
+    }
+
+    fn stamps_after(&self, at: Timestamp, record: &KeyRecord, is_correction: bool) -> KeyStamps {
+        let Some(old) = self.state.key(&record.key_id).filter(|old| old.created_at == record.created_at) else {
+            let is_unknown = is_recovered(record, self.store_since);
+            return KeyStamps::since(if is_unknown { Stamp::UNKNOWN } else { Stamp::at(record.created_at) });
+        };
+        let mut stamps = self.state.stamps(old).into_owned();
+        // No caller has chosen the state in which a replica becomes usable.
+        let is_completed = old.lifecycle == Lifecycle::Creating && record.deletion().is_none();
+        let is_automatic = |property: &Property| *property == Property::State && is_completed;
+        for property in differences(old, record).into_iter().filter(|it| !is_correction && !is_automatic(it)) {
+            let stamp = stamps.of(&property).replaced_at(at);
+            stamps.own.insert(property, stamp);
+        }
+        // Only an operator brings a single-Region key back to the store that has destroyed it.
+        let destroyed = self.state.removal(&Removal::Key(record.key_id)).filter(|_| !record.is_multi_region());
+        if let Some(destroyed) = destroyed.filter(|destroyed| *destroyed >= stamps.of(&Property::State)) {
+            stamps.own.insert(Property::State, destroyed.replaced_at(at));
+        }
+        stamps
+    }
+
+    /// Records a destruction that was due. Any other one went with its Region, or is on record in the control log.
+    fn destroy(&mut self, key_id: &KeyId) {
+        let Some(record) = self.state.key(key_id).filter(|record| record.state().is_pending_deletion()) else { return };
+        let stamp = self.state.stamps(record).of(&Property::State).next_step();
+        self.state.absorb(&RegionalChange::PutRemoval(Removal::Key(*key_id), stamp));
+    }
+
+    fn put_stamps(&mut self, key_id: KeyId, stamps: KeyStamps) {
+        self.state.absorb(&RegionalChange::PutStamps(key_id, Arc::new(stamps)));
+    }
+}

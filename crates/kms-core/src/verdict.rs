@@ -1,0 +1,219 @@
+//! The verdict on one Region: does it serve, is it complete, are its files the present ones, and is it the only writer of
+//! its backup folder?
+//!
+//! `meridian status`, the console, `/readyz`, the health of the external key store and the alerts show the [`findings`],
+//! and have no rules of their own. A Region is healthy if it has none.
+
+mod condition;
+mod folder;
+
+pub use condition::{Condition, Distrust, Folder, Missing, Start, Trust};
+
+/// What a finding means for callers, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// The Region serves, but is not healthy.
+    Unhealthy,
+    /// It refuses some callers or keys. `/readyz` stays 200, because no other Region can serve its single-Region keys.
+    /// The external key store fails, so that AWS calls another Region.
+    Degraded,
+    /// It should get no requests.
+    Unready,
+}
+
+/// One reason why a Region is not healthy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The name in JSON and in metrics. It never changes.
+    pub name: &'static str,
+    /// What it means for callers.
+    pub impact: Impact,
+    /// Whether every start has it for a moment.
+    pub is_part_of_start: bool,
+    /// What is wrong, as sentences that name the Region.
+    pub cause: String,
+    /// What an operator does about it.
+    pub next_step: String,
+}
+
+impl Finding {
+    /// The name of the finding that an expired lease causes.
+    pub const LEASE_EXPIRED: &str = "lease-expired";
+    /// The name of the finding of an empty node that founds no cluster beside its installation's folder.
+    pub const NOT_FOUNDED: &str = "not-founded";
+    /// The name of the finding of a Region that refuses members of another founding.
+    pub const OTHER_FOUNDING: &str = "other-founding";
+    /// The name of the finding that `meridian region stop-waiting` ends.
+    pub const INCOMPLETE: &str = "incomplete";
+    /// The name of the finding of a store that is new or a copy, until a leader has filled it.
+    pub const NO_VOTE: &str = "no-vote";
+
+    fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
+        Self { name, impact, is_part_of_start: false, cause, next_step: next_step.into() }
+    }
+
+    fn of_start(self) -> Self {
+        Self { is_part_of_start: true, ..self }
+    }
+}
+
+/// The next step of what passes without an operator.
+const WAIT: &str = "If this lasts, read the node's log.";
+
+/// Returns everything that is wrong with a Region, worst first.
+#[must_use]
+pub fn findings(condition: &Condition) -> Vec<Finding> {
+    let mut all: Vec<Finding> =
+        [of_process, of_founding, of_membership, of_start, of_requests, folder::findings, of_files]
+            .iter()
+            .flat_map(|part| part(condition))
+            .collect();
+    all.sort_by_key(|finding| std::cmp::Reverse(finding.impact));
+    all
+}
+
+fn of_process(it: &Condition) -> Vec<Finding> {
+    let region = &it.region;
+    let unready = |name, cause, step: &str| Finding::new(name, Impact::Unready, cause, step);
+    let all = [
+        it.is_stopping.then(|| unready("stopping", format!("{region} is stopping."), "Start its node again.")),
+        it.is_log_stopped.then(|| {
+            unready("log-stopped", format!("The control log of {region} has stopped."), "Read the node's log.")
+        }),
+        it.partition_fault.as_ref().map(|fault| {
+            let step = "Give every node.toml the same partition.";
+            unready("other-partition", format!("{region} is not ready: {fault}."), step)
+        }),
+    ];
+    all.into_iter().flatten().collect()
+}
+
+fn of_founding(it: &Condition) -> Vec<Finding> {
+    let region = &it.region;
+    let held = it.folder.as_ref().filter(|folder| folder.prevents_founding).map(|Folder { directory, .. }| {
+        let cause = format!(
+            "{region} has an empty store, but its backup folder has files of this installation. So it founds no new cluster."
+        );
+        let step = format!(
+            "Mount the data volumes, and restart the nodes. If the volumes are lost, restore the cluster: meridian \
+             restore {directory} --identity FILE --to {region} --new-cluster"
+        );
+        Finding::new(Finding::NOT_FOUNDED, Impact::Unready, cause, step)
+    });
+    let other = (!it.of_other_founding.is_empty()).then(|| {
+        let others = it.of_other_founding.join(", ");
+        let cause = format!("{region} refuses {others}, whose cluster has the same name but was founded separately.");
+        let step =
+            "Stop the nodes that have started without their data volumes, mount the volumes, and start them again.";
+        Finding::new(Finding::OTHER_FOUNDING, Impact::Unhealthy, cause, step)
+    });
+    held.into_iter().chain(other).collect()
+}
+
+fn of_membership(it: &Condition) -> Vec<Finding> {
+    let region = &it.region;
+    let joining = it.distrust.as_ref().map(|distrust| {
+        let finding = |impact, reason: &str, step: &str| {
+            Finding::new(Finding::NO_VOTE, impact, format!("{region} takes no part in elections{reason}."), step)
+        };
+        match distrust {
+            Distrust::Joining => {
+                finding(Impact::Unhealthy, " until it has caught up with the control log", WAIT).of_start()
+            }
+            Distrust::NewDisk(why) => finding(Impact::Unhealthy, &format!(": {why}"), WAIT).of_start(),
+            Distrust::OlderStore(why) => {
+                let step = "If the cluster was restored as a whole, run `meridian region accept-restored`.";
+                finding(Impact::Unhealthy, &format!(": {why}"), step)
+            }
+            Distrust::StateDiffers(why) => finding(Impact::Unhealthy, &format!(": {why}"), WAIT),
+            Distrust::Diverged(why) => finding(Impact::Unready, &format!(": {why}"), WAIT),
+        }
+    });
+    let untrusted = |impact| {
+        let step = format!("Confirm them with `meridian region trust {region}`.");
+        Finding::new("new-keys", impact, format!("{region} has new keys."), step)
+    };
+    let trust = match it.trust {
+        Trust::Confirmed => None,
+        Trust::NewSigningKey => Some(untrusted(Impact::Unhealthy)),
+        Trust::NewSealingKey => Some(untrusted(Impact::Unready)),
+    };
+    trust.into_iter().chain(joining).collect()
+}
+
+fn of_start(it: &Condition) -> Vec<Finding> {
+    let finding = |start: &Start| {
+        let (impact, text) = match start {
+            Start::Merging => (Impact::Unready, "is merging its backup folder".to_owned()),
+            Start::CatchingUp(None) => (Impact::Unready, "catches up with the control log".to_owned()),
+            Start::CatchingUp(Some((received, total))) => (
+                Impact::Unready,
+                format!(
+                    "catches up with the control log: {received} of {total} bytes of the shared state have arrived"
+                ),
+            ),
+            Start::Unregistered => {
+                (Impact::Unready, "is not in the list of Regions yet: it waits for a majority of Regions".to_owned())
+            }
+            Start::CheckingAudit => {
+                (Impact::Unready, "compares its audit log with the checkpoints in the control log".to_owned())
+            }
+            Start::Unreviewed => (Impact::Unhealthy, "has not compared its store with the control log yet".to_owned()),
+            Start::FolderUnread => (Impact::Unhealthy, "has not read its backup folder yet".to_owned()),
+        };
+        Finding::new("starting", impact, format!("{} {text}.", it.region), WAIT).of_start()
+    };
+    it.start.iter().map(finding).collect()
+}
+
+fn of_requests(it: &Condition) -> Vec<Finding> {
+    let region = &it.region;
+    let audit = it.audit_refusal.as_ref().map(|why| {
+        let step = "Free space on its data volume, or repair the disk.";
+        Finding::new("audit-log", Impact::Unready, format!("{region} refuses every request: {why}."), step)
+    });
+    let material = (it.keys_without_material > 0).then(|| {
+        let cause = format!(
+            "{region} lacks the newest material of {} multi-Region keys: it cannot encrypt with them, nor decrypt what was \
+             encrypted with that material.",
+            it.keys_without_material
+        );
+        let impact = if it.has_too_little_material { Impact::Unready } else { Impact::Unhealthy };
+        Finding::new("missing-material", impact, cause, WAIT)
+    });
+    let clock = it.wrong_clock.as_ref().map(|(why, is_outvoted)| {
+        let impact = if *is_outvoted { Impact::Unready } else { Impact::Unhealthy };
+        Finding::new("clock", impact, format!("In {region}, {why}."), "Check the time synchronisation of the machines.")
+    });
+    // A Region without any state has no lease to extend.
+    let lease = (it.is_lease_over && it.start != Some(Start::Unregistered)).then(|| {
+        let cause = format!(
+            "In {region}, users of the directory are refused: the lease has expired, because no majority of Regions has \
+             confirmed the directory."
+        );
+        let impact = if it.needs_directory { Impact::Unready } else { Impact::Degraded };
+        let step = "Start or reconnect a majority of Regions, or see `meridian region extend-lease --help`.";
+        Finding::new(Finding::LEASE_EXPIRED, impact, cause, step).of_start()
+    });
+    [audit, material, clock, lease].into_iter().flatten().collect()
+}
+
+fn of_files(it: &Condition) -> Vec<Finding> {
+    let region = &it.region;
+    let root_key = it.has_former_root_key.then(|| {
+        let cause =
+            format!("{region} uses a root key that it has replaced since, as after a start from an older copy.");
+        let step = "Name the latest one in [root_key] and this one in [previous_root_key], and reload.";
+        Finding::new("former-root-key", Impact::Unhealthy, cause, step)
+    });
+    let others = it.former_files.iter().map(|(file, regions)| {
+        let cause = format!("{region} has gone back to a {file} that {} replaced.", regions.join(" and "));
+        Finding::new(
+            "former-file",
+            Impact::Unhealthy,
+            cause,
+            "Copy the present file from one of them, and restart the node.",
+        )
+    });
+    root_key.into_iter().chain(others).collect()
+}

@@ -1,0 +1,122 @@
+//! The facts about a Region from which its findings follow. The default is a healthy Region.
+
+/// What a Region knows about itself at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Condition {
+    /// Its name.
+    pub region: String,
+    /// Whether its node has begun to stop.
+    pub is_stopping: bool,
+    /// Whether a fault has stopped its control log.
+    pub is_log_stopped: bool,
+    /// How its partition differs from that of the other Regions.
+    pub partition_fault: Option<String>,
+    /// The Regions that it refuses, because they belong to another founding.
+    pub of_other_founding: Vec<String>,
+    /// Why it takes no part in elections.
+    pub distrust: Option<Distrust>,
+    /// Whether the other Regions accept its keys.
+    pub trust: Trust,
+    /// The first step of a start that it has not completed.
+    pub start: Option<Start>,
+    /// Why it cannot record requests.
+    pub audit_refusal: Option<String>,
+    /// Multi-Region keys whose newest material it has yet to install.
+    pub keys_without_material: u64,
+    /// Whether it has not tried to install them yet, or has no usable multi-Region key at all.
+    pub has_too_little_material: bool,
+    /// How its wall clock differs from others by more than a signature allows, and whether a majority contradicts it.
+    pub wrong_clock: Option<(String, bool)>,
+    /// Whether its lease on the directory of principals has expired.
+    pub is_lease_over: bool,
+    /// Whether it is of little use without that directory: it has no other principals, or an external key store.
+    pub needs_directory: bool,
+    /// The changes that the control log knows of, and that its store lacks.
+    pub missing: Option<Missing>,
+    /// Its backup folder.
+    pub folder: Option<Folder>,
+    /// Whether it uses a root key that it has replaced.
+    pub has_former_root_key: bool,
+    /// The kinds of file of which it uses a former one again, each with the Regions that have replaced it.
+    pub former_files: Vec<(&'static str, Vec<String>)>,
+}
+
+/// Why a Region takes no part in elections. The texts are reasons for operators.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Distrust {
+    /// It has just started.
+    Joining,
+    /// Its disk is new.
+    NewDisk(String),
+    /// Its store may be an older copy.
+    OlderStore(String),
+    /// Its control state differs from the majority's.
+    StateDiffers(String),
+    /// It has applied changes that the leader lacks.
+    Diverged(String),
+}
+
+/// Whether the other Regions accept a Region's keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trust {
+    /// They do.
+    #[default]
+    Confirmed,
+    /// They refuse its signatures until an operator confirms its key.
+    NewSigningKey,
+    /// They seal nothing to it until an operator confirms its key.
+    NewSealingKey,
+}
+
+/// A step of a start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// The Region merges its backup folder.
+    Merging,
+    /// It catches up with the control log, perhaps with the received and the total bytes of a snapshot.
+    CatchingUp(Option<(u64, u64)>),
+    /// The control log does not have its keys.
+    Unregistered,
+    /// It compares its audit log with the checkpoints.
+    CheckingAudit,
+    /// It serves, but has not compared its store with the control log.
+    Unreviewed,
+    /// It serves, but has not read its backup folder.
+    FolderUnread,
+}
+
+/// The period in which the changes were made that a store lacks, as formatted times.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Missing {
+    /// The store has the changes before this time.
+    pub from: String,
+    /// The time of the last change that it lacks.
+    pub until: String,
+}
+
+/// What a Region knows about its backup folder.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Folder {
+    /// Its path.
+    pub directory: String,
+    /// Whether the store is empty, the cluster unknown, and the folder has files of this installation.
+    pub prevents_founding: bool,
+    /// Why changes cannot be written to it.
+    pub write_fault: Option<String>,
+    /// Why the last full backup could not be written.
+    pub full_backup_fault: Option<String>,
+    /// Why a file that the store lacks cannot be read.
+    pub read_fault: Option<String>,
+    /// Why old files could not be removed.
+    pub removal_fault: Option<String>,
+    /// See [`crate::recovery::backup_folder::Evidence::lacks_changes`].
+    pub lacks_changes: bool,
+    /// Whether callers get a retryable error for what the Region does not know.
+    pub waits: bool,
+    /// Whether it has files of this cluster that the store lacks.
+    pub has_unmerged_files: bool,
+    /// Whether it has files of a cluster that this installation had founded before.
+    pub has_lost_cluster: bool,
+    /// Generations that another node has begun while this one was writing the folder.
+    pub of_second_writer: Vec<String>,
+}

@@ -1,0 +1,255 @@
+//! The ports that clients call: one for each Region, and the front door, which sends each request to the Region named in
+//! its credential scope. Requests pass unchanged unless a fault strikes them.
+//!
+//! Nothing is verified here; the Region does that. The signature covers the `Host` header, so that header is kept.
+//!
+//! The client's address is not forwarded. The doors listen only on loopback, so client and door have the same address,
+//! and a header that Regions trust would let every client choose its `aws:SourceIp`.
+
+use super::scope;
+use super::supervisor::{ProcessState, Route};
+use super::traffic::{Effect, ServerError, Traffic};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use http::header::{HOST, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, Uri, Version};
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::body::{Body as _, Incoming};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kms_aws::WireError;
+use kms_http::HeaderNames;
+use kms_node::listen::{self, Guarded, ListenerLimits, Timeouts};
+use kms_service::RequestId;
+use kms_types::RegionName;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+/// Connections at one time.
+const CONNECTIONS_MAX: usize = 1024;
+/// Largest request body: more than any KMS request has.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// Longest wait for a request's body, and the front door's for a Region's response; longer than the Regions' own limit.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// Longest time that a request stays without an answer before its connection is closed. SDKs give up earlier.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
+/// Longest wait for a connection to a Region on this machine.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest time to the head of the first request on a connection.
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest time between requests on a connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Headers that apply to one connection only (RFC 9110 §7.6.1).
+const HOP_BY_HOP: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "te", "upgrade"];
+
+/// An HTTP client of addresses on this machine.
+pub(crate) type Http = Client<HttpConnector, Full<Bytes>>;
+
+/// Creates a client that keeps the `Host` header of a request, because the signature covers it.
+pub(crate) fn http_client() -> Http {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    Client::builder(TokioExecutor::new()).pool_timer(TokioTimer::new()).set_host(false).build(connector)
+}
+
+/// Sends a request and reads the whole response.
+pub(crate) async fn exchange(client: &Http, request: Request<Bytes>) -> anyhow::Result<Response<Bytes>> {
+    let (head, body) = client.request(request.map(Full::new)).await?.into_parts();
+    Ok(Response::from_parts(head, body.collect().await?.to_bytes()))
+}
+
+/// The listening ports; their connections are closed when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Doors {
+    routes: Arc<Routes>,
+    /// By Region; the front door has none.
+    open: BTreeMap<Option<RegionName>, JoinSet<()>>,
+}
+
+/// The address of each Region's API and the state of its process.
+#[derive(Debug)]
+struct Routes {
+    regions: watch::Receiver<Vec<Route>>,
+    traffic: Arc<Traffic>,
+    client: Http,
+}
+
+impl Doors {
+    /// Creates the doors of these Regions, with none open.
+    pub(crate) fn new(regions: watch::Receiver<Vec<Route>>, traffic: Arc<Traffic>) -> Self {
+        Self { routes: Arc::new(Routes { regions, traffic, client: http_client() }), open: BTreeMap::new() }
+    }
+
+    /// Serves a Region on `listener`, or all Regions if none is named.
+    ///
+    /// # Errors
+    /// Fails if the listener cannot be used.
+    pub(crate) fn open(&mut self, region: Option<RegionName>, listener: std::net::TcpListener) -> std::io::Result<()> {
+        listener.set_nonblocking(true)?;
+        let mut task = JoinSet::new();
+        task.spawn(accept_loop(TcpListener::from_std(listener)?, region.clone(), Arc::clone(&self.routes)).boxed());
+        self.open.insert(region, task);
+        Ok(())
+    }
+
+    /// Closes the door of a Region.
+    pub(crate) fn close(&mut self, region: &RegionName) {
+        self.open.remove(&Some(region.clone()));
+    }
+}
+
+async fn accept_loop(listener: TcpListener, door: Option<RegionName>, routes: Arc<Routes>) {
+    let timeouts = Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
+    let limits = ListenerLimits { name: "door", permits: CONNECTIONS_MAX, strangers: CONNECTIONS_MAX, timeouts };
+    // Ends when the door is dropped.
+    let never = CancellationToken::new();
+    let names = HeaderNames::of_aws().await;
+    let connections = listen::accept(listener, limits, &never, |socket, _, usage| {
+        let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
+        async move {
+            let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
+            let closed = CancellationToken::new();
+            let close = closed.clone();
+            let connection = kms_http::serve_http(&kms_http::http_server(SILENCE_MAX), socket, None, move |request| {
+                let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
+                let (close, in_use) = (close.clone(), usage.begin());
+                Box::pin(async move {
+                    let Some(mut answer) = routes.answer(door.as_ref(), request).await else {
+                        close.cancel();
+                        return std::future::pending().await;
+                    };
+                    names.spell(&mut answer);
+                    drop(in_use);
+                    answer.map(Full::new)
+                })
+            });
+            // An error means that the client has disconnected, which is normal.
+            drop(closed.run_until_cancelled(connection).await);
+        }
+    });
+    drop(connections.await);
+}
+
+impl Routes {
+    /// Answers a request: with the Region's response, or in the form of AWS for a client of that service. `None` closes
+    /// the connection without an answer.
+    async fn answer(&self, door: Option<&RegionName>, request: Request<Incoming>) -> Option<Response<Bytes>> {
+        let (head, body) = request.into_parts();
+        let body = match read(body).await {
+            Ok(body) => body,
+            Err(error) => return Some(refusal(&head, error)),
+        };
+        let Some(route) = self.choose(door, &head) else {
+            let error = WireError::RegionUnavailable("No Region is running.".to_owned());
+            return door.is_none().then(|| refusal(&head, error));
+        };
+        let call = self.traffic.begin(&route.region, &head, &body);
+        let mut answer = None;
+        let (mut is_sent, mut is_answered) = (true, true);
+        for (effect, ended) in &call.strikes {
+            match effect {
+                Effect::Delay { ms } => tokio::time::sleep(Duration::from_millis(*ms)).await,
+                Effect::Throttle => answer = Some(WireError::Throttled),
+                Effect::Fail { error: ServerError::Internal } => answer = Some(WireError::InternalFailure),
+                Effect::Fail { error: ServerError::Unavailable } => answer = Some(WireError::ServiceUnavailable),
+                Effect::LoseAnswers => is_answered = false,
+                Effect::Silence => {
+                    let _ended = timeout(SILENCE_MAX, ended.cancelled()).await;
+                    is_sent = false;
+                }
+            }
+        }
+        let answer = match answer {
+            Some(error) => Some(refusal(&head, error)),
+            None if !is_sent => None,
+            None => self.forward(door, &route, &head, body).await.filter(|_| is_answered),
+        };
+        call.end(answer.as_ref());
+        answer
+    }
+
+    /// Sends a request to its Region. If that is down or silent, a Region's own door behaves like the Region, and the
+    /// front door like a load balancer.
+    async fn forward(
+        &self,
+        door: Option<&RegionName>,
+        Route { region, api, state }: &Route,
+        head: &Parts,
+        body: Bytes,
+    ) -> Option<Response<Bytes>> {
+        let Some(readdressed) = readdress(head.clone(), *api) else {
+            return Some(refusal(head, WireError::MalformedHttpRequest));
+        };
+        let response = exchange(&self.client, Request::from_parts(readdressed, body));
+        if door.is_some() {
+            return timeout(SILENCE_MAX, response).await.ok()?.ok();
+        }
+        let problem = match state {
+            // Requests to a paused Region are forwarded too. A hanging machine also accepts requests without a
+            // response.
+            ProcessState::Running | ProcessState::Paused => match timeout(ANSWER_TIMEOUT, response).await {
+                Ok(Ok(response)) => return Some(response),
+                Ok(Err(_error)) => "cannot be reached",
+                Err(_elapsed) => "did not answer in time",
+            },
+            ProcessState::Killed | ProcessState::Died | ProcessState::Left => "is down",
+        };
+        Some(refusal(head, WireError::RegionUnavailable(format!("Region {region} {problem}."))))
+    }
+
+    /// Returns the Region of the door. At the front door, returns the requested Region, or if that does not exist the
+    /// first running one, which answers with AWS's error.
+    fn choose(&self, door: Option<&RegionName>, head: &Parts) -> Option<Route> {
+        let regions = self.regions.borrow();
+        let named = |wanted: &str| regions.iter().find(|route| route.region.as_str() == wanted);
+        if let Some(door) = door {
+            return named(door.as_str()).cloned();
+        }
+        let requested = scope::region_of(&head.headers, head.uri.query()).and_then(|wanted| named(&wanted));
+        requested.or_else(|| regions.iter().find(|route| route.state == ProcessState::Running)).cloned()
+    }
+}
+
+/// Reads the body of a request. hyper notices that a client has given up only after that.
+async fn read(body: Incoming) -> Result<Bytes, WireError> {
+    let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    if declared > BODY_BYTES_MAX {
+        return Err(WireError::RequestEntityTooLarge(declared));
+    }
+    match timeout(ANSWER_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+        Ok(Ok(body)) => Ok(body.to_bytes()),
+        Ok(Err(error)) if error.is::<LengthLimitError>() => Err(WireError::RequestEntityTooLarge(BODY_BYTES_MAX + 1)),
+        Ok(Err(_broken)) => Err(WireError::MalformedHttpRequest),
+        Err(_elapsed) => Err(WireError::RequestTimeout),
+    }
+}
+
+fn refusal(head: &Parts, error: WireError) -> Response<Bytes> {
+    kms_aws::refusal(head, RequestId::from_random(*uuid::Uuid::new_v4().as_bytes()), error)
+}
+
+/// Returns the head of the request for another address. HTTP/2 has no `Host` header; the Region needs it to check the
+/// signature.
+fn readdress(mut parts: Parts, address: SocketAddr) -> Option<Parts> {
+    if !parts.headers.contains_key(HOST) {
+        let authority = parts.uri.authority()?;
+        parts.headers.insert(HOST, HeaderValue::from_str(authority.as_str()).ok()?);
+    }
+    let path = parts.uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
+    parts.uri = format!("http://{address}{path}").parse::<Uri>().ok()?;
+    parts.version = Version::HTTP_11;
+    for name in HOP_BY_HOP {
+        parts.headers.remove(name);
+    }
+    Some(parts)
+}

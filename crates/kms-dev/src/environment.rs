@@ -1,0 +1,96 @@
+//! The environment variables with which AWS tools and `meridian` itself use a development cluster.
+
+use super::ports;
+use super::runtime_file::RuntimeFile;
+use super::seed::credentials;
+use anyhow::Context as _;
+use std::path::Path;
+
+/// Variables that would send a program's calls elsewhere, or change its credentials.
+const UNSET: [&str; 17] = [
+    "AWS_SESSION_TOKEN",
+    // The former name of the session token, which boto3 and the AWS CLI still read.
+    "AWS_SECURITY_TOKEN",
+    "AWS_CREDENTIAL_EXPIRATION",
+    "AWS_PROFILE",
+    "AWS_DEFAULT_PROFILE",
+    "AWS_ACCOUNT_ID",
+    "AWS_ROLE_ARN",
+    "AWS_WEB_IDENTITY_TOKEN_FILE",
+    "AWS_ENDPOINT_URL_KMS",
+    "AWS_ENDPOINT_URL_STS",
+    "AWS_ENDPOINT_URL_IAM",
+    "AWS_ENDPOINT_URL_CLOUDTRAIL",
+    "AWS_ENDPOINT_URL_CLOUDWATCH",
+    "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS",
+    "AWS_USE_FIPS_ENDPOINT",
+    "AWS_USE_DUALSTACK_ENDPOINT",
+    // Otherwise `aws` would use the development cluster, and `meridian` another one.
+    "MERIDIAN_CLUSTER",
+];
+/// Variables that name a proxy for plain HTTP.
+const PROXIES: [&str; 4] = ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];
+
+/// Changes to the environment of a shell or a program.
+#[expect(missing_debug_implementations, reason = "it holds a secret key")]
+pub struct Environment {
+    /// Names with their values.
+    pub set: Vec<(String, String)>,
+    /// Names to remove.
+    pub unset: &'static [&'static str],
+}
+
+impl Environment {
+    /// Returns the environment for the cluster at this base port. Without `region` it names the first Region. Without
+    /// `user`, a user of the seed file, it has the credentials of the first principal.
+    ///
+    /// # Errors
+    /// Fails when the cluster has no such Region or user.
+    pub fn of(cluster: &RuntimeFile, base_port: u16, region: Option<&str>, user: Option<&str>) -> anyhow::Result<Self> {
+        let region = cluster.region_or_first(region)?;
+        let (access_key, secret_key) = match user {
+            Some(user) => credentials::find(&cluster.data_dir, user)?
+                .with_context(|| format!("the cluster's seed file has no user {user}"))?,
+            None => cluster.first_principal().map(|it| (it.access_key, it.secret_key.expose().to_owned()))?,
+        };
+        let path = |path: &Path| path.display().to_string();
+        let regions: Vec<&str> = cluster.regions.iter().map(|known| known.region.as_str()).collect();
+        let fixed = [
+            ("AWS_ENDPOINT_URL", cluster.front_door.clone()),
+            ("AWS_ACCESS_KEY_ID", access_key),
+            ("AWS_SECRET_ACCESS_KEY", secret_key),
+            ("AWS_REGION", region.to_owned()),
+            ("AWS_DEFAULT_REGION", region.to_owned()),
+            (ports::VARIABLE, base_port.to_string()),
+            ("MERIDIAN_CA", path(&cluster.ca)),
+            ("MERIDIAN_OPERATOR_CERT", path(&cluster.operator_cert)),
+            ("MERIDIAN_OPERATOR_KEY", path(&cluster.operator_key)),
+            ("MERIDIAN_REGIONS", regions.join(",")),
+        ];
+        let mut set: Vec<_> = fixed.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        for known in &cluster.regions {
+            let suffix = known.region.to_uppercase().replace('-', "_");
+            set.push((format!("MERIDIAN_ENDPOINT_{suffix}"), format!("http://{}", known.api)));
+            set.push((format!("MERIDIAN_GRPC_{suffix}"), known.grpc.clone()));
+        }
+        let profiles = credentials::file(&cluster.data_dir);
+        if profiles.exists() {
+            set.push(("AWS_SHARED_CREDENTIALS_FILE".to_owned(), path(&profiles)));
+        }
+        set.extend(without_proxy());
+        Ok(Self { set, unset: &UNSET })
+    }
+}
+
+/// Returns the variables that keep calls to this machine away from a proxy, if the environment names one.
+fn without_proxy() -> Vec<(String, String)> {
+    let value = |name: &str| std::env::var_os(name)?.into_string().ok().filter(|value| !value.is_empty());
+    let exempt = value("no_proxy").or_else(|| value("NO_PROXY"));
+    let is_exempt =
+        exempt.iter().flat_map(|hosts| hosts.split(',')).any(|host| matches!(host.trim(), "127.0.0.1" | "*"));
+    if is_exempt || PROXIES.into_iter().all(|name| value(name).is_none()) {
+        return Vec::new();
+    }
+    let hosts = exempt.map_or_else(|| "127.0.0.1".to_owned(), |hosts| format!("{hosts},127.0.0.1"));
+    ["no_proxy", "NO_PROXY"].map(|name| (name.to_owned(), hosts.clone())).into()
+}

@@ -1,0 +1,234 @@
+//! The faults of a running cluster: their beginning, and their end after a time or on request.
+
+use super::Cluster;
+use super::chaos_socket::{ChaosRequest, FaultStatus};
+use super::links::{BYTES_PER_KIB, LinkError, Links};
+use super::supervisor::ProcessState;
+use super::traffic::Traffic;
+use anyhow::{bail, ensure};
+use kms_drill::verdict::millis;
+use kms_node::config::parse_duration;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
+
+/// Most faults at one time.
+const ACTIVE_MAX: usize = 256;
+/// Longest fault that ends automatically.
+const LENGTH_MAX: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Parses how long a fault lasts.
+///
+/// # Errors
+/// Says what is allowed.
+pub fn fault_length(text: &str) -> Result<Duration, String> {
+    let length = parse_duration(text).filter(|length| !length.is_zero() && *length <= LENGTH_MAX);
+    length.ok_or_else(|| "must be a length of time up to 24h, such as 500ms, 30s or 2m".to_owned())
+}
+
+/// Parses the groups of a partition: `A,B|C`.
+#[must_use]
+pub fn groups_of(text: &str) -> Vec<Vec<String>> {
+    let group = |group: &str| group.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned).collect();
+    text.split('|').map(group).collect()
+}
+
+/// The faults in force, in the order of their beginning. A fault of a process is here only if it ends automatically.
+#[derive(Debug)]
+pub(crate) struct Faults {
+    active: Vec<Active>,
+    traffic: Arc<Traffic>,
+    /// The latency of links without a fault.
+    latency: Duration,
+}
+
+#[derive(Debug)]
+struct Active {
+    fault: ChaosRequest,
+    text: String,
+    until: Option<Instant>,
+    /// Ends a fault for clients when it is dropped.
+    _rule: Option<DropGuard>,
+}
+
+impl Faults {
+    /// Creates an empty list.
+    pub(crate) const fn new(traffic: Arc<Traffic>, latency: Duration) -> Self {
+        Self { active: Vec::new(), traffic, latency }
+    }
+
+    /// Waits until a fault is due to end. Never returns if none ends automatically.
+    pub(crate) async fn next_end(&self) {
+        match self.active.iter().filter_map(|active| active.until).min() {
+            Some(until) => tokio::time::sleep_until(until).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Cancels the automatic end of a fault of this Region's process, because a later request has changed the process.
+    pub(crate) fn forget_process(&mut self, region: &str) {
+        self.active.retain(|active| active.fault.process() != Some(region));
+    }
+
+    /// Returns the faults that the states of processes and links do not show.
+    pub(crate) fn status(&self) -> Vec<FaultStatus> {
+        let shown = self.active.iter().filter(|it| it.until.is_some() || matches!(it.fault, ChaosRequest::Calls(_)));
+        let remaining = |until: Instant| millis(until.saturating_duration_since(Instant::now()));
+        shown.map(|it| FaultStatus { fault: it.text.clone(), remaining_ms: it.until.map(remaining) }).collect()
+    }
+
+    /// Gives the links the state that the remaining faults call for.
+    fn renew(&self, links: &mut Links) {
+        links.heal();
+        let plain = [
+            ChaosRequest::Latency { ms: millis(self.latency), between: None },
+            ChaosRequest::Bandwidth { kib: None, between: None },
+        ];
+        for fault in plain.iter().chain(self.active.iter().map(|active| &active.fault)) {
+            // Fails only for a Region that has left the cluster since.
+            drop(put_on(links, fault));
+        }
+    }
+}
+
+impl ChaosRequest {
+    /// Returns the Region whose process this fault stops.
+    pub(crate) fn process(&self) -> Option<&str> {
+        match self {
+            Self::Kill { region } | Self::Pause { region } | Self::DestroyDisk { region } => Some(region),
+            _ => None,
+        }
+    }
+
+    /// Returns a sentence that describes a fault; `None` for another request.
+    pub(crate) fn describe(&self) -> Option<String> {
+        let place = |between: &Option<[String; 2]>| {
+            between.as_ref().map_or("all Regions".to_owned(), |[left, right]| format!("{left} and {right}"))
+        };
+        Some(match self {
+            Self::Kill { region } => format!("Region {region} is dead (SIGKILL)."),
+            Self::Pause { region } => format!("Region {region} is paused (SIGSTOP)."),
+            Self::DestroyDisk { region } => format!("Region {region} is dead and has lost its disk."),
+            Self::Isolate { region } => format!("Region {region} is cut off from all other Regions."),
+            Self::Partition { groups } => {
+                let groups: Vec<String> = groups.iter().map(|group| group.join(",")).collect();
+                format!("The groups {} cannot reach each other.", groups.join(" | "))
+            }
+            Self::Latency { ms, between } => format!("Between {}, each direction takes {ms} ms more.", place(between)),
+            Self::Bandwidth { kib: Some(kib), between } => {
+                format!("Between {}, each direction carries {kib} KiB per second.", place(between))
+            }
+            Self::Bandwidth { kib: None, between } => {
+                format!("Between {}, the bandwidth is not limited.", place(between))
+            }
+            Self::Calls(fault) => fault.to_string(),
+            _ => return None,
+        })
+    }
+
+    /// Returns whether this fault, if it has no end, leaves nothing of an earlier one.
+    fn replaces(&self, earlier: &Self) -> bool {
+        match (self, earlier) {
+            (Self::Latency { between, .. }, Self::Latency { between: former, .. })
+            | (Self::Bandwidth { between, .. }, Self::Bandwidth { between: former, .. }) => {
+                between.is_none() || between == former
+            }
+            _ => self == earlier,
+        }
+    }
+}
+
+impl Cluster<'_> {
+    /// Begins a fault, which ends automatically if it has a length. Returns what has happened.
+    pub(crate) async fn cause(&mut self, fault: ChaosRequest, length: Option<Duration>) -> anyhow::Result<String> {
+        let Some(text) = fault.describe() else { bail!("only a fault can have a length") };
+        ensure!(length.is_none_or(|length| length <= LENGTH_MAX), "a fault lasts for at most 24 hours");
+        ensure!(self.faults.active.len() < ACTIVE_MAX, "{ACTIVE_MAX} faults are in force; `meridian chaos heal` first");
+        let mut rule = None;
+        match &fault {
+            ChaosRequest::Kill { region } => self.supervisor.kill(region).await?,
+            ChaosRequest::Pause { region } => self.supervisor.pause(region)?,
+            ChaosRequest::DestroyDisk { region } => self.destroy_disk(region).await?,
+            ChaosRequest::Calls(calls) => {
+                self.links.known(&calls.region)?;
+                rule = Some(self.faults.traffic.add(calls.clone()));
+            }
+            fault => put_on(self.links, fault)?,
+        }
+        if let Some(region) = fault.process() {
+            self.faults.forget_process(region);
+        }
+        if length.is_none() {
+            self.faults.active.retain(|earlier| !fault.replaces(&earlier.fault));
+        }
+        if length.is_some() || fault.process().is_none() {
+            let until = length.map(|length| Instant::now() + length);
+            self.faults.active.push(Active { fault, text: text.clone(), until, _rule: rule });
+        }
+        Ok(length.map_or_else(|| text.clone(), |length| format!("{text} This ends after {}.", in_words(length))))
+    }
+
+    /// Ends the faults whose time is over.
+    pub(crate) async fn end_due_faults(&mut self) {
+        let now = Instant::now();
+        let due = self.faults.active.extract_if(.., |active| active.until.is_some_and(|until| until <= now));
+        for fault in due.map(|active| active.fault).collect::<Vec<_>>() {
+            let ended = match fault {
+                ChaosRequest::Kill { region } | ChaosRequest::DestroyDisk { region } => {
+                    self.supervisor.restart(&region, self.data).await.map(drop)
+                }
+                ChaosRequest::Pause { region } => self.supervisor.resume(&region),
+                ChaosRequest::Calls(_) => Ok(()),
+                _ => {
+                    self.faults.renew(self.links);
+                    Ok(())
+                }
+            };
+            if let Err(error) = ended {
+                (self.owner.note)(format!("A fault could not be ended: {error:#}"));
+            }
+        }
+    }
+
+    /// Ends every isolation and partition, and every fault for clients. Returns a message that names what remains.
+    pub(crate) fn heal(&mut self) -> String {
+        let mut message = "All links work.".to_owned();
+        if self.faults.active.iter().any(|active| matches!(active.fault, ChaosRequest::Calls(_))) {
+            message += " The faults for clients have ended.";
+        }
+        self.faults.active.retain(|active| {
+            !matches!(
+                active.fault,
+                ChaosRequest::Isolate { .. } | ChaosRequest::Partition { .. } | ChaosRequest::Calls(_)
+            )
+        });
+        self.links.heal();
+        for region in self.supervisor.in_state(ProcessState::Paused) {
+            message += &format!(" Region {region} is still paused.");
+        }
+        for region in [ProcessState::Killed, ProcessState::Died].into_iter().flat_map(|it| self.supervisor.in_state(it))
+        {
+            message += &format!(" Region {region} is still dead.");
+        }
+        message
+    }
+}
+
+/// Applies a fault of links, and ignores any other.
+fn put_on(links: &mut Links, fault: &ChaosRequest) -> Result<(), LinkError> {
+    match fault {
+        ChaosRequest::Isolate { region } => links.isolate(region),
+        ChaosRequest::Partition { groups } => links.partition(groups),
+        ChaosRequest::Latency { ms, between } => links.set_latency(Duration::from_millis(*ms), between.as_ref()),
+        ChaosRequest::Bandwidth { kib, between } => {
+            links.set_bandwidth(kib.map(|kib| kib.saturating_mul(BYTES_PER_KIB)), between.as_ref())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Formats a length of time that a person has chosen.
+pub(crate) fn in_words(length: Duration) -> String {
+    format!("{} s", length.as_secs_f64())
+}

@@ -1,0 +1,410 @@
+//! Development clusters: a whole cluster on this machine, with one process per Region, ports for clients, and links
+//! that can fail. OVERVIEW.md describes the parts.
+//!
+//! This process owns the node processes, the relays between them, the control socket and the doors. All of them end
+//! with this process, even if it is killed.
+
+pub mod backups;
+pub mod chaos_socket;
+pub mod demo;
+pub mod environment;
+pub mod ports;
+pub mod program;
+pub mod runtime_file;
+pub mod scenario;
+pub mod seed;
+pub mod traffic;
+
+mod api;
+mod bandwidth;
+mod configurations;
+mod data_dir;
+mod doors;
+mod faults;
+mod links;
+mod lost_disk;
+mod marker;
+mod members;
+mod partition;
+mod ready;
+mod relay;
+mod scope;
+mod source;
+mod supervisor;
+
+#[cfg(test)]
+mod tests;
+
+pub use data_dir::{ACCESS_KEY, DEFAULT_REGIONS};
+pub use faults::{fault_length, groups_of};
+pub use links::LinkStatus;
+pub use partition::partition_for;
+
+use anyhow::Context as _;
+use chaos_socket::{Call, ChaosReply, ChaosRequest};
+use configurations::Configurations;
+use data_dir::DataDir;
+use doors::Doors;
+use faults::Faults;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, LocalBoxFuture};
+use kms_core::control::RegionRole;
+use kms_node::config::OidcIssuer;
+use kms_types::RegionName;
+use links::Links;
+use ports::{RegionPorts, Reservation};
+use runtime_file::RuntimeFile;
+use seed::Seed;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use supervisor::{ProcessState, Route, Supervisor};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use traffic::Traffic;
+
+/// What a development cluster is started with.
+#[derive(Clone, Debug, Default)]
+pub struct DevOptions {
+    /// Directory to keep the cluster in; a temporary one when absent.
+    pub data_dir: Option<PathBuf>,
+    /// Base of all port numbers; 0 for free ports.
+    pub base_port: u16,
+    /// The Regions; `None` for those of an existing cluster, or the default.
+    pub regions: Option<Vec<RegionName>>,
+    /// One-way latency between Regions in milliseconds.
+    pub latency_ms: u64,
+    /// Files of authorities whose attestation documents are accepted besides AWS's.
+    pub attestation_roots: Vec<PathBuf>,
+    /// Identity providers whose tokens become sessions of roles.
+    pub oidc_issuers: Vec<OidcIssuer>,
+    /// Length of a day as written, already checked.
+    pub day_length: Option<String>,
+    /// Lease on the directory of principals as written, already checked.
+    pub identity_lease: Option<String>,
+    /// Quotas that differ from AWS's defaults, by name.
+    pub quotas: Vec<(&'static str, u64)>,
+    /// Where traces go, already checked.
+    pub otlp_endpoint: Option<String>,
+    /// Principals file instead of the development credentials.
+    pub principals: Option<PathBuf>,
+    /// What the cluster has before its session begins.
+    pub seed: Option<Seed>,
+}
+
+/// Makes the operator's decision that a start waits for, if there is one, and returns a sentence about it.
+pub type Unblock = fn(u16) -> BoxFuture<'static, anyhow::Result<Option<&'static str>>>;
+
+/// What a cluster needs of the program that runs it.
+#[derive(Debug)]
+pub struct Owner {
+    /// Cancelled to give up the start. A session has to watch it itself.
+    pub shutdown: CancellationToken,
+    /// A message for each time that the Regions have to read their files again.
+    pub reloads: mpsc::Receiver<()>,
+    /// Decides for the cluster at a base port if its start needs an operator.
+    pub unblock: Unblock,
+    /// Shows a message to the person who runs the cluster.
+    pub note: fn(String),
+}
+
+/// A cluster that is ready, and has everything that its seed declares.
+#[derive(Debug)]
+pub struct Running {
+    /// Base of its port numbers.
+    pub base_port: u16,
+    /// Its addresses and files.
+    pub cluster: RuntimeFile,
+    /// Whether this start has applied a seed.
+    pub is_seeded: bool,
+    traffic: Arc<Traffic>,
+}
+
+/// What happens while a cluster runs.
+type Session<'a> = Box<dyn FnOnce(Running) -> LocalBoxFuture<'a, anyhow::Result<()>> + 'a>;
+
+/// Longest start of the whole cluster.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// A start that takes longer may be that of a copied cluster, whose Regions elect no leader. Also the pause between
+/// two checks.
+const COPY_SUSPECTED: Duration = Duration::from_secs(1);
+/// Longest wait for a restarted node.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs a development cluster for the length of `session`. Returns `None` if it was asked to end before that began.
+///
+/// # Errors
+/// Fails with the session's error, or with a sentence for people when the cluster cannot start. Nothing is left running
+/// in any case.
+pub async fn run<T>(
+    options: &DevOptions,
+    owner: Owner,
+    session: impl AsyncFnOnce(Running) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    let mut data = DataDir::open(options.data_dir.as_deref(), options.regions.as_deref())?;
+    let mut result = None;
+    let slot = &mut result;
+    // A trait object, so that the cluster's code is compiled once.
+    let session: Session<'_> =
+        Box::new(move |running| async move { session(running).await.map(|value| *slot = Some(value)) }.boxed_local());
+    let outcome = with_data(options, &mut data, owner, session).boxed_local().await;
+    let closed = data.close();
+    outcome.and(closed).map(|()| result)
+}
+
+async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, session: Session<'_>) -> anyhow::Result<()> {
+    let holders = data.members().iter().filter(|member| member.role == RegionRole::Full && !member.joins);
+    let holders: Vec<RegionName> = holders.map(|member| member.region.clone()).collect();
+    let seed = options.seed.as_ref().filter(|seed| !seed.is_applied(data.path()));
+    seed.map(|seed| seed.check(&holders)).transpose()?;
+    let (base_port, regions, reservation) = reserve(options.base_port, data)?;
+    // Bound while all ports are held, so that no relay gets one of them.
+    let targets: Vec<_> = regions.iter().map(|(region, ports)| (region.clone(), ports.grpc)).collect();
+    let latency = Duration::from_millis(options.latency_ms);
+    let mut links = Links::start(&targets, latency).await?;
+    let configurations = Configurations::new(options, base_port, data)?;
+    let plans = configurations.write_all(data, &links)?;
+    runtime_file::prepare_directory()?;
+    let mut supervisor = Supervisor::new(plans, owner.note)?;
+    let traffic = Arc::new(Traffic::default());
+    let mut doors = Doors::new(supervisor.watch(), Arc::clone(&traffic));
+    let (front_door, listeners) = reservation.into_doors();
+    doors.open(None, front_door)?;
+    for ((region, _), listener) in regions.iter().zip(listeners) {
+        doors.open(Some(region.clone()), listener)?;
+    }
+    // Dropped before the doors, because another cluster can take the base port as soon as they close.
+    let _files = runtime_file::RemovedAtEnd::new(base_port);
+    let (_socket, calls) = chaos_socket::listen(&runtime_file::socket_path(base_port))?;
+    let described = configurations.describe(data)?;
+    runtime_file::write(base_port, &described)?;
+
+    let faults = Faults::new(Arc::clone(&traffic), latency);
+    let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic };
+    let shutdown = owner.shutdown.clone();
+    let work = async {
+        if let Some(seed) = seed {
+            let Some(applied) = shutdown.run_until_cancelled(seed.apply(&running.cluster, &holders)).await else {
+                return Ok(());
+            };
+            applied?;
+        }
+        session(running).await
+    };
+    let mut cluster = Cluster {
+        data,
+        base_port,
+        owner,
+        configurations,
+        links: &mut links,
+        doors: &mut doors,
+        supervisor: &mut supervisor,
+        faults,
+        joining: JoinSet::new(),
+        calls,
+    };
+    let outcome = cluster.serve(work.boxed_local()).await;
+    supervisor.stop_all().await;
+    outcome
+}
+
+/// The base port, the ports of each Region, and the hold on all of them.
+type Reserved = (u16, Vec<(RegionName, RegionPorts)>, Reservation);
+
+/// Takes all ports of the cluster: at this base port, or at a free one for 0.
+fn reserve(wanted: u16, data: &DataDir) -> anyhow::Result<Reserved> {
+    let at = |base_port| {
+        let regions = configurations::ports_of_all(base_port, data)?;
+        let names: Vec<_> = regions.iter().map(|(region, ports)| (region.to_string(), *ports)).collect();
+        Ok((base_port, regions, Reservation::take(base_port, &names)?))
+    };
+    match wanted {
+        0 => {
+            ports::free_candidates().find_map(|base| at(base).ok()).context("no ports are free; name some with --port")
+        }
+        wanted => at(wanted),
+    }
+}
+
+/// The parts of a running cluster that the main task owns.
+struct Cluster<'a> {
+    data: &'a mut DataDir,
+    base_port: u16,
+    owner: Owner,
+    configurations: Configurations,
+    links: &'a mut Links,
+    doors: &'a mut Doors,
+    supervisor: &'a mut Supervisor,
+    faults: Faults,
+    /// Regions that were added and have not been ready yet; each ends with whether it is.
+    joining: JoinSet<(RegionName, bool)>,
+    calls: mpsc::Receiver<Call>,
+}
+
+impl Cluster<'_> {
+    /// Starts the Regions, then answers requests until `work` has ended.
+    async fn serve(&mut self, work: LocalBoxFuture<'_, anyhow::Result<()>>) -> anyhow::Result<()> {
+        self.supervisor.start_all(self.data)?;
+        if !self.all_ready().await? {
+            return Ok(());
+        }
+        let finished = CancellationToken::new();
+        let answering = async {
+            let mut restarts = JoinSet::new();
+            loop {
+                tokio::select! {
+                    () = finished.cancelled() => break,
+                    () = self.supervisor.reap() => {}
+                    () = self.faults.next_end() => self.end_due_faults().await,
+                    Some(joined) = self.joining.join_next() => self.note_joined(joined),
+                    Some(()) = self.owner.reloads.recv() => self.supervisor.reload_all(),
+                    Some(call) = self.calls.recv() => self.answer(call, &mut restarts).await,
+                    Some(_finished) = restarts.join_next() => {}
+                }
+            }
+        };
+        tokio::join!(work.inspect(|_| finished.cancel()), answering).0
+    }
+
+    /// Waits until every Region is ready that has been before; `false` when asked to stop before that.
+    async fn all_ready(&mut self) -> anyhow::Result<bool> {
+        let mut waiting = JoinSet::new();
+        for (region, ports) in configurations::ports_of_all(self.base_port, self.data)? {
+            if self.data.is_joining(&region) {
+                self.await_first_ready(region, ports.ops);
+                continue;
+            }
+            let mut routes = self.supervisor.watch();
+            waiting.spawn(async move {
+                // A Region that left the cluster while it was down ends now.
+                let has_left = routes.wait_for(|routes| {
+                    routes.iter().any(|route| route.region == region && route.state == ProcessState::Left)
+                });
+                let ready = tokio::select! {
+                    ready = ready::wait_ready(ports.ops, READY_TIMEOUT) => ready,
+                    _left = has_left => true,
+                };
+                (region, ready)
+            });
+        }
+        let accepted = unblock_start(self.owner.unblock, self.owner.note, self.base_port);
+        tokio::pin!(accepted);
+        let mut looking = true;
+        while !waiting.is_empty() {
+            tokio::select! {
+                () = &mut accepted, if looking => looking = false,
+                () = self.owner.shutdown.cancelled() => return Ok(false),
+                () = self.supervisor.reap() => {
+                    let died = self.supervisor.in_state(ProcessState::Died);
+                    if let Some(region) = died.iter().find(|region| !self.data.is_joining(region)) {
+                        return Err(self.start_failure(region, "ended before it was ready"));
+                    }
+                }
+                Some(ready) = waiting.join_next() => {
+                    let (region, ready) = ready?;
+                    if !ready {
+                        return Err(self.start_failure(&region, "was not ready in time"));
+                    }
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns an error with the end of the node's log, because the log can be in a temporary directory, which is
+    /// deleted.
+    fn start_failure(&self, region: &RegionName, what: &str) -> anyhow::Error {
+        let log = std::fs::read_to_string(self.data.region_file(region, "node.log")).unwrap_or_default();
+        let lines: Vec<&str> = log.lines().collect();
+        let tail = lines.get(lines.len().saturating_sub(12)..).unwrap_or_default().join("\n  ");
+        anyhow::anyhow!("Region {region} {what}. The end of its log:\n  {tail}")
+    }
+
+    async fn answer(&mut self, call: Call, restarts: &mut JoinSet<()>) {
+        let (region, prepared, done) = match call.request {
+            ChaosRequest::Restart { region } => (region, Ok(()), "is ready"),
+            ChaosRequest::DestroyDisk { region } => {
+                let destroyed = self.destroy_disk(&region).await;
+                (region, destroyed, "has lost its disk and restored itself")
+            }
+            request => return reply(call.reply, self.act(request).await.unwrap_or_else(|error| refused(&error))),
+        };
+        let started = async {
+            prepared?;
+            self.faults.forget_process(&region);
+            self.supervisor.restart(&region, self.data).await
+        };
+        match started.await {
+            Ok(operations) => {
+                restarts.spawn(report_restart(region, done, operations, self.supervisor.watch(), call.reply));
+            }
+            Err(error) => reply(call.reply, refused(&error)),
+        }
+    }
+
+    async fn act(&mut self, request: ChaosRequest) -> anyhow::Result<ChaosReply> {
+        let message = match request {
+            ChaosRequest::Resume { region } => {
+                self.supervisor.resume(&region)?;
+                self.faults.forget_process(&region);
+                format!("Region {region} runs again (SIGCONT).")
+            }
+            ChaosRequest::Heal => self.heal(),
+            ChaosRequest::AddRegion { region, node_id, witness } => {
+                return self.add_region(&region, node_id, witness).await;
+            }
+            ChaosRequest::RemoveRegion { region } => self.remove_region(&region).await?,
+            ChaosRequest::Status => {
+                let (regions, links) = (self.supervisor.status(), self.links.status());
+                return Ok(ChaosReply::Status { regions, links, faults: self.faults.status() });
+            }
+            ChaosRequest::Timed { fault, ms } => self.cause(*fault, Some(Duration::from_millis(ms))).await?,
+            fault => self.cause(fault, None).await?,
+        };
+        Ok(ChaosReply::Done { message })
+    }
+}
+
+/// Ends once the owner has made the decision that the start waits for.
+async fn unblock_start(unblock: Unblock, note: fn(String), base_port: u16) {
+    loop {
+        tokio::time::sleep(COPY_SUSPECTED).await;
+        match unblock(base_port).await {
+            Ok(Some(decision)) => return note(decision.into()),
+            Ok(None) => {}
+            Err(error) => tracing::debug!(%error, "the Regions were not asked what their start waits for"),
+        }
+    }
+}
+
+async fn report_restart(
+    region: String,
+    done: &'static str,
+    operations: SocketAddr,
+    mut routes: watch::Receiver<Vec<Route>>,
+    answer: oneshot::Sender<ChaosReply>,
+) {
+    let has_ended = |route: &Route| {
+        route.region.as_str() == region && matches!(route.state, ProcessState::Died | ProcessState::Left)
+    };
+    let problem = tokio::select! {
+        ready = ready::wait_ready(operations, RESTART_TIMEOUT) => (!ready).then_some("was started but is not ready"),
+        _ended = routes.wait_for(|routes| routes.iter().any(has_ended)) => Some("has ended again"),
+    };
+    let message = match problem {
+        None => ChaosReply::Done { message: format!("Region {region} {done}.") },
+        Some(problem) => ChaosReply::Refused { message: format!("Region {region} {problem}; see its node.log") },
+    };
+    reply(answer, message);
+}
+
+fn refused(error: &anyhow::Error) -> ChaosReply {
+    ChaosReply::Refused { message: format!("{error:#}") }
+}
+
+/// Answers a command. Fails when the command has ended, which needs no answer.
+fn reply(to: oneshot::Sender<ChaosReply>, answer: ChaosReply) {
+    drop(to.send(answer));
+}

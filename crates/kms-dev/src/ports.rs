@@ -1,0 +1,120 @@
+//! Which port is for what, and whether all are free.
+
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+
+/// Most Regions of a development cluster: one digit of the port.
+pub const REGIONS_MAX: usize = 9;
+/// Base port when none is given.
+pub const DEFAULT_BASE: u16 = 8700;
+/// The environment variable with the base port of the cluster that commands use. Kubernetes sets `MERIDIAN_PORT` for a
+/// Service named `meridian`, so that name is not used.
+pub const VARIABLE: &str = "MERIDIAN_DEV_PORT";
+/// The loopback address of the nodes' own APIs. Clients call the same port on 127.0.0.1, where faults are injected.
+const NODE_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 87, 1);
+/// The blocks of ports that `--port 0` chooses from. They are above the range that Linux uses for outgoing connections.
+const FREE_FIRST: u16 = 61_000;
+const FREE_BLOCKS: u16 = 113;
+const BLOCK: u16 = 40;
+
+/// Returns the base port of the cluster that a command without `--port` uses.
+#[must_use]
+pub fn default_base() -> u16 {
+    std::env::var_os(VARIABLE).and_then(|port| port.to_str()?.parse().ok()).unwrap_or(DEFAULT_BASE)
+}
+
+/// Returns the base ports to try for a cluster on free ports, from a random one on. Blocks do not overlap, so the front
+/// door's port keeps other clusters out of a whole block.
+pub(crate) fn free_candidates() -> impl Iterator<Item = u16> {
+    let [first, ..] = *uuid::Uuid::new_v4().as_bytes();
+    (0..FREE_BLOCKS).map(move |index| FREE_FIRST + (index + u16::from(first)) % FREE_BLOCKS * BLOCK)
+}
+
+/// Addresses of one Region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RegionPorts {
+    /// AWS KMS API: base + 10 + i.
+    pub(crate) api: SocketAddr,
+    /// gRPC services: base + 20 + i.
+    pub(crate) grpc: SocketAddr,
+    /// Metrics and health: base + 30 + i.
+    pub(crate) ops: SocketAddr,
+}
+
+impl RegionPorts {
+    /// Returns the address at which the node serves the API, behind the Region's door.
+    pub(crate) fn node_api(&self) -> SocketAddr {
+        SocketAddr::from((NODE_HOST, self.api.port()))
+    }
+}
+
+/// Returns the ports of a Region; `index` counts from 0, so that i = index + 1.
+pub(crate) fn region_ports(base: u16, index: usize) -> Option<RegionPorts> {
+    let i = u16::try_from(index).ok()?.checked_add(1)?;
+    let at = |offset: u16| Some(loopback(base.checked_add(offset)?.checked_add(i)?));
+    Some(RegionPorts { api: at(10)?, grpc: at(20)?, ops: at(30)? })
+}
+
+/// Returns a loopback address.
+pub(crate) fn loopback(port: u16) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+}
+
+/// All ports of a cluster, held so that no other program takes them before they are used.
+#[derive(Debug)]
+pub(crate) struct Reservation {
+    front_door: TcpListener,
+    held: Vec<[TcpListener; 3]>,
+}
+
+/// A port that cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("port {port} ({purpose}) cannot be used: {reason}")]
+pub(crate) struct PortError {
+    port: u16,
+    purpose: String,
+    reason: String,
+}
+
+impl Reservation {
+    /// Takes the front door's port and all ports of `regions`.
+    ///
+    /// # Errors
+    /// [`PortError`] names the first port that is in use.
+    pub(crate) fn take(base: u16, regions: &[(String, RegionPorts)]) -> Result<Self, PortError> {
+        let front_door = bind(loopback(base), "front door")?;
+        let mut held = Vec::new();
+        for (region, ports) in regions {
+            held.push(hold(region, ports)?);
+        }
+        Ok(Self { front_door, held })
+    }
+
+    /// Gives up the ports that the nodes take. Returns the listeners of the front door and of each Region's door.
+    pub(crate) fn into_doors(self) -> (TcpListener, Vec<TcpListener>) {
+        (self.front_door, self.held.into_iter().map(|[api, ..]| api).collect())
+    }
+}
+
+/// Holds the ports of a Region until the answer is dropped.
+///
+/// # Errors
+/// [`PortError`] names the first port that is in use.
+pub(crate) fn hold(region: &str, ports: &RegionPorts) -> Result<[TcpListener; 3], PortError> {
+    Ok([
+        bind(ports.api, &format!("API of {region}"))?,
+        bind(ports.grpc, &format!("gRPC of {region}"))?,
+        bind(ports.ops, &format!("operations of {region}"))?,
+    ])
+}
+
+fn bind(address: SocketAddr, purpose: &str) -> Result<TcpListener, PortError> {
+    TcpListener::bind(address).map_err(|error| PortError {
+        port: address.port(),
+        purpose: purpose.to_owned(),
+        reason: match error.kind() {
+            io::ErrorKind::AddrInUse => "another process is using it (choose other ports with --port)".to_owned(),
+            _ => error.to_string(),
+        },
+    })
+}

@@ -1,0 +1,111 @@
+//! A user's program that runs against a development cluster, and ends before the cluster does.
+
+use super::environment::Environment;
+use rustix::process::{Pid, Signal};
+use std::ffi::OsString;
+use std::io;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::{ExitStatus, Stdio};
+use std::time::Duration;
+use tokio::process::{Child, Command};
+
+/// Time for a program to end after SIGTERM, before it is killed.
+pub(crate) const GRACE: Duration = Duration::from_secs(5);
+/// Pause between two checks whether the processes of a group have ended.
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+
+/// How a program is started.
+#[derive(Debug)]
+pub struct Launch {
+    /// The program and its arguments.
+    pub command: Vec<OsString>,
+    /// Its standard input.
+    pub input: Stdio,
+    /// Its standard output.
+    pub output: Stdio,
+    /// Whether it reads from the terminal, which only the process group of this process may do. Otherwise it gets a
+    /// group of its own, and all processes that it starts end with it.
+    pub is_interactive: bool,
+}
+
+/// A running program.
+#[derive(Debug)]
+pub struct Program {
+    child: Child,
+    /// Its process group, if it has its own.
+    group: Option<Pid>,
+    /// Its command line, for people.
+    pub(crate) line: String,
+}
+
+impl Launch {
+    /// Starts the program.
+    ///
+    /// # Errors
+    /// Fails when it cannot be run. The message names it.
+    pub fn start(self, environment: &Environment) -> io::Result<Program> {
+        let (name, arguments) = self.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut command = Command::new(name);
+        command.args(arguments).stdin(self.input).stdout(self.output).kill_on_drop(true);
+        for name in environment.unset {
+            command.env_remove(name);
+        }
+        command.envs(environment.set.iter().map(|(name, value)| (name, value)));
+        if !self.is_interactive {
+            command.process_group(0);
+        }
+        let cannot = |error: io::Error| io::Error::new(error.kind(), format!("cannot run {}: {error}", name.display()));
+        let child = command.spawn().map_err(cannot)?;
+        let words: Vec<_> = self.command.iter().map(|word| word.to_string_lossy()).collect();
+        Ok(Program { group: pid_of(&child).filter(|_| !self.is_interactive), child, line: words.join(" ") })
+    }
+}
+
+impl Program {
+    /// Waits until the program has ended.
+    ///
+    /// # Errors
+    /// Fails when the system does not report its end.
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.child.wait().await
+    }
+
+    /// Ends what still runs of the program: with SIGTERM, and after a while with SIGKILL. Returns how it has ended.
+    ///
+    /// # Errors
+    /// As [`Self::wait`].
+    pub async fn stop(mut self) -> io::Result<ExitStatus> {
+        self.signal(Signal::TERM);
+        let all_ended = async {
+            drop(self.child.wait().await);
+            while self.group.is_some_and(|group| rustix::process::test_kill_process_group(group).is_ok()) {
+                tokio::time::sleep(POLL_PAUSE).await;
+            }
+        };
+        if tokio::time::timeout(GRACE, all_ended).await.is_err() {
+            self.signal(Signal::KILL);
+        }
+        self.child.wait().await
+    }
+
+    fn signal(&self, signal: Signal) {
+        // An error means that the processes have ended already.
+        let _sent = match (self.group, pid_of(&self.child)) {
+            (Some(group), _) => rustix::process::kill_process_group(group, signal),
+            (None, Some(pid)) => rustix::process::kill_process(pid, signal),
+            (None, None) => Ok(()),
+        };
+    }
+}
+
+/// Returns the exit code as a shell reports it: 128 and the number of the signal for a program that one has ended.
+#[must_use]
+pub fn exit_code(status: ExitStatus) -> u8 {
+    let code = status.code().or_else(|| status.signal().map(|signal| 128 + signal));
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+}
+
+/// Returns the ID of a process that has not been reaped.
+fn pid_of(child: &Child) -> Option<Pid> {
+    Pid::from_raw(i32::try_from(child.id()?).ok()?)
+}

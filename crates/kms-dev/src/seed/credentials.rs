@@ -1,0 +1,35 @@
+//! The access keys of a seed's users, in a shared credentials file of AWS with one profile for each user.
+
+use anyhow::Context as _;
+use kms_files::files;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+/// Returns the file of the cluster in this directory.
+pub(crate) fn file(directory: &Path) -> PathBuf {
+    directory.join("credentials")
+}
+
+/// Returns a user's access key ID and secret.
+pub(crate) fn find(directory: &Path, user: &str) -> anyhow::Result<Option<(String, String)>> {
+    let (text, heading) = (read(directory)?, format!("[{user}]"));
+    let mut values = text.lines().skip_while(|line| *line != heading).skip(1).map(|line| line.split_once(" = "));
+    let mut next = || Some(values.next()??.1.to_owned());
+    Ok(next().zip(next()))
+}
+
+/// Adds a user's profile.
+pub(super) fn add(directory: &Path, user: &str, access_key_id: &str, secret: &str) -> anyhow::Result<()> {
+    let profile = format!("[{user}]\naws_access_key_id = {access_key_id}\naws_secret_access_key = {secret}\n\n");
+    let path = file(directory);
+    files::replace(&path, (read(directory)? + &profile).as_bytes(), 0o600)
+        .with_context(|| format!("cannot write {}", path.display()))
+}
+
+fn read(directory: &Path) -> anyhow::Result<String> {
+    let path = file(directory);
+    match std::fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+        text => text.with_context(|| format!("cannot read {}", path.display())),
+    }
+}

@@ -1,0 +1,254 @@
+//! What the loss of a Region means for applications: the keys and aliases that only it has, and the principals that
+//! used it and did not fail over.
+
+use crate::records::{self, Record};
+use crate::samples::Work;
+use crate::stage::{AGENT, Stage};
+use crate::verdict::millis;
+use futures::TryStreamExt as _;
+use kms_client::keys::{self, KeySummary};
+use kms_client::text::{counted, grouped, span};
+use kms_proto::cluster::v1::AuditFilter;
+use kms_types::RegionName;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+/// Most keys, aliases and principals that a report names. It counts all.
+const LISTED_MAX: usize = 1_000;
+
+/// What an outage has meant for applications.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Impact {
+    /// The Region that was lost.
+    pub region: String,
+    /// Whether it stopped serving the drill's callers. An isolated Region serves the clients that reach it.
+    pub has_stopped: bool,
+    /// The number of enabled keys that no other Region holds.
+    pub key_count: usize,
+    /// The first of those keys.
+    pub keys: Vec<KeyLeft>,
+    /// The number of aliases of replicated keys that no other Region has for the same key.
+    pub alias_count: usize,
+    /// The first of those aliases.
+    pub aliases: Vec<AliasLeft>,
+    /// How long before the outage calls were counted.
+    pub look_back_ms: u64,
+    /// The number of principals that used the Region in that time, without the drill's own calls.
+    pub user_count: usize,
+    /// The number of those that called no other Region during the outage.
+    pub principal_count: usize,
+    /// The first of those principals.
+    pub principals: Vec<StayingPrincipal>,
+    /// Why an audit log was not read completely.
+    pub gaps: Vec<String>,
+}
+
+/// A key that only the lost Region holds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct KeyLeft {
+    /// Its ID.
+    pub key_id: String,
+    /// Whether it could get a replica.
+    pub multi_region: bool,
+    /// Its aliases.
+    pub aliases: Vec<String>,
+}
+
+/// An alias that only the lost Region has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct AliasLeft {
+    /// Its name.
+    pub name: String,
+    /// Its key, which has a replica.
+    pub key_id: String,
+}
+
+/// A principal that used the lost Region, and called no other one during the outage.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct StayingPrincipal {
+    /// Its ARN. All sessions of a role count as one principal.
+    pub principal: String,
+    /// Its calls before the outage.
+    pub calls: u64,
+    /// The last of them, in milliseconds since 1970.
+    pub last_call_ms: u64,
+}
+
+/// What a drill reads before the outage, because the Region may not return with it.
+pub(crate) struct Before {
+    region: RegionName,
+    impact: Impact,
+    users: BTreeMap<String, StayingPrincipal>,
+}
+
+impl Before {
+    /// Reads the keys and aliases of the Region, and who has used it lately.
+    ///
+    /// # Errors
+    /// Fails when a Region does not list its keys or aliases.
+    pub(crate) async fn read(stage: &Stage, region: &RegionName) -> anyhow::Result<Self> {
+        let mut elsewhere = BTreeSet::new();
+        for other in others(stage, region) {
+            elsewhere.extend(keys::aliases::all_in(&stage.operator, other).await?);
+        }
+        let look_back_ms = millis(stage.settings.look_back);
+        let mut impact = Impact { region: region.to_string(), look_back_ms, ..Impact::default() };
+        let mut pages = keys::pages(&stage.operator, region, false);
+        while let Some(page) = pages.try_next().await? {
+            page.into_iter().for_each(|key| impact.add(key, &elsewhere));
+        }
+        let now = stage.journal.wall_clock_ms(stage.journal.now());
+        let filter =
+            AuditFilter { from_ms: Some(now.saturating_sub(look_back_ms)), to_ms: Some(now), ..Default::default() };
+        let mut users = BTreeMap::new();
+        let take = |record: Record| {
+            if let Some(principal) = application_of(&record) {
+                let new = StayingPrincipal { principal: principal.to_owned(), calls: 0, last_call_ms: 0 };
+                let user = users.entry(principal.to_owned()).or_insert(new);
+                (user.calls, user.last_call_ms) = (user.calls + 1, record.event.time.millis());
+            }
+            ControlFlow::Continue(())
+        };
+        if let Err(error) = records::search(&stage.operator, region, filter, take).await {
+            impact.gaps.push(format!("Principals may be missing: {error}. A shorter --look-back reads less."));
+        }
+        Ok(Self { region: region.clone(), impact, users })
+    }
+
+    /// Completes the impact with the calls that the other Regions have recorded during the outage.
+    pub(crate) async fn impact(self, stage: &Stage, cut: Duration, returned: Duration) -> Impact {
+        let Self { region, mut impact, mut users } = self;
+        impact.user_count = users.len();
+        let [from_ms, to_ms] = [cut, returned].map(|at| Some(stage.journal.wall_clock_ms(at)));
+        for other in others(stage, &region) {
+            if users.is_empty() {
+                break;
+            }
+            let take = |record: Record| {
+                application_of(&record).and_then(|principal| users.remove(principal));
+                if users.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            };
+            let filter = AuditFilter { from_ms, to_ms, ..Default::default() };
+            if let Err(error) = records::search(&stage.operator, other, filter, take).await {
+                impact.gaps.push(format!("Some of them may have called {other}: {error}."));
+            }
+        }
+        impact.principal_count = users.len();
+        impact.principals = users.into_values().take(LISTED_MAX).collect();
+        let lost = stage.load.callers.regions.iter().filter(|called| *called.name() == region);
+        let mut calls = lost.flat_map(|called| called.samples().calls).filter(|call| call.work != Work::Change);
+        // A frozen Region answers late.
+        let length = returned.saturating_sub(cut);
+        impact.has_stopped = calls.any(|call| call.ended() > cut && (!call.is_answered || call.took > length / 2));
+        impact
+    }
+}
+
+fn others<'a>(stage: &'a Stage, lost: &'a RegionName) -> Vec<&'a RegionName> {
+    stage.load.callers.regions.iter().map(|called| called.name()).filter(|region| *region != lost).collect()
+}
+
+/// Returns the principal of an application's call to KMS; `None` for records of drills, operators and the Region itself.
+fn application_of(record: &Record) -> Option<&str> {
+    let principal = record.event.principal.as_str();
+    let is_principal = principal.starts_with("arn:") && !principal.ends_with(":operator");
+    let is_application = is_principal && record.event.source == "kms.amazonaws.com" && !record.agent.starts_with(AGENT);
+    is_application.then(|| without_session(principal))
+}
+
+/// Removes the name of a role's session, because a program that fails over may begin another one.
+fn without_session(arn: &str) -> &str {
+    arn.rsplit_once('/').filter(|(role, _)| role.contains(":assumed-role/")).map_or(arn, |(role, _)| role)
+}
+
+impl Impact {
+    /// Adds a key of the lost Region. `elsewhere` has the key IDs and aliases of the other Regions.
+    fn add(&mut self, key: KeySummary, elsewhere: &BTreeSet<(String, String)>) {
+        let KeySummary { key_id, key_state, multi_region, replica_regions, aliases, .. } = key;
+        if key_state != "Enabled" {
+            return;
+        }
+        if replica_regions.is_empty() {
+            self.key_count += 1;
+            self.keys.extend((self.key_count <= LISTED_MAX).then_some(KeyLeft { key_id, multi_region, aliases }));
+            return;
+        }
+        for name in aliases.into_iter().filter(|name| !elsewhere.contains(&(key_id.clone(), name.clone()))) {
+            self.alias_count += 1;
+            self.aliases.extend((self.alias_count <= LISTED_MAX).then(|| AliasLeft { name, key_id: key_id.clone() }));
+        }
+    }
+
+    /// Says how many keys and aliases only the lost Region has.
+    pub fn keys_sentence(&self) -> String {
+        let region = &self.region;
+        if self.key_count + self.alias_count == 0 {
+            return format!(
+                "Every enabled key of {region} has a replica, and another Region has each of their aliases."
+            );
+        }
+        let counts = [(self.key_count, "key", ""), (self.alias_count, "alias", " of replicated keys")];
+        let counts = counts.iter().filter(|(count, ..)| *count > 0);
+        let counts: Vec<_> = counts.map(|(count, noun, rest)| counted(grouped(*count as u64), noun) + rest).collect();
+        let fate = match self.has_stopped {
+            true => "stopped with",
+            false => "worked only for clients that reached",
+        };
+        format!("{} {fate} {region}.{}", counts.join(" and "), limit_note(self.key_count.max(self.alias_count)))
+    }
+
+    /// Says how many principals did not fail over.
+    pub fn principals_sentence(&self) -> String {
+        let (region, time) = (&self.region, span(self.look_back_ms));
+        let found = match self.user_count {
+            0 => format!(
+                "The drill found no application's call to {region} in the {time} before the outage, so it has not \
+                 seen one fail over."
+            ),
+            users => format!(
+                "{} used {region} in the {time} before the outage. {} of them called no other Region during it.{}",
+                counted(users, "principal"),
+                self.principal_count,
+                limit_note(self.principal_count)
+            ),
+        };
+        self.gaps.iter().fold(found, |text, gap| format!("{text} {gap}"))
+    }
+}
+
+fn limit_note(count: usize) -> String {
+    if count > LISTED_MAX { format!(" The report names the first {LISTED_MAX}.") } else { String::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_sessions_of_a_role_are_one_principal() {
+        assert_eq!(without_session("arn:aws:sts::1:assumed-role/app/i-1"), "arn:aws:sts::1:assumed-role/app");
+        assert_eq!(without_session("arn:aws:iam::1:user/team/alice"), "arn:aws:iam::1:user/team/alice");
+    }
+
+    #[test]
+    fn an_alias_that_names_another_key_elsewhere_stops_too() {
+        let key = |key_id: &str, key_state: &str, replicas: &[&str], aliases: &[&str]| {
+            KeySummary::from(kms_proto::cluster::v1::KeySummary {
+                key_id: key_id.to_owned(),
+                key_state: key_state.to_owned(),
+                replica_regions: replicas.iter().map(ToString::to_string).collect(),
+                aliases: aliases.iter().map(ToString::to_string).collect(),
+                ..Default::default()
+            })
+        };
+        let elsewhere = [("a", "alias/same"), ("b", "alias/other")].map(|(id, name)| (id.to_owned(), name.to_owned()));
+        let (mut impact, elsewhere) = (Impact::default(), elsewhere.into());
+        impact.add(key("a", "Enabled", &["eu"], &["alias/same", "alias/other"]), &elsewhere);
+        impact.add(key("single", "Enabled", &[], &["alias/cache"]), &elsewhere);
+        impact.add(key("unused", "Disabled", &[], &[]), &elsewhere);
+        assert_eq!(impact.aliases, [AliasLeft { name: "alias/other".to_owned(), key_id: "a".to_owned() }]);
+        assert_eq!((impact.key_count, impact.keys[0].key_id.as_str()), (1, "single"));
+    }
+}

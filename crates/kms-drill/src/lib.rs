@@ -1,0 +1,52 @@
+//! Drills: a disaster under load, the recovery, and a verdict on what clients saw. This crate never prints, asks or exits.
+//!
+//! [`Drill::prepare`] checks everything and changes nothing, and [`Drill::perform`] returns the [`report::Report`].
+//! `load.rs` calls every Region over gRPC and through `api.rs`, and `fault.rs` causes the disaster. [`figures`] and
+//! [`verdict`] judge the samples, and `impact.rs` finds what the outage meant for applications.
+//!
+//! Scenarios share [`journal`], [`samples`], [`steps`], [`timeline`], [`page`] and [`directory`].
+
+pub mod directory;
+pub mod figures;
+pub mod journal;
+pub mod page;
+pub mod report;
+pub mod samples;
+pub mod signature;
+pub mod signed;
+pub mod steps;
+pub mod timeline;
+pub mod verdict;
+
+mod api;
+mod checks;
+mod drill;
+mod fault;
+mod impact;
+mod live;
+mod load;
+mod preflight;
+mod records;
+mod region_loss;
+mod registers;
+mod report_page;
+mod restore;
+mod rotation;
+mod settings;
+mod stage;
+mod users;
+
+pub use drill::Drill;
+pub use impact::{AliasLeft, Impact, KeyLeft, StayingPrincipal};
+pub use live::chart_file;
+pub use settings::{Action, ApiSettings, Asked, Backup, Credentials, Cut, Host, Scope, Settings};
+
+use kms_client::{ClientError, ErrorKind};
+
+fn refusal(reason: impl Into<String>) -> ClientError {
+    ClientError::new(ErrorKind::Failed, reason)
+}
+
+fn unavailable(reason: impl Into<String>) -> ClientError {
+    ClientError::new(ErrorKind::Unavailable, reason)
+}

@@ -1,0 +1,62 @@
+//! Keeps empty nodes from founding a second cluster beside the folder of their first one.
+//!
+//! Nodes that boot without their data volumes look like those of a new installation. Only the folder shows the difference: its
+//! files name the certificate authority, and a new installation has another one.
+
+use super::BackupFolder;
+use crate::tls::NodeTls;
+use kms_backup::{RegionFiles, read_header};
+use kms_proto::backup_codec::BackupHeader;
+use sha2::{Digest as _, Sha256};
+
+/// Whether the folder keeps a cluster from being founded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Guard {
+    /// It does until it has been read.
+    Unread,
+    /// It has files of this installation.
+    Prevents,
+    /// It has none, or is away.
+    Allows,
+    /// An operator has said that the earlier cluster is lost.
+    Lifted,
+}
+
+impl BackupFolder {
+    /// Returns whether no cluster may be founded now.
+    pub(crate) fn prevents_founding(&self) -> bool {
+        matches!(self.health.borrow().founding, Guard::Unread | Guard::Prevents)
+    }
+
+    /// Lets a cluster be founded until this node ends. The Region then lacks the changes of the earlier one.
+    pub(crate) fn allow_founding(&self) {
+        self.update(|health| health.founding = Guard::Lifted);
+    }
+
+    /// Looks for files of this installation. Blocks for as long as the volume does.
+    pub(super) fn guard_founding(&self, files: &RegionFiles, tls: &NodeTls) {
+        let (listed, own) = (files.list().unwrap_or_default(), authorities(tls));
+        let mut headers = listed.iter().rev().filter_map(|file| read_header(&files.path(*file), file.kind).ok());
+        let guard =
+            if headers.any(|header| is_of_installation(&header, &own)) { Guard::Prevents } else { Guard::Allows };
+        self.update(|health| {
+            if guard == Guard::Prevents && health.founding == Guard::Unread {
+                tracing::warn!("the store is empty and the backup folder is not, so this node founds no cluster");
+            }
+            if health.founding != Guard::Lifted {
+                health.founding = guard;
+            }
+        });
+    }
+}
+
+/// Returns [`BackupHeader::authorities`] for the authorities in force.
+pub(super) fn authorities(tls: &NodeTls) -> Vec<u64> {
+    let hashes = tls.revocations().authorities().into_iter().map(Sha256::digest);
+    hashes.filter_map(|hash| hash.first_chunk().copied().map(u64::from_be_bytes)).collect()
+}
+
+/// Returns whether a node that trusted one of these authorities has written a file.
+pub(super) fn is_of_installation(header: &BackupHeader, authorities: &[u64]) -> bool {
+    header.authorities.iter().any(|it| authorities.contains(it))
+}

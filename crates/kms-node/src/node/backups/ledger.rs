@@ -1,0 +1,151 @@
+//! What this store has of the files in its backup folder, by contents and not by names.
+//!
+//! ```text
+//! regional  0x0b GENERATION-ID      batches of a generation that this store has written
+//! node      backup/merged/FILE      bytes of a file that it has merged, and when; also positions ([`kms_backup::Reach`])
+//!           backup/noticed/GEN      bytes of a generation for which it has held its dates
+//!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
+//!           backup/second/ID        a generation that another node has begun beside this one
+//!           backup/lacks            the start at which it became suspect of lacking changes
+//!           backup/last-merge       meridian.cluster.v1.FolderMerge
+//!           backup/last-written     ID of the last generation that it has begun
+//! ```
+//! Numbers and times in milliseconds have 8 bytes, big endian.
+
+use kms_backup::Generation;
+use kms_proto::cluster::v1::FolderMerge;
+use kms_store::{Keyspace, Store, StoreError, WriteBatch};
+use kms_types::Timestamp;
+use prost::Message as _;
+use std::sync::Arc;
+
+/// Below every row kind of the regional codec.
+const BATCHES_PREFIX: u8 = 0x0b;
+const LACKS: &[u8] = b"backup/lacks";
+const LAST_MERGE: &[u8] = b"backup/last-merge";
+const LAST_WRITTEN: &[u8] = b"backup/last-written";
+
+#[derive(Debug)]
+pub(super) struct Ledger(pub(super) Arc<dyn Store>);
+
+/// What a Region does about changes that it lacks.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Reaction {
+    HoldDates,
+    /// The store becomes suspect.
+    Wait,
+}
+
+/// Returns the key of the row that counts the batches in a generation.
+pub(super) fn batches_key(generation: u64) -> Vec<u8> {
+    [[BATCHES_PREFIX].as_slice(), &generation.to_be_bytes()].concat()
+}
+
+fn merged_key(file: &str) -> Vec<u8> {
+    format!("backup/merged/{file}").into_bytes()
+}
+
+fn second_writer_key(generation: u64) -> Vec<u8> {
+    format!("backup/second/{generation:016x}").into_bytes()
+}
+
+impl Ledger {
+    /// Returns how many batches of a generation this store has; `None` if another store has begun it.
+    pub(super) fn batches(&self, generation: u64) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Regional, &batches_key(generation))?.map(|[batches]| batches))
+    }
+
+    pub(super) fn set_batches(&self, generation: Generation, batches: u64) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Regional, &batches_key(generation.id), &batches.to_be_bytes())
+    }
+
+    pub(super) fn last_written(&self) -> Result<Option<u64>, StoreError> {
+        Ok(self.numbers(Keyspace::Node, LAST_WRITTEN)?.map(|[id]| id))
+    }
+
+    pub(super) fn set_last_written(&self, generation: Generation) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, LAST_WRITTEN, &generation.id.to_be_bytes())
+    }
+
+    /// Returns when this store has merged a file, if it has merged this many bytes of it.
+    pub(super) fn merged_at(&self, file: &str, bytes: u64) -> Result<Option<Timestamp>, StoreError> {
+        let row = self.numbers(Keyspace::Node, &merged_key(file))?;
+        Ok(row.filter(|[merged, _]| *merged >= bytes).map(|[_, at]| Timestamp::from_millis(at)))
+    }
+
+    /// Returns how many bytes of a file this store has merged.
+    pub(super) fn merged_bytes(&self, file: &str) -> Result<u64, StoreError> {
+        Ok(self.numbers(Keyspace::Node, &merged_key(file))?.map_or(0, |[bytes, _]| bytes))
+    }
+
+    /// Returns whether another node has begun a generation while this store was writing the folder.
+    pub(super) fn is_of_second_writer(&self, generation: u64) -> Result<bool, StoreError> {
+        Ok(self.0.get(Keyspace::Node, &second_writer_key(generation))?.is_some())
+    }
+
+    pub(super) fn note_second_writer(&self, generation: u64) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, &second_writer_key(generation), &[])
+    }
+
+    /// Records that this store has these bytes of these files.
+    pub(super) fn add_merged(&self, files: &[(String, u64)], at: Timestamp) -> Result<(), StoreError> {
+        let (mut batch, mut files) = (WriteBatch::new(), files.to_vec());
+        // Several files name the same position, and the furthest one must be written last.
+        files.sort();
+        for (file, bytes) in &files {
+            if self.merged_at(file, *bytes)?.is_none() {
+                batch.put(merged_key(file), [bytes.to_be_bytes(), at.millis().to_be_bytes()].concat());
+            }
+        }
+        self.0.write_durably(Keyspace::Node, batch)
+    }
+
+    /// Records a reaction to the bytes of a generation that this store lacks. Calls `first` before, unless that is on
+    /// record: an operator may have undone the reaction since.
+    pub(super) fn react_once(
+        &self,
+        reaction: Reaction,
+        generation: Generation,
+        bytes: u64,
+        first: impl FnOnce() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let key = match reaction {
+            Reaction::HoldDates => format!("backup/noticed/{generation}").into_bytes(),
+            Reaction::Wait => format!("backup/awaited/{generation}").into_bytes(),
+        };
+        if self.numbers(Keyspace::Node, &key)?.is_none_or(|[noticed]| noticed < bytes) {
+            first()?;
+            self.0.put_durably(Keyspace::Node, &key, &bytes.to_be_bytes())?;
+        }
+        Ok(())
+    }
+
+    /// See [`kms_core::recovery::backup_folder::Evidence::is_suspect`].
+    pub(super) fn is_suspect(&self) -> Result<bool, StoreError> {
+        Ok(self.0.get(Keyspace::Node, LACKS)?.is_some())
+    }
+
+    /// Version 0.3 reads the time.
+    pub(super) fn set_suspect_since(&self, since: Option<Timestamp>) -> Result<(), StoreError> {
+        let mut batch = WriteBatch::new();
+        match since {
+            Some(since) => batch.put(LACKS, since.millis().to_be_bytes()),
+            None => batch.remove(LACKS),
+        }
+        self.0.write_durably(Keyspace::Node, batch)
+    }
+
+    pub(super) fn last_merge(&self) -> Result<Option<FolderMerge>, StoreError> {
+        Ok(self.0.get(Keyspace::Node, LAST_MERGE)?.and_then(|row| FolderMerge::decode(row.as_slice()).ok()))
+    }
+
+    pub(super) fn set_last_merge(&self, merge: &FolderMerge) -> Result<(), StoreError> {
+        self.0.put_durably(Keyspace::Node, LAST_MERGE, &merge.encode_to_vec())
+    }
+
+    /// A damaged row counts as absent, so that the store claims less than it has.
+    fn numbers<const N: usize>(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<[u64; N]>, StoreError> {
+        let row = self.0.get(keyspace, key)?.unwrap_or_default();
+        Ok(<[[u8; 8]; N]>::try_from(row.as_chunks().0).ok().map(|numbers| numbers.map(u64::from_be_bytes)))
+    }
+}

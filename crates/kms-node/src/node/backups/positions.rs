@@ -1,0 +1,135 @@
+//! How far this store has come in its Region's changes; see [`kms_core::control::Position`].
+//!
+//! ```text
+//! regional  0x0c    the positions of this store's own latest changes: generation, batch and two times, 8 bytes each
+//! ```
+
+use super::ledger::{Ledger, batches_key};
+use kms_backup::Reach;
+use kms_core::control::{Position, Positions};
+use kms_proto::regional_codec::Row;
+use kms_store::{Keyspace, StoreError};
+use kms_types::Timestamp;
+use parking_lot::Mutex;
+
+/// Below every row kind of the regional codec.
+const OWN_KEY: &[u8] = &[0x0c];
+
+/// The positions that this store has written or merged.
+#[derive(Debug)]
+pub(crate) struct Reached {
+    pub(super) ledger: Ledger,
+    own: Mutex<Positions>,
+    /// The generation of this run's changes that miss the folder. It has no files, so only a full backup covers them.
+    missed: u64,
+}
+
+impl Reached {
+    /// Reads the positions of a store.
+    pub(crate) fn open(store: &std::sync::Arc<dyn kms_store::Store>) -> Result<Self, StoreError> {
+        let row = store.get(Keyspace::Regional, OWN_KEY)?.unwrap_or_default();
+        let own = row.as_chunks::<8>().0.as_chunks::<4>().0.iter().map(|numbers| {
+            let [generation, batch, began, at] = numbers.map(u64::from_be_bytes);
+            Position { generation, batch, began: Timestamp::from_millis(began), at: Timestamp::from_millis(at) }
+        });
+        let ledger = Ledger(std::sync::Arc::clone(store));
+        Ok(Self { ledger, own: Mutex::new(Positions(own.collect())), missed: random_id() })
+    }
+
+    /// Returns the positions of this store's own latest changes.
+    pub(super) fn own(&self) -> Positions {
+        self.own.lock().clone()
+    }
+
+    /// Notes a change in a batch of a generation. Returns the row that the store must get with the change.
+    pub(super) fn note_change(&self, generation: u64, batch: u64, at: Timestamp) -> Row {
+        let mut own = self.own.lock();
+        own.note_change(generation, batch, at);
+        let numbers = own.0.iter().flat_map(|it| [it.generation, it.batch, it.began.millis(), it.at.millis()]);
+        Row { key: OWN_KEY.to_vec(), value: Some(numbers.flat_map(u64::to_be_bytes).collect()) }
+    }
+
+    /// Notes a change that has missed the folder. Returns the rows that the store must get with it.
+    pub(super) fn note_missed(&self, at: Timestamp) -> Vec<Row> {
+        let batch = self.ledger.batches(self.missed).ok().flatten().unwrap_or_default().saturating_add(1);
+        let counted = Row { key: batches_key(self.missed), value: Some(batch.to_be_bytes().to_vec()) };
+        vec![counted, self.note_change(self.missed, batch, at)]
+    }
+
+    /// Returns how far this store has come in a generation. After an error of the store it claims nothing.
+    fn of(&self, generation: u64) -> Reach {
+        let [batch, at] = Reach::names(generation).map(|name| self.ledger.merged_bytes(&name).unwrap_or_default());
+        let written = self.ledger.batches(generation).ok().flatten().unwrap_or_default();
+        let own = self.own.lock().of(generation).map(|it| it.at).unwrap_or_default();
+        Reach { batch: batch.max(written), at: own.max(Timestamp::from_millis(at)) }
+    }
+
+    /// Returns whether this store has every change up to a position, or an operator has given them up.
+    pub(super) fn has(&self, position: &Position) -> bool {
+        self.of(position.generation).batch >= position.batch
+    }
+
+    /// Returns the period of the changes that the control log knows of and this store lacks.
+    pub(crate) fn missing(&self, recorded: &Positions) -> Option<(Timestamp, Timestamp)> {
+        let lacking = recorded.0.iter().filter(|it| !self.has(it));
+        let periods = lacking.map(|it| (self.of(it.generation).at.max(it.began).min(it.at), it.at));
+        periods.reduce(|(from, until), (other_from, other_until)| (from.min(other_from), until.max(other_until)))
+    }
+
+    /// Returns what a full backup of the present state covers of the `recorded` positions and of this store's own.
+    pub(super) fn covered(&self, recorded: &Positions) -> Vec<(String, u64)> {
+        let own = self.own();
+        let others = recorded.0.iter().filter(|it| own.of(it.generation).is_none());
+        others.chain(&own.0).flat_map(|it| self.of(it.generation).as_files(it.generation)).collect()
+    }
+
+    /// Counts the `recorded` positions as reached; durable afterwards. The next full backup passes that on.
+    pub(crate) fn give_up(&self, recorded: &Positions, now: Timestamp) -> Result<(), StoreError> {
+        let files = recorded.0.iter().flat_map(|it| Reach { batch: it.batch, at: it.at }.as_files(it.generation));
+        self.ledger.add_merged(&files.collect::<Vec<_>>(), now)
+    }
+}
+
+/// Draws the ID of a generation.
+pub(super) fn random_id() -> u64 {
+    let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+    high ^ low
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kms_store::{MemoryStore, Store};
+    use std::sync::Arc;
+
+    fn empty() -> (Arc<dyn Store>, Reached) {
+        let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
+        let reached = Reached::open(&store).unwrap();
+        (store, reached)
+    }
+
+    #[test]
+    fn only_a_full_backup_or_an_operator_passes_on_a_change_that_missed_the_folder() {
+        let (at, (store, first)) = (Timestamp::from_millis, empty());
+        let mut backups = Vec::new();
+        for time in [5, 9] {
+            for row in first.note_missed(at(time)) {
+                store.put_durably(Keyspace::Regional, &row.key, &row.value.unwrap()).unwrap();
+            }
+            backups.push(first.covered(&Positions::default()));
+        }
+        let recorded = Reached::open(&store).unwrap().own();
+        assert_eq!((first.missing(&recorded), recorded.0.len()), (None, 1));
+
+        let (_, second) = empty();
+        assert_eq!(second.missing(&recorded), Some((at(5), at(9))));
+        for (backup, is_complete) in backups.iter().zip([false, true]) {
+            second.ledger.add_merged(backup, at(10)).unwrap();
+            assert_eq!(second.missing(&recorded).is_none(), is_complete);
+        }
+
+        let (_, third) = empty();
+        third.give_up(&recorded, at(10)).unwrap();
+        assert_eq!((third.missing(&recorded), third.covered(&recorded)), (None, backups[1].clone()));
+    }
+}

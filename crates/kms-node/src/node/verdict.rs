@@ -1,0 +1,123 @@
+//! Collects the state of all parts of a node for [`kms_core::verdict`], which decides what is wrong with the Region.
+
+use super::handles::Handles;
+use super::process::clock_watch;
+use kms_control::{ControlRole, ControlStatus, Doubt};
+use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Missing, Start, Trust};
+use kms_types::Timestamp;
+use std::time::Duration;
+
+/// For this long after its start, a node lets a caller wait for the last steps of that start.
+const YOUNG_FOR: Duration = Duration::from_secs(30);
+/// Longest such wait, and the time between two checks.
+const SETTLING_MAX: Duration = Duration::from_secs(1);
+const SETTLING_PAUSE: Duration = Duration::from_millis(20);
+
+impl Handles {
+    /// Returns what is wrong with this Region, worst first.
+    pub(crate) fn findings(&self) -> Vec<Finding> {
+        verdict::findings(&self.condition())
+    }
+
+    /// Returns whether this Region answers every caller about every key.
+    pub(crate) fn serves_everyone(&self) -> bool {
+        self.findings().iter().all(|finding| finding.impact == Impact::Unhealthy)
+    }
+
+    /// Returns whether this Region may not know all of its keys.
+    pub(crate) fn may_lack_keys(&self) -> bool {
+        self.findings().iter().any(|finding| [Finding::INCOMPLETE, Finding::NO_VOTE].contains(&finding.name))
+    }
+
+    /// Waits a moment if the Region has just become ready. It confirms its lease and reads its folder only then, and a script
+    /// may ask for the status at once.
+    pub(crate) async fn settle(&self) {
+        let is_settling = || {
+            let (findings, control) = (self.findings(), self.control.status());
+            let is_passing = |it: &Finding| it.is_part_of_start && it.impact < Impact::Unready;
+            control.leader.is_some() && !control.joining && !findings.is_empty() && findings.iter().all(is_passing)
+        };
+        let deadline = tokio::time::Instant::now() + SETTLING_MAX;
+        while self.process.started.elapsed() < YOUNG_FOR && tokio::time::Instant::now() < deadline && is_settling() {
+            tokio::time::sleep(SETTLING_PAUSE).await;
+        }
+    }
+
+    /// Returns the period of the changes that the control log knows of, and that this store lacks.
+    pub(crate) fn missing_changes(&self) -> Option<Missing> {
+        let (from, until) = self.backups.reached.missing(&self.control.state().positions(self.service.region()))?;
+        Some(Missing { from: time(from), until: time(until) })
+    }
+
+    fn condition(&self) -> Condition {
+        let status = self.control.status();
+        let folder = self.backups.folder.as_ref().map(|folder| folder.condition(status.is_unfounded));
+        let (folder, is_folder_read) = folder.unzip();
+        let (principals, state) = (&self.identity.known, self.control.state());
+        Condition {
+            region: self.service.region().to_string(),
+            is_stopping: self.requests.stopping.is_announced(),
+            is_log_stopped: status.role == ControlRole::Stopped,
+            partition_fault: self.peers.partitions.disagreement(),
+            of_other_founding: status.of_other_founding.iter().map(ToString::to_string).collect(),
+            distrust: distrust(&status),
+            trust: self.trust(),
+            start: self.start(&status, is_folder_read.unwrap_or(true)),
+            audit_refusal: self.audit.refusal().map(str::to_owned),
+            keys_without_material: u64::try_from(self.keys.missing.count().not_installed).unwrap_or(u64::MAX),
+            has_too_little_material: self.keys.missing.serves_too_few(),
+            wrong_clock: clock_watch::doubt(&status).map(|doubt| match doubt {
+                clock_watch::Doubt::Outvoted(why) => (why, true),
+                clock_watch::Doubt::Unclear(why) => (why, false),
+            }),
+            // A witness serves no principals.
+            is_lease_over: !self.is_witness() && !principals.identities.lease().holds(),
+            needs_directory: principals.file.load().all.is_empty() || self.process.config.lock().xks.is_some(),
+            missing: self.missing_changes(),
+            folder,
+            has_former_root_key: self.member.fingerprints.has_former_root_key(),
+            former_files: self.member.fingerprints.former_files(&state),
+        }
+    }
+
+    fn trust(&self) -> Trust {
+        let (registration, state) = (&self.member.registration, self.control.state());
+        if !state.region(self.service.region()).is_some_and(|entry| registration.is_unconfirmed(entry)) {
+            Trust::Confirmed
+        } else if registration.is_done(&self.control) {
+            Trust::NewSigningKey
+        } else {
+            Trust::NewSealingKey
+        }
+    }
+
+    fn start(&self, status: &ControlStatus, is_folder_read: bool) -> Option<Start> {
+        let (registration, folder) = (&self.member.registration, self.backups.folder.as_ref());
+        let merges = folder.is_some_and(|folder| folder.delays_start());
+        let steps = [
+            (merges && self.caught_up.is_reviewed() && registration.can_sign(&self.control), Start::Merging),
+            (!self.caught_up.is_done(), Start::CatchingUp(status.receiving.map(|it| (it.received, it.total)))),
+            (!registration.is_done(&self.control), Start::Unregistered),
+            (!self.audit.is_settled(), Start::CheckingAudit),
+            (self.service.published().may_be_behind(), Start::Unreviewed),
+            (!is_folder_read, Start::FolderUnread),
+        ];
+        steps.into_iter().find(|(is_pending, _)| *is_pending).map(|(_, step)| step)
+    }
+}
+
+fn distrust(status: &ControlStatus) -> Option<Distrust> {
+    let Some(doubt) = status.doubt else { return status.joining.then_some(Distrust::Joining) };
+    let kind = match doubt {
+        Doubt::NewDisk => Distrust::NewDisk,
+        Doubt::OlderStore => Distrust::OlderStore,
+        Doubt::StateDiffers => Distrust::StateDiffers,
+        Doubt::Diverged => Distrust::Diverged,
+    };
+    Some(kind(doubt.to_string()))
+}
+
+fn time(at: Timestamp) -> String {
+    let instant = i64::try_from(at.millis()).ok().and_then(|millis| jiff::Timestamp::from_millisecond(millis).ok());
+    instant.unwrap_or_default().strftime("%Y-%m-%dT%H:%M:%SZ").to_string()
+}

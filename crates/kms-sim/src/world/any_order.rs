@@ -1,0 +1,149 @@
+//! The law of restores: any order of the sources, repeated until nothing changes, gives the same key sets and keys.
+
+use super::backup::Backup;
+use super::ledger::Version;
+use super::losses::versions;
+use super::{Excuse, Offsets, Site, World};
+use kms_core::control::KeySet;
+use kms_core::recovery::merge::is_destroyed;
+use kms_core::regional::{KeyRecord, Property, Removal};
+use kms_types::{KeyId, KeyMaterialId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Most passes over all sources until one changes nothing.
+const PASSES_MAX: usize = 6;
+/// Names of facts.
+const VERSIONS: &str = "the versions";
+const PRIMARY: &str = "the primary Region";
+
+/// What callers can see of a key, as text by its name.
+type Facts = BTreeMap<String, String>;
+
+impl World {
+    /// Restores the sources in their order and in the reverse one, each in a copy of the cluster, and compares the results.
+    pub(crate) fn check_any_order(&self, sources: &[Arc<Backup>]) -> Result<(), String> {
+        let one = self.restored(sources.iter())?;
+        let other = self.restored(sources.iter().rev())?;
+        for key_id in &self.keys {
+            let (first, second) = (one.facts(key_id), other.facts(key_id));
+            let mut names = first.keys().chain(second.keys()).filter(|it| first.get(*it) != second.get(*it));
+            if let Some(name) = names.find(|name| !self.may_differ(sources, [&one, &other], key_id, name)) {
+                let lines = [&one, &other].map(|it| it.lines_since(self)).join("\nin reverse:");
+                let lines = if self.lines.is_some() { lines } else { String::new() };
+                return Err(format!(
+                    "order: {name} of {key_id} is {:?} or {:?}{lines}",
+                    first.get(name),
+                    second.get(name)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether an excuse covers a difference. In each case, the source that returns a lost key set or holder decides.
+    fn may_differ(&self, sources: &[Arc<Backup>], worlds: [&Self; 2], key_id: &KeyId, name: &str) -> bool {
+        let [Some(one), Some(other)] = worlds.map(|world| world.latest.state.key_set(key_id)) else { return false };
+        let present = self.latest.state.key_set(key_id);
+        if present.is_some_and(|set| [one, other].iter().all(|after| after.holders.len() == set.holders.len())) {
+            return false;
+        }
+        let parts = || sources.iter().flat_map(|backup| backup.parts.iter().map(|signed| (backup.at, signed)));
+        let saved =
+            || parts().flat_map(|(at, signed)| signed.source.keys.iter().map(move |key| (at, signed.cluster, key)));
+        let saved = || saved().filter(|(.., key)| key.record.key_id == *key_id);
+        let offered: BTreeSet<Version> = saved().flat_map(|(.., key)| versions(&key.record)).collect();
+        let is_unproven = offered.iter().any(|version| worlds.iter().any(|world| world.is_unproven(*version)));
+
+        let is_shut_out = |site: &Site| {
+            let holds = worlds.map(|world| world.latest.state.key_set(key_id).unwrap().is_held_by(&site.region));
+            holds[0] != holds[1] && !worlds[usize::from(holds[0])].latest.state.may_join(key_id, &site.region)
+        };
+
+        let listed = |set: &KeySet| {
+            BTreeSet::from_iter(set.materials.iter().map(|it| (it.material_id, it.activation.is_some())))
+        };
+        let differing = &listed(one) ^ &listed(other);
+        let is_empty = one.is_external() && differing.iter().any(|(id, _)| !offered.contains(&(*key_id, *id)));
+
+        let is_pending =
+            |id: &KeyMaterialId| saved().filter_map(|(.., key)| key.record.material(id)).all(|it| it.is_pending());
+        let is_displaced = one.is_external() && !differing.is_empty() && differing.iter().all(|(id, _)| is_pending(id));
+
+        let sets = || saved().filter_map(|(at, _, key)| Some((&self.sites[at].region, key.set.as_deref()?)));
+        let epoch = sets().map(|(_, set)| set.epoch).max();
+        let last = || sets().filter(|(_, set)| Some(set.epoch) == epoch);
+        let is_clear = saved().all(|(_, cluster, _)| cluster != self.cluster)
+            && last().any(|(region, set)| set.primary == *region && one.is_held_by(region))
+            && last().all(|(_, set)| last().all(|(_, other)| other.primary == set.primary));
+
+        self.excuse(Excuse::NoSharedVersion, is_unproven)
+            || self.excuse(Excuse::FormerHolderFirst, self.sites.iter().any(is_shut_out))
+            || self.excuse(Excuse::PrimaryByOrder, name == PRIMARY && !is_clear)
+            || self.excuse(Excuse::EmptyVersion, is_empty && (name == VERSIONS || name.starts_with("state")))
+            || self
+                .excuse(Excuse::SecondPendingImport, is_displaced && (name == VERSIONS || name.starts_with("material")))
+    }
+
+    /// Returns what this copy has added to the description of a run.
+    pub(super) fn lines_since(&self, original: &Self) -> String {
+        let known = original.lines.as_ref().map_or(0, Vec::len);
+        self.lines.iter().flatten().skip(known).flat_map(|line| ["\n", line]).collect()
+    }
+
+    /// Returns a copy of the cluster in which no date passes, and in which operators and owners only do what they are told.
+    pub(super) fn unattended(&self) -> Self {
+        let mut world = Self { is_unattended: true, ..self.clone() };
+        world.sites.iter_mut().for_each(|site| site.clock = Offsets::default());
+        world
+    }
+
+    fn restored<'a>(&self, sources: impl Iterator<Item = &'a Arc<Backup>> + Clone) -> Result<Self, String> {
+        let mut world = self.unattended();
+        let all_facts = |world: &Self| world.keys.iter().map(|key_id| world.facts(key_id)).collect::<Vec<_>>();
+        for _ in 0..PASSES_MAX {
+            let before = all_facts(&world);
+            for source in sources.clone() {
+                world.restore_to_end(Arc::clone(source)).map_err(|why| format!("order: {why}"))?;
+            }
+            if all_facts(&world) == before {
+                return Ok(world);
+            }
+        }
+        Err("order: repeated restores keep changing keys".to_owned())
+    }
+
+    fn facts(&self, key_id: &KeyId) -> Facts {
+        let mut facts = Facts::new();
+        for (at, site) in self.sites.iter().enumerate() {
+            let Some(record) = self.resource(at, key_id).filter(|record| !self.is_void(at, record)) else { continue };
+            let store = &site.disk.regional;
+            let mut note = |name: &str, value: String| facts.insert(format!("{name} in {}", site.region), value);
+            note("state", format!("{:?}", record.state()));
+            note("policy", record.policy.to_string());
+            note("grants", format!("{:?}", Vec::from_iter(store.grants_of(key_id, None).map(|it| it.grant_id))));
+            note("aliases", format!("{:?}", Vec::from_iter(store.aliases_of(key_id))));
+            let mut material = Vec::from_iter(versions(record).map(|it| it.1));
+            if key_id.is_multi_region() {
+                // The key set has their order.
+                material.sort();
+            }
+            note("material", format!("{material:?}"));
+        }
+        if let Some(set) = self.latest.state.key_set(key_id).filter(|_| !facts.is_empty()) {
+            let versions = Vec::from_iter(set.materials.iter().map(|it| (it.material_id, it.activation.is_some())));
+            facts.insert(VERSIONS.to_owned(), format!("{versions:?}"));
+            facts.insert(PRIMARY.to_owned(), set.primary.to_string());
+            facts.insert("the schedule".to_owned(), format!("{:?}", set.rotation.map(|it| it.period_days)));
+        }
+        facts
+    }
+
+    /// Returns whether a store has a key and its tombstone. A restore destroys nothing, so such a key waits for its deletion
+    /// if the tombstone came second, and is absent otherwise.
+    fn is_void(&self, at: usize, record: &KeyRecord) -> bool {
+        let store = &self.sites[at].disk.regional;
+        let tombstone = store.removal(&Removal::Key(record.key_id));
+        record.state().is_pending_deletion() && is_destroyed(store.stamps(record).of(&Property::State), tombstone)
+    }
+}

@@ -1,0 +1,119 @@
+//! The judge of false health: a Region that counts as complete has every change that the control log knows of.
+//!
+//! Positions follow `kms-node/src/node/backups/positions.rs`.
+
+use super::told::Told;
+use super::{Damage, World};
+use kms_core::control::{ControlBody, Position, RecoveryBody};
+use kms_core::recovery::backup_folder::{Evidence, FolderEvidence};
+use kms_types::KeyId;
+use std::collections::BTreeMap;
+
+/// The last batch that a store or a source has of each generation.
+pub(super) type Reached = BTreeMap<u64, u64>;
+
+/// Adds what another store or source has reached.
+pub(super) fn reach(own: &mut Reached, other: impl IntoIterator<Item = (u64, u64)>) {
+    for (generation, batch) in other {
+        own.entry(generation).and_modify(|known| *known = batch.max(*known)).or_insert(batch);
+    }
+}
+
+/// An acknowledged request, at its place in the Region's changes.
+#[derive(Clone, Debug)]
+pub(super) struct Change {
+    generation: u64,
+    batch: u64,
+    told: Told,
+}
+
+impl World {
+    /// Advances a Region's position by a client's change, whose numbers are those after `drawn`.
+    pub(super) fn note_position(&mut self, at: usize, key_id: KeyId, drawn: u64) {
+        let Some((generation, written)) = self.generation(at) else { return };
+        let (now, disk) = (self.now, &mut self.sites[at].disk);
+        let batch = written.unwrap_or_else(|| disk.reached.get(&generation).map_or(1, |last| last + 1));
+        disk.reached.insert(generation, batch);
+        disk.own.note_change(generation, batch, now);
+        let told = disk.told.range(drawn + 1..).copied().collect();
+        self.ledger().changes.entry((at, key_id)).or_default().push(Change { generation, batch, told });
+    }
+
+    /// Reports the Region's positions. Returns whether there was anything to report.
+    pub(super) fn report_positions(&mut self, at: usize) -> bool {
+        let site = &self.sites[at];
+        let report = site.view.state.positions(&site.region).report(&site.disk.own, |it| self.has_reached(at, it));
+        let report = report.filter(|_| site.view.state.region(&site.region).is_some());
+        report.is_some_and(|it| self.propose(at, ControlBody::Recovery(RecoveryBody::ReportPositions(it))))
+    }
+
+    fn has_reached(&self, at: usize, position: &Position) -> bool {
+        self.sites[at].disk.reached.get(&position.generation) >= Some(&position.batch)
+    }
+
+    /// Returns the evidence of a node. It suspects its store only for files that it lacks, so that positions alone must
+    /// show every other loss.
+    fn evidence(&self, at: usize) -> Evidence {
+        let (site, has_unmerged_files) = (&self.sites[at], self.lacks_files(at));
+        Evidence {
+            lacks_position: !site.view.state.positions(&site.region).0.iter().all(|it| self.has_reached(at, it)),
+            is_suspect: has_unmerged_files,
+            folder: Some(FolderEvidence { has_unmerged_files, has_earlier_files: true }),
+        }
+    }
+
+    /// Returns whether a Region has no finding.
+    fn is_healthy(&self, at: usize) -> bool {
+        let site = &self.sites[at];
+        let serves = self.takes_part(at) && self.is_certain(at) && site.baseline.is_none() && site.has_own_keys();
+        serves && site.folder.as_ref().is_some_and(|it| it.is_open) && !self.evidence(at).lacks_changes()
+    }
+
+    /// Checks that every Region without a finding has the changes up to its positions in the control log.
+    pub(crate) fn check_health(&self) -> Result<(), String> {
+        for ((at, key_id), changes) in self.ledger.changes.iter().filter(|((at, _), _)| self.is_healthy(*at)) {
+            let (site, recorded) = (&self.sites[*at], self.latest.state.positions(&self.sites[*at].region));
+            let is_known = |change: &&Change| recorded.of(change.generation).is_some_and(|it| change.batch <= it.batch);
+            let known: Told = changes.iter().filter(is_known).flat_map(|change| &change.told).copied().collect();
+            if known.is_subset(&site.disk.told) {
+                continue;
+            }
+            if !key_id.is_multi_region() && site.disk.regional.key(key_id).is_none() {
+                return Err(format!("health: {} has no finding, and lacks {key_id}", site.region));
+            }
+            let mut bound = self.clone();
+            bound.keys.clone().into_iter().for_each(|key_id| bound.tell_of_key(*at, key_id, &known, true));
+            bound.check_changes().map_err(|why| format!("health: {} has no finding, and {why}", site.region))?;
+        }
+        Ok(())
+    }
+
+    /// Loses a Region's disk in a copy of the cluster, or puts an older one back, and restores its folder. With `stale`, the
+    /// folder is an earlier copy with the files of which `stale` has a bit. Returns whether positions alone showed a loss.
+    pub(crate) fn try_folder(&self, at: usize, stale: Option<u64>, has_older_disk: bool) -> Result<bool, String> {
+        let mut tried = self.unattended();
+        tried.restore_folder(at, stale, has_older_disk).map_err(|why| why + &tried.lines_since(self))
+    }
+
+    fn restore_folder(&mut self, at: usize, stale: Option<u64>, has_older_disk: bool) -> Result<bool, String> {
+        self.connect_all();
+        self.settle()?;
+        if !self.can_spare(at) || !self.is_healthy(at) || stale.is_some_and(|bits| !self.put_folder_back(at, bits)) {
+            return Ok(false);
+        }
+        if !(has_older_disk && self.put_copy_back(at)) {
+            self.lose_disk(at, Damage::Disk);
+        }
+        self.settle()?;
+        self.check_health()?;
+        if let Some(folder) = self.read_folder(at).filter(|_| self.lacks_files(at)) {
+            self.restore_to_end(folder)?;
+            self.check_health()?;
+        }
+        let is_noticed = self.evidence(at).lacks_position && !self.lacks_files(at);
+        if is_noticed && stale.is_none() {
+            return Err(format!("health: {} has merged its whole folder, and still waits", self.sites[at].region));
+        }
+        Ok(is_noticed)
+    }
+}

@@ -1,0 +1,228 @@
+//! `meridian audit mirror`: keeps a verified copy of every Region's log.
+
+mod evidence;
+
+use super::follow::{Extent, Followers, Sink, position_of, resume_after};
+use crate::cli::cluster::{ClusterArgs, length_of_time};
+use crate::cli::{runtime, signals};
+use crate::exit::Failure;
+use crate::output;
+use anyhow::Context as _;
+use clap::Args;
+use evidence::Reports;
+use futures::FutureExt as _;
+use kms_audit::{Mirror, MirrorDirectory, MirrorError};
+use kms_client::Client;
+use kms_proto::cluster::v1::{AuditPage, ReportMirrorRequest, TailAuditRequest};
+use kms_types::RegionName;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+use tokio::runtime::Handle;
+use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
+use tokio_util::sync::CancellationToken;
+
+/// The mirror's folder in the directory of a development cluster.
+const DEVELOPMENT_FOLDER: &str = "audit-mirror";
+/// Shortest time between two reports to a Region.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+/// Shortest time between two copies of the checkpoints.
+const EVIDENCE_INTERVAL: Duration = Duration::from_secs(10);
+/// Longest wait for the answer to a report. No record is stored meanwhile.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between two searches for days to compress.
+const COMPRESSION_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The options of `audit mirror`.
+#[derive(Debug, Args)]
+pub(super) struct MirrorArgs {
+    /// Directory of the mirror. It is created if its parent exists.
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Time for which a closed day stays a plain file, so that a shipper can finish it.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = length_of_time)]
+    compress_after: Duration,
+    /// Leave out lines that were altered in a Region's log, instead of stopping there. `verify` names the gap.
+    #[arg(long)]
+    skip_damage: bool,
+}
+
+/// What the copies of all Regions share.
+struct Shared {
+    args: MirrorArgs,
+    directory: MirrorDirectory,
+    reports: Reports,
+    note: fn(String),
+}
+
+/// Stores the records of one Region.
+struct Copier {
+    shared: Arc<Shared>,
+    region: RegionName,
+    /// `None` until it is opened, and after a failure.
+    mirror: Option<Mirror>,
+    /// Whether the Region lacks the mirror's last record, so that the next stream has to find a common one.
+    has_parted: bool,
+    is_first_page: bool,
+    reported: Option<Instant>,
+    saved_evidence: Option<Instant>,
+}
+
+/// Runs the mirror until SIGTERM or Ctrl-C.
+pub(super) fn run(cluster: &ClusterArgs, args: MirrorArgs) -> anyhow::Result<()> {
+    runtime()?.block_on(async { mirror(cluster.clone(), args, output::note, signals::listen()?.shutdown).await })
+}
+
+async fn mirror(
+    cluster: ClusterArgs,
+    args: MirrorArgs,
+    note: fn(String),
+    shutdown: CancellationToken,
+) -> anyhow::Result<()> {
+    let followers = Followers::of(cluster, note).await?;
+    let client = followers.client();
+    let directory = MirrorDirectory::open(&args.to, client.cluster_id());
+    let directory = directory.map_err(|error| Failure::configuration(format!("{}: {error}", args.to.display())))?;
+    note(format!("Mirroring the audit logs of {} to {}.", client.cluster_id(), args.to.display()));
+    let shared = Arc::new(Shared { args, directory, reports: Reports::default(), note });
+    let copier = |region: &RegionName| Copier {
+        shared: Arc::clone(&shared),
+        region: region.clone(),
+        mirror: None,
+        has_parted: false,
+        is_first_page: true,
+        reported: None,
+        saved_evidence: None,
+    };
+    let extent = Extent { region: None, gives_up: false, shutdown: shutdown.clone() };
+    let following = followers.run(extent, copier).inspect(|_| shutdown.cancel());
+    Ok(tokio::join!(following, compress(&shared, &shutdown)).0?)
+}
+
+/// Compresses closed days until shutdown.
+async fn compress(shared: &Arc<Shared>, shutdown: &CancellationToken) {
+    let interval = COMPRESSION_INTERVAL.min(shared.args.compress_after.max(Duration::from_secs(1)));
+    while shutdown.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
+        let Some(before) = SystemTime::now().checked_sub(shared.args.compress_after) else { return };
+        let (own, stop) = (Arc::clone(shared), shutdown.clone());
+        if let Ok(Err(error)) = spawn_blocking(move || own.directory.compress(before, &|| !stop.is_cancelled())).await {
+            (shared.note)(format!("meridian: a closed day stays uncompressed: {error}"));
+        }
+    }
+}
+
+impl Sink for Copier {
+    fn request(&mut self) -> anyhow::Result<TailAuditRequest> {
+        let mirror = match self.mirror.take() {
+            Some(mirror) => mirror,
+            None => {
+                block_in_place(|| self.shared.directory.region(&self.region)).map_err(|error| self.explained(error))?
+            }
+        };
+        let known =
+            if self.has_parted { block_in_place(|| mirror.landmarks())? } else { Vec::from_iter(mirror.head()) };
+        (self.mirror, self.is_first_page) = (Some(mirror), true);
+        Ok(TailAuditRequest { resume: resume_after(known), mirror: true, ..TailAuditRequest::default() })
+    }
+
+    async fn take(&mut self, client: &Client, page: AuditPage) -> anyhow::Result<bool> {
+        let position = position_of(&page).context("its version has no mirror; upgrade it")?;
+        let mut mirror = self.mirror.take().context("the copy is not open")?;
+        if std::mem::take(&mut self.is_first_page) {
+            self.has_parted = !self.has_parted && mirror.head().is_some_and(|head| head != position);
+            if self.has_parted {
+                self.mirror = Some(mirror);
+                return Ok(false);
+            }
+        }
+        let before = mirror.folder().map(Path::to_owned).zip(mirror.head());
+        block_in_place(|| mirror.add(&page.records, self.shared.args.skip_damage))
+            .map_err(|error| self.explained(error))?;
+        if let Some(((former, last), folder)) = before.zip(mirror.folder()).filter(|((former, _), now)| former != now) {
+            (self.shared.note)(format!(
+                "meridian: warning: {} does not continue record {}, with which {} ends. Its records now go to {}.",
+                self.region,
+                last.sequence,
+                former.display(),
+                folder.display()
+            ));
+            self.saved_evidence = None;
+        }
+        if mirror.head() == Some(position) && is_due(self.reported, REPORT_INTERVAL) {
+            self.report(client, &mirror, position.sequence).await;
+        }
+        self.mirror = Some(mirror);
+        Ok(true)
+    }
+}
+
+impl Copier {
+    /// Reports the stored records to the Region, and saves its checkpoints. A failure must not stop the records.
+    async fn report(&mut self, client: &Client, mirror: &Mirror, sequence: u64) {
+        let (region, wants_evidence) = (&self.region, is_due(self.saved_evidence, EVIDENCE_INTERVAL));
+        self.reported = Some(Instant::now());
+        let client = client.with_timeout(REPORT_TIMEOUT);
+        let Ok(mut audit) = client.audit(region) else { return };
+        // The Region shows a missing report as a mirror that is behind.
+        let answer = client.ask(region, audit.report_mirror(ReportMirrorRequest { sequence, wants_evidence })).await;
+        let Some(answer) = answer.ok().filter(|_| wants_evidence) else { return };
+        self.saved_evidence = self.reported;
+        if let Err(error) = block_in_place(|| self.shared.reports.save(&client, region, &answer.evidence, mirror)) {
+            (self.shared.note)(format!("meridian: the checkpoints of {region} were not saved: {error:#}"));
+        }
+    }
+
+    fn explained(&self, error: MirrorError) -> anyhow::Error {
+        let folder = self.shared.args.to.join(self.region.as_str());
+        match error {
+            MirrorError::Altered { .. } => {
+                anyhow::anyhow!("{error}. Run `meridian audit verify`; --skip-damage lets the mirror continue")
+            }
+            MirrorError::Damaged => anyhow::anyhow!(
+                "{}: {error}. Keep its newest folder elsewhere, and the mirror fetches that log again",
+                folder.display()
+            ),
+            other => anyhow::anyhow!("{}: {other}", folder.display()),
+        }
+    }
+}
+
+fn is_due(last: Option<Instant>, interval: Duration) -> bool {
+    last.is_none_or(|last| last.elapsed() >= interval)
+}
+
+/// The mirror of a development cluster. Dropping it waits until it no longer writes to the cluster's directory.
+#[derive(Debug)]
+pub(crate) struct DevelopmentMirror {
+    shutdown: CancellationToken,
+    task: JoinHandle<()>,
+}
+
+impl DevelopmentMirror {
+    /// Starts the mirror of the development cluster at this base port, in the background. To be called within the runtime.
+    pub(crate) fn start(port: u16) -> Self {
+        let shutdown = CancellationToken::new();
+        let stop = shutdown.clone();
+        let run = async move {
+            let Some(to) = Self::folder(port) else { return };
+            let args = MirrorArgs { to, compress_after: Duration::from_secs(60), skip_damage: true };
+            // Faults are the purpose of such a cluster, so the mirror does not comment on them.
+            if let Err(error) = mirror(ClusterArgs::at_port(port), args, drop, stop).await {
+                output::note(format_args!("meridian: warning: the audit logs are not mirrored: {error:#}"));
+            }
+        };
+        Self { shutdown, task: tokio::spawn(run.boxed()) }
+    }
+
+    /// Returns the folder of that mirror; `None` if no cluster runs there.
+    pub(crate) fn folder(port: u16) -> Option<PathBuf> {
+        Some(kms_dev::runtime_file::read(port).ok()??.data_dir.join(DEVELOPMENT_FOLDER))
+    }
+}
+
+impl Drop for DevelopmentMirror {
+    fn drop(&mut self) {
+        self.shutdown.cancel();
+        block_in_place(|| Handle::current().block_on(&mut self.task)).unwrap_or_default();
+    }
+}

@@ -1,0 +1,110 @@
+//! What `meridian dev` prints when the cluster is ready.
+
+use crate::output;
+use kms_dev::runtime_file::RuntimeFile;
+use kms_dev::seed::Seed;
+use kms_dev::{ACCESS_KEY, Running, demo, ports};
+use kms_node::config::load_principals;
+use kms_types::RegionName;
+use std::time::Duration;
+
+/// Prints endpoints, credentials, the link to the console, and what to try.
+///
+/// # Errors
+/// Fails when the principals file has become unreadable.
+pub(super) fn print(
+    running: &Running,
+    console: &str,
+    seed: Option<&Seed>,
+    is_demo: bool,
+    took: Duration,
+) -> anyhow::Result<()> {
+    let (cluster, base) = (&running.cluster, running.base_port);
+    let rows = cluster.regions.iter().map(|region| {
+        vec![
+            region.region.clone(),
+            format!("http://{}", region.api),
+            region.grpc.clone(),
+            format!("http://{}", region.ops),
+        ]
+    });
+    let is_default = base == ports::DEFAULT_BASE && base == ports::default_base();
+    let port = if is_default { String::new() } else { format!(" --port {base}") };
+    let regions: Vec<&str> = cluster.regions.iter().map(|region| region.region.as_str()).collect();
+    let first = regions.first().copied().unwrap_or_default();
+    let last = regions.last().copied().unwrap_or_default();
+    output::line(format_args!(
+        "Meridian development cluster {} in {}\n",
+        cluster.cluster_id,
+        cluster.data_dir.display()
+    ));
+    output::line(format_args!("All Regions  {}\n", cluster.front_door));
+    output::line(output::table(&["REGION", "KMS API", "GRPC", "OPERATIONS"], rows));
+    output::line(credentials(cluster)?);
+    if let Some(seed) = seed.filter(|_| running.is_seeded) {
+        print_keys(seed, &regions);
+    }
+    if is_demo && running.is_seeded {
+        output::line(format_args!(
+            "\nAn application with the role {} uses these keys in every Region. It is denied alias/payroll.\n\
+             A residency rule keeps alias/payroll out of us-east-1.",
+            demo::ROLE,
+        ));
+    } else if is_demo {
+        let role = demo::ROLE;
+        output::line(format_args!(
+            "\nAn application with the role {role} uses the keys that an earlier start has created."
+        ));
+    }
+    output::line(format_args!(
+        "\nConsole      {console}\n             works once; `meridian console --allow-changes{port}` prints another link"
+    ));
+    if is_demo {
+        output::line(format_args!(
+            "\nOpen the console, and try\n  \
+             1. Kill {first}. Its calls go to the other Regions, and only its single-Region key stops.\n  \
+             2. Move its keys away.\n  \
+             3. Restart it. It returns as a replica.\n  \
+             4. Destroy its disk. It restores itself, with its single-Region key.\n"
+        ));
+    } else {
+        output::line(format_args!(
+            "\nTry\n  eval \"$(meridian dev env{port})\"\n  aws kms create-key --multi-region --region {first}\n  \
+             aws kms replicate-key --key-id KEY --replica-region {last} --region {first}\n  \
+             meridian chaos kill {first}{port} && meridian status{port}\n  \
+             meridian promote KEY --to {last}{port}\n"
+        ));
+    }
+    output::line(format_args!("Ready in {} ms. Ctrl-C ends all Regions.", took.as_millis()));
+    Ok(())
+}
+
+fn print_keys(seed: &Seed, regions: &[&str]) {
+    let regions: Vec<RegionName> = regions.iter().filter_map(|region| RegionName::parse(region).ok()).collect();
+    let keys = seed.placements(&regions);
+    let rows = keys.iter().filter_map(|key| {
+        let (primary, replicas) = key.regions.split_first()?;
+        let replicas = if replicas.is_empty() { "none".to_owned() } else { replicas.join(", ") };
+        Some(vec![key.names.first()?.clone(), primary.clone(), replicas])
+    });
+    if !keys.is_empty() {
+        output::line(format_args!("\n{}", output::table(&["KEY", "PRIMARY", "REPLICAS"], rows)));
+    }
+}
+
+/// Formats the credentials. The default development secret is public, so it is shown. For a principals file only its
+/// name is shown.
+fn credentials(cluster: &RuntimeFile) -> anyhow::Result<String> {
+    let own = cluster.principals_file.starts_with(&cluster.data_dir);
+    let principals = load_principals(&cluster.principals_file, None)?;
+    Ok(match principals.iter().find(|principal| own && principal.access_key == ACCESS_KEY) {
+        Some(principal) => format!(
+            "\nCredentials  access key {}  secret key {}  account {}\n             {} (administrator)",
+            principal.access_key,
+            principal.secret_key.expose(),
+            principal.account,
+            principal.arn,
+        ),
+        None => format!("\nCredentials  {}", cluster.principals_file.display()),
+    })
+}

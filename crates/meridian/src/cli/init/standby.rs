@@ -1,0 +1,74 @@
+//! A Region that Pacemaker moves between machines, together with two replicated volumes and its address.
+
+use crate::exit::Failure;
+use kms_files::files;
+use std::net::IpAddr;
+use std::path::Path;
+
+/// The backup folder, on the second volume.
+pub(in crate::cli) const BACKUP_FOLDER: &str = "/srv/meridian-backup/folder";
+/// The data directory, on the first volume beside `etc`.
+pub(in crate::cli) const DATA_DIR: &str = "/srv/meridian/data";
+/// The value of `limits.disk_watch_ms`.
+pub(in crate::cli) const WATCH_MS: i64 = 10_000;
+
+const DROP_IN: &str = include_str!("../../../../../deploy/standby/standby.conf");
+const PACEMAKER: &str = include_str!("../../../../../deploy/standby/pacemaker.xml");
+/// The Region's address in that file.
+const EXAMPLE_ADDRESS: &str = "192.0.2.10";
+
+/// The commands, which docs/standby.md explains.
+pub(in crate::cli) const INSTALL: &str = "
+On each machine of a Region, as root, in the copied directory, with the package installed:
+install -m 0600 -o root -g root root.key /etc/meridian
+install -D -m 0644 standby.conf /etc/systemd/system/meridian-node.service.d/standby.conf
+install -d /srv/meridian /srv/meridian-backup
+systemctl daemon-reload
+
+Then on one of them, with both volumes formatted and Pacemaker's fencing set up (docs/standby.md):
+mount /dev/drbd/by-res/meridian/0 /srv/meridian
+mount /dev/drbd/by-res/meridian/1 /srv/meridian-backup
+install -d -m 0700 -o meridian -g meridian /srv/meridian/data /srv/meridian-backup/folder /srv/meridian-backup/cache
+install -d -m 0750 -o root -g meridian /srv/meridian/etc
+install -m 0600 -o meridian -g meridian node.toml *.pem principals.toml recipient.pub /srv/meridian/etc
+umount /srv/meridian /srv/meridian-backup
+cibadmin --modify --allow-create --scope configuration --xml-file pacemaker.xml
+";
+
+/// Returns the address that moves with a Region.
+///
+/// # Errors
+/// Fails for a host name, which Pacemaker cannot move.
+pub(in crate::cli) fn address(host: &str) -> Result<IpAddr, Failure> {
+    host.parse().map_err(|_name| {
+        Failure::usage(format!(
+            "--standby needs the IP address that moves with each Region, and {host} is a name; `init` adds names with --api-name"
+        ))
+    })
+}
+
+/// Adds the unit's drop-in and Pacemaker's configuration to a Region's directory.
+pub(in crate::cli) fn write(directory: &Path, address: IpAddr) -> std::io::Result<()> {
+    files::replace(&directory.join("standby.conf"), DROP_IN.as_bytes(), 0o644)?;
+    let configuration = PACEMAKER.replace(EXAMPLE_ADDRESS, &address.to_string());
+    files::replace(&directory.join("pacemaker.xml"), configuration.as_bytes(), 0o644)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_files_and_the_manual_name_the_same_places() {
+        let manual = include_str!("../../../../../docs/standby.md");
+        for command in INSTALL.lines().filter(|line| !line.is_empty() && !line.ends_with(':')) {
+            assert!(manual.lines().any(|line| line == command), "{command}");
+        }
+        for place in [DATA_DIR, BACKUP_FOLDER] {
+            let volume = Path::new(place).parent().unwrap().display();
+            assert!(INSTALL.contains(place) && DROP_IN.contains(place), "{place}");
+            assert!(PACEMAKER.contains(&format!("value=\"{volume}\"")), "{volume}");
+        }
+        assert_eq!(PACEMAKER.matches(EXAMPLE_ADDRESS).count(), 1);
+    }
+}

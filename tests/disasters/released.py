@@ -1,0 +1,85 @@
+"""A run that begins on the data of version 0.2, with `meridian upgrade finish` at a random point of a lost disk."""
+
+import base64
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+from harness.checks import fail
+
+from .reading import ask
+from .run import Run
+from .runbooks import restore
+from .site import REGIONS, Site, copy
+from .steps import put_back
+from .verdict import await_verdict, judge_status, kill_once_known
+
+VECTORS = Path(__file__).resolve().parents[1] / "vectors" / "data-directory"
+CLUSTER_ID = "dev-e6d165b73383"
+
+
+def unpack(place: Path) -> Path:
+    """Unpacks the cluster. Returns the directory with the key pair of its backups."""
+    place.mkdir()
+    subprocess.run(["tar", "--extract", "--no-same-owner", "--file", VECTORS / "v4.tar.xz", "-C", place], check=True)
+    return place / "backups"
+
+
+def found(site: Site) -> None:
+    """Starts the nodes with the unpacked root keys, disks and folders."""
+    for region in REGIONS:
+        shutil.copy(site.keys.parent / region / "root.key", site.directory / region)
+        copy(site.keys.parent / region / "data", site.data(region))
+        copy(site.keys / region, site.folder(region))
+    site.launch(*REGIONS)
+    site.until("the copies are recognised", lambda: all(it.get("doubt") for it in site.status().values()))
+    site.insist("region", "accept-restored", "--yes")
+    site.await_kept_keys()
+
+
+def finish(run: Run, may_refuse: bool = False) -> None:
+    run.say("upgrade finish")
+    if may_refuse:
+        run.site.command("upgrade", "finish", "--yes")
+    else:
+        run.site.insist("upgrade", "finish", "--yes")
+    run.site.await_health()
+
+
+def lose_disk_during_upgrade(run: Run) -> None:
+    """Files without stamps cannot be merged with later requests, so the Region's client waits for the restore."""
+    site, region = run.site, run.random.choice(REGIONS)
+    point = run.random.choice(["before", "between", "between", "after"])
+    run.say(f"== lost_disk_during_upgrade in {region}")
+    snapshot = run.take_snapshot(region, is_image=True)
+    run.work(region)
+    if point == "before":
+        finish(run)
+    run.work(region)
+    kill_once_known(run, region)
+    with run.traffic.keys[region].busy:
+        if run.chance(0.5):
+            site.delete_disk(region)
+        else:
+            put_back(run, region, snapshot)
+        site.launch(region)
+        site.await_health()
+        if point == "between":
+            finish(run, may_refuse=True)
+        judge_status(run)
+        restore(run, region, site.folder(region))
+    finish(run)
+    run.check(*REGIONS)
+    await_verdict(run)
+    run.snapshots[region].clear()
+
+
+def check_ciphertexts(site: Site) -> None:
+    """Decrypts what version 0.2 has encrypted."""
+    for made in json.loads((VECTORS / "v4.json").read_text())["ciphertexts"]:
+        for region in made["regions"]:
+            body = {"CiphertextBlob": made["blob"], "EncryptionContext": {"made": "by the released version"}}
+            plaintext = base64.b64decode(ask(site.connect(region), "Decrypt", body).json["Plaintext"])
+            if plaintext.decode() != made["plaintext"]:
+                fail(f"{region}: a ciphertext of version 0.2 gives {plaintext!r}")

@@ -1,0 +1,79 @@
+"""Runs deploy/release in the clone, and uses its files outside of any checkout."""
+
+import json
+import os
+import sys
+import tempfile
+from pathlib import Path
+
+from harness.checks import claim, equal, holds, run
+
+from . import bases
+from .sources import BUILD_SECONDS, BUILDER, CLONE, PREBUILT, base_images
+from .tools import HELM, MDBOOK, attempt, call, from_conda
+
+LICENSES = "THIRD-PARTY-LICENSES"
+work = tempfile.TemporaryDirectory()
+OUT = Path(work.name, "release")
+
+
+def file(pattern: str) -> Path:
+    (found,) = OUT.glob(pattern)
+    return found
+
+
+def unpacked(pattern: str) -> Path:
+    directory = Path(tempfile.mkdtemp(dir=work.name))
+    call("tar", "--extract", "--file", file(pattern), "--directory", directory, "--strip-components=1")
+    return directory
+
+
+@claim
+def a_checkout_with_changes_is_refused() -> None:
+    (CLONE / "stray").touch()
+    refused = attempt(CLONE / "deploy/release", OUT)
+    (CLONE / "stray").unlink()
+    holds("not committed" in refused.stderr and not OUT.exists(), refused.stderr)
+
+
+@claim
+def one_command_builds_every_file_with_its_checksum() -> None:
+    path = f"{os.environ['PATH']}:{from_conda(MDBOOK)}:{from_conda(HELM)}"
+    call(
+        CLONE / "deploy/release", OUT, env=os.environ | BUILDER | base_images() | {"PATH": path}, seconds=BUILD_SECONDS
+    )
+    equal(call("sha256sum", "--check", "SHA256SUMS", cwd=OUT).count(": OK"), 6)
+    holds((unpacked("*-manual.tar.gz") / "index.html").exists(), "the manual has a first page")
+    holds((unpacked("*-chart.tgz") / "Chart.yaml").exists(), "the chart has its description")
+
+
+@claim
+def each_artefact_with_the_binary_has_the_licence_of_every_library() -> None:
+    texts = (unpacked("meridian-*[0-9]-linux-*.tar.gz") / LICENSES).read_text()
+    libraries = json.loads(file("*.cdx.json").read_text())["components"]
+    holds(
+        {"openraft", "sled", "aws-lc-sys"} <= {library["name"] for library in libraries}, "the SBOM has the libraries"
+    )
+    equal([it["name"] for it in libraries if f"======== {it['name']} {it['version']} " not in texts], [])
+    call("dpkg", "--extract", file("*.deb"), Path(work.name, "package"))
+    equal(Path(work.name, "package/usr/share/doc/meridian", LICENSES).read_text(), texts)
+    image = call("docker", "load", "--input", file("*-image-*")).split()[-1]
+    container = call("docker", "create", image)
+    call("docker", "cp", f"{container}:/usr/share/doc/meridian/{LICENSES}", work.name)
+    call("docker", "rm", container)
+    equal(Path(work.name, LICENSES).read_text(), texts)
+
+
+@claim
+def the_archive_runs_the_tour_and_starts_on_a_bare_debian() -> None:
+    tree = unpacked("meridian-*[0-9]-linux-*.tar.gz")
+    for name in ["completions/meridian.bash", "proto/meridian/kms/v1/kms.proto"]:
+        holds((tree / name).stat().st_size > 0, f"the archive has {name}")
+    mount = f"--volume={tree}:/opt:ro"
+    version = call("docker", "run", "--rm", "--network=none", mount, bases.debian(), "/opt/meridian", "--version")
+    holds(PREBUILT or call("git", "rev-parse", "HEAD", cwd=CLONE)[:12] in version, f"{version} names the commit")
+    call(sys.executable, "-m", "tour", tree / "meridian")
+
+
+if __name__ == "__main__":
+    sys.exit(run("the release"))
