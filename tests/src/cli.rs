@@ -78,7 +78,10 @@ fn finish(mut command: Command, arguments: &[&str]) -> Answer {
         }
         if started.elapsed() > DEADLINE {
             drop(child.kill());
-            panic!("meridian {} did not end", arguments.join(" "));
+            // A process that the command started may keep the pipe open.
+            std::thread::sleep(Duration::from_millis(200));
+            let printed = stderr.is_finished().then(|| stderr.join().ok()).flatten().unwrap_or_default();
+            panic!("meridian {} did not end: {printed}", arguments.join(" "));
         }
         std::thread::sleep(Duration::from_millis(5));
     };

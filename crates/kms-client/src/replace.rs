@@ -145,9 +145,19 @@ pub async fn wait_for_former(client: &Client, plan: &Plan) -> Result<()> {
 /// # Errors
 /// Fails when the node is removed meanwhile, or when there is no progress.
 pub async fn wait(client: &Client, region: &RegionName, node_id: u64, supervision: Supervision) -> Result<Replacement> {
-    let Member { region, node_id, awaits_trust, .. } =
-        members::until_voter(client, region, node_id, supervision).await?;
-    Ok(Replacement { region, node_id, awaits_trust })
+    Ok(Replacement::of(&members::until_voter(client, region, node_id, supervision).await?))
+}
+
+/// Returns the result of [`wait`] if `member` needs no wait. A second question could wait for an hour, because the node
+/// may have died since its last probe.
+pub fn completed(member: &Member) -> Option<Replacement> {
+    (member.is_living_voter() && member.registered).then(|| Replacement::of(member))
+}
+
+impl Replacement {
+    fn of(member: &Member) -> Self {
+        Self { region: member.region.clone(), node_id: member.node_id, awaits_trust: member.awaits_trust }
+    }
 }
 
 impl Plan {

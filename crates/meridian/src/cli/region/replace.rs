@@ -72,8 +72,12 @@ pub(super) async fn run(cluster: &ClusterArgs, args: ReplaceArgs, format: Format
         }
         plan.node.node_id
     };
-    let is_done = node_id == present.node_id && present.is_living_voter();
-    if args.placement.no_wait && !is_done {
+    if node_id == present.node_id
+        && let Some(replacement) = replace::completed(present)
+    {
+        return report(&replacement, format);
+    }
+    if args.placement.no_wait {
         output::note(format_args!("{region} continues when its new node runs. Repeat the command to wait for it."));
         return Ok(());
     }
