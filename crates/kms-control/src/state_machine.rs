@@ -246,7 +246,8 @@ impl StateMachine {
                 }
             }
         }
-        if self.shared.rows().is_due() {
+        let level = self.shared.lock().state.format_level();
+        if self.shared.rows().is_due(level) {
             self.shared.write_rows()?;
         }
         // A Region that restarts without a majority cannot learn a revocation again.

@@ -13,7 +13,8 @@ use prost::Message;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Most rows that wait. Bounds the size of a batch, and the entries that a start applies again.
+/// Most rows that wait; a key set counts once for each version. Bounds the size of a batch, and the entries that a start
+/// applies again.
 const WAITING_MAX: usize = 512;
 
 /// The difference between the applied state and the store.
@@ -55,9 +56,12 @@ impl Rows {
         self.is_urgent |= !is_command;
     }
 
-    /// Returns whether the rows should be written now.
-    pub(super) fn is_due(&self) -> bool {
-        self.is_urgent || self.key_sets.len().saturating_add(self.others.len()).max(self.entries) >= WAITING_MAX
+    /// Returns whether the rows should be written now. Without stamps no row waits: the review after a start then takes
+    /// the stored state for all that the Region knew, and would apply an older report over a later request.
+    pub(super) fn is_due(&self, level: FormatLevel) -> bool {
+        let versions: usize = self.key_sets.values().map(|set| set.as_ref().map_or(1, |set| set.materials.len())).sum();
+        let rows = versions.saturating_add(self.others.len());
+        self.is_urgent || level < FormatLevel::STAMPS || rows.max(self.entries) >= WAITING_MAX
     }
 
     /// Returns the batch that brings the store to the `current` state. It is empty if the store has that state.

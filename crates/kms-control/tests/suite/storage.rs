@@ -355,3 +355,13 @@ async fn rows_of_keys_wait_and_their_boxes_are_apart_from_the_latest_level_on() 
         assert_eq!((open(&store).1.state.lock().unwrap().key_sets().count(), boxes()), (0, 0));
     }
 }
+
+#[tokio::test]
+async fn no_row_waits_in_a_cluster_without_stamps() {
+    let store = Arc::new(MemoryStore::new());
+    let mut machine = open(&store).0;
+    let level = ControlBody::RaiseFormat(FormatLevel::COPIES);
+    apply(&mut machine, vec![command(0, register(1)), command(1, level)]).await.unwrap();
+    apply(&mut machine, vec![command(2, create_key(0, 7))]).await.unwrap();
+    assert_eq!(open(&store).1.state.lock().unwrap().key_sets().count(), 1);
+}
