@@ -92,7 +92,7 @@ pub trait RegionalLog: Send + Sync + std::fmt::Debug {
     /// [`RegionalLogError::Storage`] if the store fails.
     fn wrapped_material(&self, key_id: &KeyId, material: &KeyMaterialId) -> Result<Option<Vec<u8>>, RegionalLogError>;
 
-    /// Reads the stamp of a grant's tombstone. Only the store has these.
+    /// Reads the stamp of a tombstone from the store, which alone has those of grants.
     ///
     /// # Errors
     /// [`RegionalLogError::Storage`] if the store fails.

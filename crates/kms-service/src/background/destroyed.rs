@@ -15,6 +15,15 @@ impl Service {
         self.regional().revoked_grants(after).or(Err(KmsError::Internal))
     }
 
+    /// Returns the stamp before which tombstones were dropped. It comes from the store, because the published state learns
+    /// of a drop only after [`Self::revoked_grants`] has stopped listing them.
+    ///
+    /// # Errors
+    /// Returns a [`KmsError`] when the store fails.
+    pub fn tombstones_dropped_before(&self) -> Result<Option<Stamp>, KmsError> {
+        self.regional().revoked_grant(&Removal::Tombstones).or(Err(KmsError::Internal))
+    }
+
     /// Drops tombstones that have been kept for long enough. Returns [`Progress::Waiting`] if there may be more.
     /// Each call reads one page of those in the store; `read` is the last one that this search has read.
     ///

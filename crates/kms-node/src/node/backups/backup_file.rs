@@ -113,7 +113,7 @@ impl Snapshot {
                 sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
             }
             // Tombstones may have been dropped since the state was read.
-            let dropped = source.service.published().read(|regional, _| regional.removal(&Removal::Tombstones));
+            let dropped = source.service.tombstones_dropped_before().map_err(BackupError::from)?;
             if let Some(item) = dropped.map(|stamp| BackupItem::Removals(vec![(Removal::Tombstones, stamp)])) {
                 sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;
             }
