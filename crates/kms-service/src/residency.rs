@@ -62,22 +62,32 @@ impl Service {
     }
 
     /// Refuses a new key that the rules forbid in this Region.
-    pub(crate) fn check_new_key(&self, account: &AccountId, tags: &BTreeMap<String, String>) -> Result<(), KmsError> {
-        let before = Placement::nowhere(account, None);
-        self.published().read(|_, control| {
+    pub(crate) async fn check_new_key(
+        &self,
+        account: &AccountId,
+        tags: &BTreeMap<String, String>,
+    ) -> Result<(), KmsError> {
+        self.check_by_newest_rules(|control| {
+            let before = Placement::nowhere(account, None);
             let added = control.added_violation(&before, &before.with(self.region(), tags), false);
             refuse(&"A key with these properties", added)
         })
+        .await
     }
 
     /// Refuses tags under which a rule forbids the key in a Region that holds it. The other Regions' tags do not count,
     /// because the control log may still have one that was removed.
-    pub(crate) fn check_new_tags(&self, entry: &KeyEntry, new: &BTreeMap<String, String>) -> Result<(), KmsError> {
-        self.published().read(|_, control| {
+    pub(crate) async fn check_new_tags(
+        &self,
+        entry: &KeyEntry,
+        new: &BTreeMap<String, String>,
+    ) -> Result<(), KmsError> {
+        self.check_by_newest_rules(|control| {
             let before = Placement { tags: vec![&entry.record.tags], ..self.placement(entry, control) };
             let added = control.added_violation(&before, &before.with(self.region(), new), false);
             refuse(&format_args!("{} with these tags", entry.arn()), added)
         })
+        .await
     }
 
     /// Refuses a replica that a rule forbids, or whose tags make a rule forbid a present holder.

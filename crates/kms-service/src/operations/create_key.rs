@@ -74,7 +74,7 @@ impl Service {
             tags: &request.tags,
         };
         let initial = initial.check(self, &about_key, &arn)?;
-        self.check_new_key(&caller.account(), &initial.tags)?;
+        self.check_new_key(&caller.account(), &initial.tags).await?;
         // The quota may already count the key of an earlier attempt.
         if self.published().key(&key_id).is_none() {
             self.check_key_quota(&caller.account())?;

@@ -1,7 +1,7 @@
 //! Residency rules at creation, at replication, for later tags, and in a Region that is asked to install a forbidden
 //! key.
 
-use super::support::{ACCOUNT, Cluster, admin, region, unprivileged};
+use super::support::{ACCOUNT, Cluster, Link, admin, region, unprivileged};
 use kms_core::control::{
     AddReplica, ControlBody, FormatLevel, InitialProperties, PutResidencyRules, RecoveryBody, ResidencyRule,
 };
@@ -62,6 +62,22 @@ async fn a_key_cannot_be_created_where_a_rule_forbids_it() {
         };
         assert!(!text.contains("residency"), "{text}");
     }
+}
+
+#[tokio::test]
+async fn a_region_that_lags_refuses_nothing_by_a_removed_rule() {
+    let cluster = Cluster::new(&[A, B]);
+    let key_id = cluster.key(B).await;
+    let put_and_remove = || {
+        cluster.set_link(B, Link::Up);
+        put(&cluster, vec![tagged(&[A])]);
+        cluster.set_link(B, Link::Lagging);
+        put(&cluster, Vec::new());
+    };
+    put_and_remove();
+    cluster.at(B).create_key(admin(CreateKeyRequest { tags: home(), ..Default::default() })).await.unwrap();
+    put_and_remove();
+    cluster.at(B).tag_resource(admin(TagResourceRequest { key_id, tags: home() })).await.unwrap();
 }
 
 #[tokio::test]
