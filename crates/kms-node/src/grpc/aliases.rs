@@ -23,13 +23,20 @@ pub(super) async fn find_key(
         Ok(KeyRef::Arn(arn)) if !arn.key_id.is_multi_region() => return Err(not_multi_region(reference)),
         Ok(_) | Err(_) => return Err(unknown),
     }
-    // A frozen Region must not delay the failover.
-    let peers = handles.control.status().peers;
-    let asks =
-        peers.iter().filter_map(|peer| Some((peer, forwarder.link(&peer.region)?))).map(|(peer, link)| async move {
-            (peer.region.clone(), if peer.reachable { link.find_alias(reference).await } else { None })
-        });
-    let (region, key_id) = choose(reference, handles.service.region(), futures::future::join_all(asks).await)?;
+    let peers = &handles.control.status().peers;
+    let ask = |everyone: bool| {
+        let links = peers.iter().filter_map(|peer| Some((peer, forwarder.link(&peer.region)?)));
+        futures::future::join_all(links.map(move |(peer, link)| async move {
+            (peer.region.clone(), if everyone || peer.reachable { link.find_alias(reference).await } else { None })
+        }))
+    };
+    // A frozen Region must not delay the failover. But a probe can be out of date, so a call that would fail asks all.
+    let mut answers = ask(false).await;
+    let is_found = answers.iter().any(|(_, keys)| keys.as_ref().is_some_and(|keys| !keys.is_empty()));
+    if !is_found && peers.iter().any(|peer| !peer.reachable) {
+        answers = ask(true).await;
+    }
+    let (region, key_id) = choose(reference, handles.service.region(), answers)?;
     let found = handles.service.find_for_operator(key_id.as_str()).await.map_err(|error| status::from_kms(&error))?;
     Ok((found, Some(region)))
 }
