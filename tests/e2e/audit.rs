@@ -388,7 +388,9 @@ async fn a_full_disk_refuses_requests_but_not_operators_and_reports_the_reason()
     drop(keys::create(&eu).await);
     let faults = eventually("the fault is recorded in the reserved space", || async {
         let arguments = ["audit", "search", "--output", "json", "--region", US, "--operation", "ReportFault"];
-        let found = cluster.cli_async(&arguments).await.json().as_array().unwrap().clone();
+        let mut found = cluster.cli_async(&arguments).await.json().as_array().unwrap().clone();
+        // A pause of the machine is recorded as a fault too.
+        found.retain(|record| record["serviceEventDetails"]["component"] != "Clock");
         (!found.is_empty()).then_some(found)
     })
     .await;

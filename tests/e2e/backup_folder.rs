@@ -200,6 +200,7 @@ async fn without_a_folder_status_counts_the_keys_on_one_disk() {
     let mut cluster = Installed::make(&[US], &[]);
     cluster.serve_http();
     cluster.start_all().await;
+    cluster.until_healthy().await;
     let us = cluster.kms(US);
     drop((keys::create(&us).await, keys::create(&us).await));
     let shown = cluster.cli(&["status"]).await.done().stdout;

@@ -81,9 +81,12 @@ async fn a_withdrawn_principals_file_and_recipient_do_not_reach_a_new_node() {
     fs::write(of_us, format!("\u{feff}# Saved on Windows.\r\n{}", second.replace('\n', "\r\n"))).unwrap();
     cluster.move_to_new_address(EU).await;
     assert!(!fs::read_to_string(of_eu).unwrap().contains(&stolen));
-    for region in cluster.cli(&["status", "--output", "json"]).await.json()["regions"].as_array().unwrap() {
-        assert_eq!(region["file_differences"], json!([]), "{region}");
-    }
+    // The new node reports its files after it is ready.
+    eventually("no Region's files differ", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        status["regions"].as_array()?.iter().all(|it| it["file_differences"] == json!([])).then_some(())
+    })
+    .await;
 
     let config = file(&cluster, US, "node.toml");
     cluster.set(US, "backup", &format!("recipients = [\"{}\"]", "0".repeat(64)));

@@ -30,10 +30,14 @@ pub(crate) async fn error_for(kms: &Kms, key_id: &str) -> String {
     refused(kms.describe_key().key_id(key_id).send().await).code
 }
 
-/// Starts three Regions, and waits for the first full backup.
+/// Starts three Regions, and waits for their first full backups. No file is renamed while a test copies the folder then.
 pub(crate) async fn started(folder: &BackupFolder) -> Installed {
     let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
-    folder_becomes(&cluster, "current").await;
+    eventually("every backup folder is current", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        status["regions"].as_array()?.iter().all(|it| it["backup_folder"]["state"] == "current").then_some(())
+    })
+    .await;
     cluster
 }
 
@@ -356,6 +360,8 @@ async fn a_late_folder_returns_an_import_although_the_key_has_another_one() {
     std::fs::rename(&nightly, &folder.path).unwrap();
     cluster.start_again(US).await;
     folder_becomes(&cluster, "current").await;
+    // If the first import was reported before the kill, the Region waits for it, and refuses another one.
+    drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
     let second = import_mac_key(&us, &key_id, [2; 32]).await;
 
     cluster.kill(US);

@@ -296,6 +296,11 @@ impl Installed {
         .await;
     }
 
+    /// Waits until `status` ends with 0. A node is ready before it has confirmed its lease.
+    pub async fn until_healthy(&self) {
+        eventually("status ends with 0", || async { (self.cli(&["status"]).await.code == 0).then_some(()) }).await;
+    }
+
     /// Kills a Region's node as `kill -9` does.
     ///
     /// # Panics

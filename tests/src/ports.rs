@@ -27,5 +27,7 @@ pub fn free_base() -> u16 {
 /// Returns whether every port of a cluster with this base port is free.
 pub fn all_free(base: u16) -> bool {
     let mut offsets = [0_u16].into_iter().chain(11..=19).chain(21..=29).chain(31..=39);
-    offsets.all(|offset| TcpListener::bind((Ipv4Addr::LOCALHOST, base + offset)).is_ok())
+    // Each node of an installed cluster has a loopback address of its own.
+    let is_free = |host, offset| TcpListener::bind((Ipv4Addr::new(127, 0, 0, host), base + offset)).is_ok();
+    offsets.all(|offset| (1..=4).all(|host| is_free(host, offset)))
 }

@@ -235,8 +235,16 @@ def expired_material_can_be_imported_again():
         ExpirationModel="KEY_MATERIAL_DOES_NOT_EXPIRE",
         ValidTo=now + datetime.timedelta(days=1),
     )
+    # The node may need seconds for the wrapping key, so the date is chosen afterwards.
+    given = parameters(us, key_id, "RSAES_OAEP_SHA_256")
     soon = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(seconds=4)
-    import_material(us, key_id, SYMMETRIC, secret, ExpirationModel="KEY_MATERIAL_EXPIRES", ValidTo=soon)
+    us.import_key_material(
+        KeyId=key_id,
+        ImportToken=given["ImportToken"],
+        EncryptedKeyMaterial=wrapped("RSAES_OAEP_SHA_256", given["PublicKey"], secret),
+        ExpirationModel="KEY_MATERIAL_EXPIRES",
+        ValidTo=soon,
+    )
     found = metadata(us, key_id)
     equal((found["KeyState"], found["ExpirationModel"], found["ValidTo"]), ("Enabled", "KEY_MATERIAL_EXPIRES", soon))
     (entry,) = us.list_key_rotations(KeyId=key_id, IncludeKeyMaterial="ALL_KEY_MATERIAL")["Rotations"]
