@@ -16,7 +16,8 @@ impl Running {
         let (operator, output) = (cluster.directory().join("reader"), cluster.directory().join(arguments[1]));
         if !operator.exists() {
             // Rights need the format level that the cluster reaches just after its start.
-            cluster.until_keys_are_kept(US).await;
+            let is_latest = || async { (cluster.cli(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(()) };
+            eventually("the latest format level is in force", is_latest).await;
             let create = ["operator", "create", "reader", "--rights", "read", "--out", operator.to_str().unwrap()];
             drop(cluster.cli(&create).await.done());
         }
