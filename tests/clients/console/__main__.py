@@ -221,7 +221,9 @@ def a_drill_is_drawn_while_it_runs_and_its_report_is_checked() -> None:
     visit("drills", ".empty")
     with scene.drill(it.cluster, "rotation", "--measure", "4s", "--callers", "1", "--report", "first") as drill:
         browser.shows("#drill-first", "running")
-        eventually("the chart has calls", lambda: 'class="answered"' in it.console.request("drill-chart?name=first").text)
+        eventually(
+            "the chart has calls", lambda: 'class="answered"' in it.console.request("drill-chart?name=first").text
+        )
         drill.wait(COMMAND_SECONDS)
     browser.shows("#drill-first", "signature valid")
     eventually("the chart is drawn", lambda: browser.script("return document.querySelector('.drill img').height > 200"))

@@ -37,6 +37,10 @@ ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 TAB, ENTER = "\ue004", "\ue007"
 
 
+class Replaced(AssertionError):
+    """The page has replaced an element since it was found. The driver has done nothing with it."""
+
+
 class Browser:
     """One window. `font` is the system's font, if that is installed."""
 
@@ -80,7 +84,10 @@ class Browser:
             with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=120) as answer:
                 return json.load(answer)["value"]
         except urllib.error.HTTPError as error:
-            return fail(f"{path} {body}: {json.load(error)['value']['message']}")
+            answer = json.load(error)["value"]
+            if answer["error"] == "stale element reference":
+                raise Replaced(answer["message"]) from None
+            return fail(f"{path} {body}: {answer['message']}")
 
     def devtools(self, command: str, **parameters: Any) -> Any:
         return self._call("/goog/cdp/execute", {"cmd": command, "params": parameters})
@@ -107,15 +114,25 @@ class Browser:
             error.add_note(f"{self.location()} shows: {self.texts('body')[0][:3000]}")
             raise
 
-    def _element(self, selector: str) -> str:
-        self.shows(selector)
-        return "/element/" + self._call("/element", {"using": "css selector", "value": selector})[ELEMENT]
+    def _act(self, selector: str, action: str, body: dict[str, Any]) -> None:
+        """Finds an element and acts on it. These are two calls, between which a live page may draw that part again."""
+
+        def has_acted() -> bool:
+            self.shows(selector)
+            element = self._call("/element", {"using": "css selector", "value": selector})[ELEMENT]
+            try:
+                self._call(f"/element/{element}/{action}", body)
+            except Replaced:
+                return False
+            return True
+
+        eventually(f"{selector} stays in the page", has_acted)
 
     def click(self, selector: str) -> None:
-        self._call(f"{self._element(selector)}/click", {})
+        self._act(selector, "click", {})
 
     def type(self, selector: str, text: str) -> None:
-        self._call(f"{self._element(selector)}/value", {"text": text})
+        self._act(selector, "value", {"text": text})
 
     def press(self, key: str) -> None:
         strokes = [{"type": "keyDown", "value": key}, {"type": "keyUp", "value": key}]
