@@ -38,13 +38,14 @@ const REMOVAL_BYTES_MAX: u64 = 1024 * 1024;
 /// How a store is opened.
 #[derive(Clone, Debug)]
 pub struct StoreOptions {
-    /// Target size of sled's page cache in bytes; default 64 MiB. sled evicts late, so this is no bound.
+    /// Target size of sled's page cache in bytes; default 8 MiB. sled counts pages as they are on disk, and small rows take
+    /// three times that in memory. A node keeps its state itself, so a larger cache saves no measurable time.
     pub cache_bytes: u64,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { cache_bytes: 64 * 1024 * 1024 }
+        Self { cache_bytes: 8 * 1024 * 1024 }
     }
 }
 

@@ -97,7 +97,7 @@ impl Checker {
             store_cache_bytes: self.count(
                 "limits.store_cache_bytes",
                 raw.store_cache_bytes,
-                64 << 20,
+                8 << 20,
                 1 << 20..=64 << 30,
             ),
             material_cache_entries: self.count("limits.material_cache_entries", materials, 100_000, 100..=10_000_000),
