@@ -22,5 +22,5 @@ pub use last_use::LastUse;
 pub use outcome::{RegionalApplied, RegionalChange, RegionalOutcome, RegionalRefusal};
 pub use record::{AliasRecord, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
 pub(crate) use stamps::ANY_VERSION;
-pub use stamps::{KeyStamps, Property, Removal, Stamp, TOMBSTONES_KEPT_FOR};
+pub use stamps::{KeyStamps, Lineage, Property, Removal, Stamp, TOMBSTONES_KEPT_FOR};
 pub use state::{RegionalLoader, RegionalState};

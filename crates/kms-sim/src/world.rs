@@ -56,7 +56,7 @@ use kms_core::control::{ControlCommand, ControlState, MemberStanding, Positions,
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::survivors::can_elect;
 use kms_core::regional::RegionalState;
-use kms_types::{DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
+use kms_types::{DayLength, KeyId, KeyMaterialId, KeySpec, KeyUsage, RegionName, Timestamp};
 use ledger::Ledger;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -93,6 +93,8 @@ pub struct World {
     pub(crate) backups: Vec<Arc<Backup>>,
     /// How often a Region has begun to merge its folder without an operator.
     pub(crate) self_restores: usize,
+    /// The spec and the usage of the keys that clients create next.
+    pub(crate) spec: (KeySpec, KeyUsage),
     /// See [`Self::unattended`].
     is_unattended: bool,
     ledger: Arc<Ledger>,

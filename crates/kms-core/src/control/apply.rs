@@ -183,6 +183,7 @@ impl ControlState {
             holders: BTreeMap::from([(region.clone(), holder)]),
             rotation: None,
             rotation_set_at: Timestamp::default(),
+            primary_claim: None,
             on_demand_rotations: 0,
             materials: first.collect(),
         })
@@ -348,7 +349,7 @@ impl ControlState {
         }
         self.check_holder(&set, &body.to)?;
         set.epoch = set.epoch.saturating_add(1);
-        set.primary = body.to.clone();
+        (set.primary, set.primary_claim) = (body.to.clone(), None);
         let moved = ControlEffect::PrimaryMoved {
             key_id: set.key_id,
             from: body.from.clone(),

@@ -6,8 +6,8 @@
 
 use super::identity::{DirectoryEdit, IdentityBody, IdentityChange};
 use super::{
-    AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, MembershipBody,
-    PutResidencyRules, RecoveryBody,
+    AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, KeptProperties,
+    MembershipBody, PutResidencyRules, RecoveryBody,
 };
 use kms_types::{IamName, NameEpoch, limits};
 use std::collections::BTreeMap;
@@ -112,6 +112,12 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
+            Self::RestoreKeySet(body) if body.0.primary_claim.is_some() => FormatLevel::EVIDENCE,
+            Self::Recovery(RecoveryBody::RestoreMaterial(body))
+                if body.joins.as_ref().is_some_and(KeptProperties::has_lineage) =>
+            {
+                FormatLevel::EVIDENCE
+            }
             Self::Recovery(RecoveryBody::RestoreMaterial(body)) if body.needs_stamps() => FormatLevel::STAMPS,
             Self::Identity(
                 IdentityBody::Restore(

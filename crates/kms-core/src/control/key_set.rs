@@ -3,6 +3,7 @@
 use super::{FormatLevel, InitialProperties, KeptProperties};
 use crate::RotationSchedule;
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -29,6 +30,9 @@ pub struct KeySet {
     pub primary: RegionName,
     /// The number of changes of the primary, starting from 1. It includes those in a cluster from which the key has returned.
     pub epoch: u64,
+    /// The epoch at which a source shows `primary` as the primary Region, or 0 if none does. `None` unless a restore has
+    /// chosen that Region. Needs [`FormatLevel::EVIDENCE`].
+    pub primary_claim: Option<u64>,
     /// Every Region that holds the key, including the primary.
     pub holders: BTreeMap<RegionName, Holder>,
     /// Automatic rotation; `None` when off.
@@ -133,11 +137,21 @@ impl KeySet {
     }
 
     /// Returns the epoch at which a Region becomes or stays the primary one, because a backup shows that it was at `saved`.
-    /// `None` if the key set is later. Its return from a backup has raised its epoch by one.
+    /// `None` if the key set is later. Region names decide between equal claims, so that the order of restores does not.
     pub(crate) fn epoch_after_backup(&self, region: &RegionName, saved: u64) -> Option<u64> {
         let returned = saved.saturating_add(1);
         let least = if self.primary == *region { self.epoch } else { self.epoch.saturating_add(1) };
-        Some(returned.max(least)).filter(|next| returned >= self.epoch && *next > self.epoch)
+        Some(returned.max(least)).filter(|next| match self.primary_claim {
+            Some(claim) => (saved, Reverse(region)) > (claim, Reverse(&self.primary)),
+            // Below the level of claims. The return from a backup has raised the epoch by one.
+            None => returned >= self.epoch && *next > self.epoch,
+        })
+    }
+
+    /// Returns the epoch at which this key set of a Region's source shows the Region as the primary one. A move that only a
+    /// restore has made does not count.
+    pub(crate) fn claim_of(&self, region: &RegionName) -> Option<u64> {
+        (self.primary == *region).then(|| self.primary_claim.unwrap_or(self.epoch))
     }
 
     /// Returns a version by its ID.
@@ -156,6 +170,20 @@ impl KeySet {
         let is_older = |known: &MaterialVersion| known.activation.is_some() && known.created_at <= version.created_at;
         let place = self.materials.iter().rposition(is_older).map_or(0, |older| older.saturating_add(1));
         self.materials.insert(place, version);
+    }
+
+    /// Moves the version that was `staged` to its place in the order of creation, if a source shows that its rotation is over:
+    /// the source has activated it, or has later generated material. Otherwise that rotation would make older material current.
+    pub(crate) fn settle_overtaken(&mut self, staged: Option<KeyMaterialId>) {
+        let is_generated = !self.is_external();
+        let is_over =
+            |it: &mut MaterialVersion| Some(it.material_id) == staged && (is_generated || it.activation.is_some());
+        let mut others = self.materials.iter().rev();
+        let is_overtaken = others.next().is_some_and(|last| others.any(|it| it.created_at > last.created_at));
+        if is_overtaken && let Some(mut version) = self.materials.pop_if(is_over) {
+            version.activation.get_or_insert(Activation { at: version.created_at, without: BTreeSet::new(), by: None });
+            self.insert(version);
+        }
     }
 
     /// Returns whether the key can have this many versions.

@@ -136,9 +136,16 @@ impl KeptProperties {
         }
     }
 
+    /// Returns whether the resource has returned from a source.
+    pub(super) fn has_lineage(&self) -> bool {
+        self.stamps.as_ref().is_some_and(|stamps| stamps.lineage.is_some())
+    }
+
     /// Returns the level of a command with these properties. `otherwise` is its level without them.
     pub(super) fn level(&self, otherwise: FormatLevel) -> FormatLevel {
-        if self.stamps.is_some() || self.awaits_deletion {
+        if self.has_lineage() {
+            FormatLevel::EVIDENCE
+        } else if self.stamps.is_some() || self.awaits_deletion {
             FormatLevel::STAMPS
         } else {
             self.properties.level(otherwise).max(otherwise)
@@ -152,7 +159,8 @@ fn awaits_deletion(record: &KeyRecord, level: FormatLevel) -> bool {
 
 /// Returns the stamps that the control log keeps. It has no imported material, so of an import it keeps only a tombstone.
 fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Option<KeyStamps> {
-    let mut kept = KeyStamps { listed: Stamp::UNKNOWN, ..stamps.clone() };
+    let lineage = stamps.lineage.filter(|_| level >= FormatLevel::EVIDENCE);
+    let mut kept = KeyStamps { listed: Stamp::UNKNOWN, lineage, ..stamps.clone() };
     kept.own.retain(|property, _| !matches!(property, Property::Import(id) if record.has_material(id)));
     // The key set has the schedule with its own time.
     kept.own.remove(&Property::Rotation);

@@ -1,8 +1,8 @@
 //! Multi-Region keys and their material that return from a backup.
 
 use super::{
-    ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeySet, MaterialVersion, MemberStanding, SealedBox,
-    SharedChange,
+    ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeySet, Mark, MaterialVersion, MemberStanding,
+    SealedBox, SharedChange,
 };
 use crate::RotationSchedule;
 use crate::regional::Stamp;
@@ -25,7 +25,7 @@ pub struct RestoreMaterial {
     pub on_demand_rotations: u32,
     /// The properties with which the proposing Region becomes a holder again.
     pub joins: Option<KeptProperties>,
-    /// The epoch in the backup, if the Region was the primary then. Without `joins` it needs [`FormatLevel::STAMPS`].
+    /// The Region's [claim](KeySet::primary_claim) to be the primary one. Without `joins` it needs [`FormatLevel::STAMPS`].
     pub primary_epoch: Option<u64>,
     /// The backup's rotation schedule, with [`KeySet::rotation_set_at`]. Needs [`FormatLevel::STAMPS`].
     pub rotation: Option<(Option<RotationSchedule>, Timestamp)>,
@@ -81,14 +81,21 @@ impl ControlState {
         self.histories.get(key_id).is_some_and(|history| {
             let registered_at = self.region(region).map(|entry| entry.registered_at);
             // A Region also registers again after the loss of its root key, so the time alone proves no departure.
-            let has_returned = history.ends_in(region).map(|(mark, _)| mark).max().is_some_and(|last| {
+            let left = history.ends_in(region).map(|(mark, _)| mark).max().filter(|last| {
                 let is_deleted =
                     self.journal.get(&last.index).is_some_and(|it| it.change == SharedChange::RemoveReplica);
                 Some(last.at) < registered_at && !is_deleted
             });
-            let is_needed = history.given_up_in(region).is_some()
-                || self.key_set(key_id).is_some_and(|set| lacks_import_everywhere(set));
-            history.awaits(region) || has_returned && is_needed
+            let is_needed = |left: Mark| {
+                // This Region could have joined in place of one whose source was restored first.
+                let is_restored =
+                    |it: &Holder| it.added_at > left.at && it.kept.iter().any(KeptProperties::has_lineage);
+                history.given_up_in(region).is_some()
+                    || self
+                        .key_set(key_id)
+                        .is_some_and(|set| lacks_import_everywhere(set) || set.holders.values().any(is_restored))
+            };
+            history.awaits(region) || left.is_some_and(is_needed)
         })
     }
 

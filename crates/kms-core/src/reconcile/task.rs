@@ -7,7 +7,7 @@ use crate::control::{
 };
 use crate::recovery::behind::{Knowledge, change, later_in_log};
 use crate::recovery::lost_versions;
-use crate::recovery::merge::{Cells, is_destroyed};
+use crate::recovery::merge::{Cells, Replica, is_destroyed};
 use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::is_set_aside;
 use crate::regional::{
@@ -255,9 +255,12 @@ impl Place<'_> {
         let Some(kept) = self.properties(set, holder) else {
             return (!is_set_aside).then_some(Task::SubmitOnceCertain(destroy));
         };
-        let Task::Submit(RegionalBody::CreateReplica(new)) = self.creation(set, holder, kept.clone()) else {
+        let Task::Submit(RegionalBody::CreateReplica(mut new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
+        if new.is_return_of(record) && self.control.format_level() >= FormatLevel::EVIDENCE {
+            new.stamps.lineage = Replica::of(record, &self.regional.stamps(record)).continued_at(new.created_at);
+        }
         if let Some(closing) = self.regional.closing(record, &new) {
             return Some(Task::SubmitOnceCertain(closing));
         }

@@ -7,7 +7,7 @@
 
 use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::reconcile::{Step, next_step};
-use crate::recovery::merge::Cells;
+use crate::recovery::merge::{Cells, Replica};
 use crate::recovery::set_aside::{deleted_in, is_set_aside};
 use crate::recovery::unstamped;
 use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
@@ -130,10 +130,12 @@ pub fn hold(regional: &RegionalState, dates: impl IntoIterator<Item = KeyDate>) 
 /// Returns the merge of the properties that the control log keeps of a key resource, if any of them is later.
 pub(crate) fn later_in_log(regional: &RegionalState, record: &KeyRecord, holder: &Holder) -> Option<RegionalBody> {
     let own = regional.stamps(record);
-    let kept = holder.kept.as_ref().filter(|kept| !kept.match_record(record, &own, FormatLevel::STAMPS))?;
+    let kept = holder.kept.as_ref().filter(|kept| !kept.match_record(record, &own, FormatLevel::LATEST))?;
     let (in_log, mut stamps) = (kept.stamps.as_ref()?, kept.stamps.clone()?);
     stamps.own.extend(own.missed_tombstones(record, (&kept.properties.tags, in_log)));
-    change(regional, Cells::of_kept(record, kept, &stamps))
+    let mut cells = Cells::of_kept(record, kept, &stamps);
+    cells.close_former(record.key_id, Replica::of(record, &own));
+    change(regional, cells)
 }
 
 /// Returns the command that merges cells, unless it would change nothing.

@@ -6,9 +6,10 @@
 use crate::control::{Activation, ControlState, FormatLevel, KeySet, MaterialVersion, RestoreMaterial};
 use crate::recovery::restore::{Addition, Offered};
 use crate::regional::{KeyRecord, LocalMaterial};
-use kms_types::{RegionName, RotationType};
+use kms_types::{KeyMaterialId, RegionName, RotationType, Timestamp};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// Returns the versions of a key resource as a key set has them, without boxes. A store does not record whether generated
 /// material was activated, so it counts as activated: another Region may have encrypted with it.
@@ -40,6 +41,16 @@ pub(crate) fn completed<'a>(saved: &'a KeySet, record: &KeyRecord, present: Opti
         let has_place = version.activation.is_some() || set.can_stage(&version);
         if set.material(&version.material_id).is_none() && has_place {
             set.to_mut().insert(version);
+            set.to_mut().settle_overtaken(saved.staged().map(|it| it.material_id));
+        }
+    }
+    // A key set orders the versions of its sources by their times, which a wrong clock may have given to a rotation.
+    // The time of an import identifies it, and stays.
+    if !set.is_external() && !set.materials.is_sorted_by_key(|version| version.created_at) {
+        let mut earliest = Timestamp::default();
+        for version in &mut set.to_mut().materials {
+            version.created_at = version.created_at.max(earliest);
+            earliest = version.created_at.plus(Duration::from_millis(1));
         }
     }
     set
@@ -53,10 +64,15 @@ pub(crate) fn return_command(
     (set, record): (&KeySet, &KeyRecord),
     may_hold: &dyn Fn(&RegionName) -> bool,
 ) -> Option<RestoreMaterial> {
-    // A store shows the activation of imported material only.
+    // The control log takes no box for a holder that a rule forbids.
+    let is_wanted = |id: &KeyMaterialId| {
+        set.holders.iter().any(|(holder, it)| it.unopened.contains(id) && control.forbidding_set(set, holder).is_none())
+    };
+    // A replica that is set aside may have the last copy of a version whose boxes do not open.
     let is_offered = |version: &MaterialVersion| match set.material(&version.material_id) {
-        None => record.has_material(&version.material_id),
-        Some(_) => set.is_external(),
+        Some(_) if set.is_external() => true,
+        Some(known) if known.activation.is_none() || set.is_held_by(region) || !is_wanted(&known.material_id) => false,
+        Some(_) | None => record.has_material(&version.material_id),
     };
     let addition = Addition { region, control, set, may_hold };
     let versions = versions_of(record).filter(is_offered).collect();
@@ -65,5 +81,6 @@ pub(crate) fn return_command(
     let fits = set.has_room_for(set.materials.len().saturating_add(added), control.format_level());
     let may_propose = fits && control.format_level() >= FormatLevel::STAMPS && control.takes_keys(region);
     // A replica that is set aside needs a holder that confirms its versions.
-    (may_propose && (set.is_held_by(region) || addition.add_proof(&mut body, record))).then_some(body)
+    let is_proven = set.is_held_by(region) || !body.extends(set) || addition.add_proof(&mut body, record);
+    (may_propose && is_proven).then_some(body)
 }

@@ -91,12 +91,14 @@ fn is_deletion(region: &RegionName, control: &ControlState, (mark, end): (Mark, 
 }
 
 /// Returns whether the entry that ended a Region's key resource carried out `ScheduleKeyDeletion`. The journal has neither
-/// old entries nor the leader's release of replicas, which happens only during a removal.
+/// old entries nor the leader's release of replicas, which happens only during a removal. Clocks decide only for
+/// old entries.
 fn is_request(region: &RegionName, control: &ControlState, mark: Mark) -> bool {
     let entry = control.journal_after(mark.index.saturating_sub(1)).next().filter(|entry| entry.index == mark.index);
     let mut nodes = control.members().filter(|entry| entry.node.region == *region);
     match entry {
         Some(entry) => entry.change != SharedChange::ChangeMembers,
+        None if control.journal_after(0).next().is_some_and(|oldest| oldest.index < mark.index) => false,
         None => !nodes.any(|it| it.standing == MemberStanding::Leaving || it.since >= mark.at),
     }
 }
@@ -138,7 +140,9 @@ pub fn return_command(
     if control.format_level() < FormatLevel::STAMPS {
         return Err(Obstacle::Upgrade);
     }
-    let (key_id, set) = (record.key_id, key_set_of(region, record, boxes));
+    // A store does not know which Region was the primary one.
+    let primary_claim = (control.format_level() >= FormatLevel::EVIDENCE).then_some(0);
+    let (key_id, set) = (record.key_id, KeySet { primary_claim, ..key_set_of(region, record, boxes) });
     match control.key_set(&key_id) {
         None if control.key_end(&key_id) == Some(KeyEnd::Deleted) => Err(Obstacle::Deleted),
         None => Ok(ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(set)))),
@@ -186,6 +190,7 @@ pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes)
         holders: BTreeMap::from([(region.clone(), holder)]),
         rotation: None,
         rotation_set_at: Timestamp::default(),
+        primary_claim: None,
         on_demand_rotations: 0,
         materials: versions_of(record).map(version).collect(),
     }

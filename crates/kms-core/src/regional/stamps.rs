@@ -18,6 +18,8 @@ pub struct Stamp(pub u64);
 impl Stamp {
     /// The stamp of a value whose age is unknown. Any other stamp wins against it.
     pub const UNKNOWN: Self = Self(0);
+    /// A stamp after every request.
+    pub(crate) const NEVER: Self = Self(u64::MAX);
     const STEPS: u64 = 1 << 16;
 
     /// Returns the stamp of a request at this time.
@@ -92,13 +94,25 @@ pub struct KeyStamps {
     /// Whether the key was disabled when it began to wait for an import. AWS reports no such state, but a merge that
     /// returns the material must leave the key disabled.
     pub waits_disabled: bool,
+    /// The replica that this resource continues, if it has returned from a source and so has a later creation time.
+    /// Needs [`crate::control::FormatLevel::EVIDENCE`].
+    pub lineage: Option<Lineage>,
+}
+
+/// Identifies a replica of a multi-Region key across restores. Another replica in the same Region has the same ARN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Lineage {
+    /// When a caller created the replica.
+    pub began: Stamp,
+    /// When it first returned from a source.
+    pub returned: Stamp,
 }
 
 impl KeyStamps {
     /// Returns the stamps of a resource that was complete at one moment, and has not changed since.
     #[must_use]
     pub const fn since(stamp: Stamp) -> Self {
-        Self { base: stamp, listed: stamp, own: BTreeMap::new(), waits_disabled: false }
+        Self { base: stamp, listed: stamp, own: BTreeMap::new(), waits_disabled: false, lineage: None }
     }
 
     /// Returns the stamp of a property.

@@ -4,7 +4,7 @@ use super::{REMOVAL_PREFIX, ROW, parse_key_id};
 use crate::format::{Format, VERSION};
 use crate::state::v1::key_stamps::{Own, own};
 use crate::{FormatError, state::v1 as pb};
-use kms_core::regional::{KeyStamps, Property, Removal, Stamp};
+use kms_core::regional::{KeyStamps, Lineage, Property, Removal, Stamp};
 use kms_types::GrantId;
 use prost::Message;
 
@@ -23,8 +23,9 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
         };
         Own { property, stamp: stamp.0 }
     });
-    let KeyStamps { base, listed, waits_disabled, .. } = *stamps;
-    pb::KeyStamps { format: VERSION, base: base.0, listed: listed.0, own: own.collect(), waits_disabled }
+    let KeyStamps { base, listed, waits_disabled, lineage, .. } = *stamps;
+    let lineage = lineage.map(|it| pb::key_stamps::Lineage { began: it.began.0, returned: it.returned.0 });
+    pb::KeyStamps { format: VERSION, base: base.0, listed: listed.0, own: own.collect(), waits_disabled, lineage }
 }
 
 pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
@@ -38,7 +39,8 @@ pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
         Ok((property, Stamp(own.stamp)))
     });
     let own = own.collect::<Result<_, FormatError>>()?;
-    Ok(KeyStamps { base: Stamp(m.base), listed: Stamp(m.listed), own, waits_disabled: m.waits_disabled })
+    let lineage = m.lineage.map(|it| Lineage { began: Stamp(it.began), returned: Stamp(it.returned) });
+    Ok(KeyStamps { base: Stamp(m.base), listed: Stamp(m.listed), own, waits_disabled: m.waits_disabled, lineage })
 }
 
 pub(super) fn decode_of_key(bytes: &[u8]) -> Result<KeyStamps, FormatError> {

@@ -2,10 +2,18 @@
 
 use super::Run;
 use crate::world::{Request, Revocation};
-use kms_types::{KeyId, Origin};
+use kms_types::{KeyId, KeySpec, KeyUsage, Origin};
 
 /// Most keys that exist at the same time.
 const KEYS_MAX: usize = 5;
+/// A spec for every usage. Only symmetric keys rotate, so most keys are of that kind.
+const OTHER_SPECS: [(KeySpec, KeyUsage); 5] = [
+    (KeySpec::Rsa2048, KeyUsage::EncryptDecrypt),
+    (KeySpec::MlDsa44, KeyUsage::SignVerify),
+    (KeySpec::Hmac256, KeyUsage::GenerateVerifyMac),
+    (KeySpec::EccNistP256, KeyUsage::KeyAgreement),
+    (KeySpec::MlKem768, KeyUsage::EncapsulateDecapsulate),
+];
 
 impl Run {
     /// Sends a random request to a random Region.
@@ -33,6 +41,9 @@ impl Run {
         if self.world.request(at, request, key_id.as_ref()) {
             self.world.trace(|world| format!("{} was asked: {request:?} {key_id:?}", world.sites[at].region));
             match request {
+                Request::Create(_) => {
+                    self.count_if(self.world.spec.0 != KeySpec::SymmetricDefault, "key of another spec")
+                }
                 Request::Import { .. } => self.count("material imported"),
                 Request::DeleteImport => self.count("import deleted"),
                 Request::ChangeAlias => self.count("alias changed"),
@@ -61,6 +72,8 @@ impl Run {
         let exists = |key_id: &&KeyId| self.world.sites.iter().any(|site| site.disk.regional.key(key_id).is_some());
         match self.random.below(if is_imported { 61 } else { 45 }) {
             0..=3 if self.world.keys.iter().filter(exists).count() < KEYS_MAX => {
+                let other = self.random.pick(&OTHER_SPECS).filter(|_| self.random.percent(20));
+                self.world.spec = other.unwrap_or((KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt));
                 Request::Create(self.random.pick(&self.kinds).unwrap())
             }
             0..=8 => Request::Replicate(u8::try_from(self.random.below(4)).unwrap()),

@@ -3,8 +3,8 @@
 
 use super::stored::Addition;
 use super::{Excuse, World};
-use kms_core::regional::{KeyRecord, RegionalBody, Stamp};
-use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
+use kms_core::regional::{KeyRecord, RegionalBody};
+use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState, Timestamp};
 
 /// A change that makes a key less accessible.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +84,11 @@ impl World {
         self.ledger().additions.retain(|(site, _), (key, number)| (*site, *key) != (at, key_id) || *number > drawn);
     }
 
+    /// Returns whether a site has destroyed a key on request, and no client has enabled it in an older copy since.
+    pub(super) fn is_destroyed(&self, at: usize, key_id: &KeyId) -> bool {
+        self.ledger.withdrawals.get(&(at, *key_id)).into_iter().flatten().any(|it| it.what == Withdrawal::Destroyed)
+    }
+
     /// Returns the policies that a site has acknowledged for a key after the number `drawn`.
     pub(super) fn policies_since(&self, at: usize, key_id: KeyId, drawn: u64) -> Vec<String> {
         let later = self.ledger.withdrawals.get(&(at, key_id)).into_iter().flatten().filter(|it| it.number > drawn);
@@ -120,9 +125,10 @@ impl World {
             RegionalBody::CreateGrant(grant) => store.grant(&grant.key_id, &grant.grant_id).is_some(),
             _ => false,
         };
-        let mut requests = self.ledger.of_former.get(&(at, record.key_id, record.created_at)).into_iter().flatten();
-        // A replica whose backup the control log awaits is the former one.
-        match requests.find(has).filter(|_| store.stamps(record).base >= Stamp::at(record.created_at)) {
+        // A resource is the former replica until it has the base of its successor, also in a new cluster.
+        let began = record.created_at.min(store.stamps(record).base.time());
+        let successors = (at, record.key_id, Timestamp::default())..=(at, record.key_id, began);
+        match self.ledger.of_former.range(successors).flat_map(|(_, requests)| requests).find(has) {
             Some(request) => Err(format!("access: the new replica has {request:?} of the former one")),
             None => Ok(()),
         }

@@ -3,11 +3,12 @@
 use super::backup::Backup;
 use super::ledger::Version;
 use super::losses::versions;
-use super::{Excuse, Offsets, Site, World};
-use kms_core::control::KeySet;
+use super::{Excuse, Offsets, World};
+use kms_core::control::{KeySet, MaterialVersion};
+use kms_core::recovery::backup::KeyBackup;
 use kms_core::recovery::merge::is_destroyed;
-use kms_core::regional::{KeyRecord, Property, Removal};
-use kms_types::{KeyId, KeyMaterialId};
+use kms_core::regional::{KeyRecord, Property, RegionalState, Removal, Stamp};
+use kms_types::KeyId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use std::sync::Arc;
 const PASSES_MAX: usize = 6;
 /// Names of facts.
 const VERSIONS: &str = "the versions";
-const PRIMARY: &str = "the primary Region";
+const MATERIAL: &str = "material";
+const STATE: &str = "state";
 
 /// What callers can see of a key, as text by its name.
 type Facts = BTreeMap<String, String>;
@@ -41,48 +43,55 @@ impl World {
         Ok(())
     }
 
-    /// Returns whether an excuse covers a difference. In each case, the source that returns a lost key set or holder decides.
+    /// Returns whether an excuse covers a difference.
     fn may_differ(&self, sources: &[Arc<Backup>], worlds: [&Self; 2], key_id: &KeyId, name: &str) -> bool {
-        let [Some(one), Some(other)] = worlds.map(|world| world.latest.state.key_set(key_id)) else { return false };
-        let present = self.latest.state.key_set(key_id);
-        if present.is_some_and(|set| [one, other].iter().all(|after| after.holders.len() == set.holders.len())) {
-            return false;
+        let parts = sources.iter().flat_map(|backup| backup.parts.iter().map(|signed| (backup.at, signed)));
+        let saved = parts.flat_map(|(at, signed)| signed.source.keys.iter().map(move |key| (at, key)));
+        let saved: Vec<_> = saved.filter(|(_, key)| key.record.key_id == *key_id).collect();
+        let mut offered = saved.iter().flat_map(|(_, key)| versions(&key.record));
+        let is_unproven = offered.any(|version| worlds.iter().any(|world| world.is_unproven(version)));
+        if self.excuse(Excuse::NoSharedVersion, is_unproven) {
+            return true;
         }
-        let parts = || sources.iter().flat_map(|backup| backup.parts.iter().map(|signed| (backup.at, signed)));
-        let saved =
-            || parts().flat_map(|(at, signed)| signed.source.keys.iter().map(move |key| (at, signed.cluster, key)));
-        let saved = || saved().filter(|(.., key)| key.record.key_id == *key_id);
-        let offered: BTreeSet<Version> = saved().flat_map(|(.., key)| versions(&key.record)).collect();
-        let is_unproven = offered.iter().any(|version| worlds.iter().any(|world| world.is_unproven(*version)));
+        let [Some(one), Some(other)] = worlds.map(|world| world.latest.state.key_set(key_id)) else { return false };
 
-        let is_shut_out = |site: &Site| {
-            let holds = worlds.map(|world| world.latest.state.key_set(key_id).unwrap().is_held_by(&site.region));
-            holds[0] != holds[1] && !worlds[usize::from(holds[0])].latest.state.may_join(key_id, &site.region)
+        let is_first_only = |(at, _): &(usize, &KeyBackup)| {
+            let region = &self.sites[*at].region;
+            let without = worlds[usize::from(one.is_held_by(region))];
+            let is_destroyed = without.sites[*at].disk.regional.removal(&Removal::Key(*key_id)).is_some();
+            one.is_held_by(region) != other.is_held_by(region)
+                && (is_destroyed || !without.latest.state.may_join(key_id, region))
+        };
+        let is_inherited = |(at, key): &(usize, &KeyBackup)| {
+            let has_successor = |store: &RegionalState| {
+                store.key(key_id).is_some_and(|it| store.stamps(it).base > Stamp::at(key.record.created_at))
+            };
+            one.is_external()
+                && [MATERIAL, STATE].iter().any(|fact| name == format!("{fact} in {}", self.sites[*at].region))
+                && worlds.iter().all(|world| has_successor(&world.sites[*at].disk.regional))
         };
 
         let listed = |set: &KeySet| {
             BTreeSet::from_iter(set.materials.iter().map(|it| (it.material_id, it.activation.is_some())))
         };
         let differing = &listed(one) ^ &listed(other);
-        let is_empty = one.is_external() && differing.iter().any(|(id, _)| !offered.contains(&(*key_id, *id)));
+        let is_about_imports = one.is_external()
+            && !differing.is_empty()
+            && [VERSIONS, MATERIAL, STATE].iter().any(|fact| name.starts_with(fact));
+        let is_common = |(_, id): Version| one.material(&id).and(other.material(&id)).is_some();
+        let proving = saved.iter().filter(|(_, key)| versions(&key.record).any(is_common));
+        let proven: BTreeSet<_> = proving.flat_map(|(_, key)| &key.set).flat_map(|set| listed(set)).collect();
+        let mut latest =
+            differing.iter().filter(|(id, is_activated)| *is_activated || !differing.contains(&(*id, true)));
+        let is_pending = differing.iter().all(|(_, is_activated)| !is_activated);
+        let is_retimed =
+            |it: &MaterialVersion| other.material(&it.material_id).is_some_and(|same| same.created_at != it.created_at);
+        let is_reordered = name == VERSIONS && differing.is_empty() && one.materials.iter().any(is_retimed);
 
-        let is_pending =
-            |id: &KeyMaterialId| saved().filter_map(|(.., key)| key.record.material(id)).all(|it| it.is_pending());
-        let is_displaced = one.is_external() && !differing.is_empty() && differing.iter().all(|(id, _)| is_pending(id));
-
-        let sets = || saved().filter_map(|(at, _, key)| Some((&self.sites[at].region, key.set.as_deref()?)));
-        let epoch = sets().map(|(_, set)| set.epoch).max();
-        let last = || sets().filter(|(_, set)| Some(set.epoch) == epoch);
-        let is_clear = saved().all(|(_, cluster, _)| cluster != self.cluster)
-            && last().any(|(region, set)| set.primary == *region && one.is_held_by(region))
-            && last().all(|(_, set)| last().all(|(_, other)| other.primary == set.primary));
-
-        self.excuse(Excuse::NoSharedVersion, is_unproven)
-            || self.excuse(Excuse::FormerHolderFirst, self.sites.iter().any(is_shut_out))
-            || self.excuse(Excuse::PrimaryByOrder, name == PRIMARY && !is_clear)
-            || self.excuse(Excuse::EmptyVersion, is_empty && (name == VERSIONS || name.starts_with("state")))
-            || self
-                .excuse(Excuse::SecondPendingImport, is_displaced && (name == VERSIONS || name.starts_with("material")))
+        self.excuse(Excuse::LastCopyOfFormerReplica, saved.iter().any(|it| is_first_only(it) || is_inherited(it)))
+            || self.excuse(Excuse::TimeOfInstallation, is_reordered)
+            || self.excuse(Excuse::SecondPendingImport, is_about_imports && is_pending)
+            || self.excuse(Excuse::NoSharedVersion, is_about_imports && latest.all(|it| !proven.contains(it)))
     }
 
     /// Returns what this copy has added to the description of a run.
@@ -104,7 +113,9 @@ impl World {
         for _ in 0..PASSES_MAX {
             let before = all_facts(&world);
             for source in sources.clone() {
-                world.restore_to_end(Arc::clone(source)).map_err(|why| format!("order: {why}"))?;
+                world
+                    .restore_to_end(Arc::clone(source))
+                    .map_err(|why| format!("order: {why}{}", world.lines_since(self)))?;
             }
             if all_facts(&world) == before {
                 return Ok(world);
@@ -119,7 +130,7 @@ impl World {
             let Some(record) = self.resource(at, key_id).filter(|record| !self.is_void(at, record)) else { continue };
             let store = &site.disk.regional;
             let mut note = |name: &str, value: String| facts.insert(format!("{name} in {}", site.region), value);
-            note("state", format!("{:?}", record.state()));
+            note(STATE, format!("{:?}", record.state()));
             note("policy", record.policy.to_string());
             note("grants", format!("{:?}", Vec::from_iter(store.grants_of(key_id, None).map(|it| it.grant_id))));
             note("aliases", format!("{:?}", Vec::from_iter(store.aliases_of(key_id))));
@@ -128,12 +139,12 @@ impl World {
                 // The key set has their order.
                 material.sort();
             }
-            note("material", format!("{material:?}"));
+            note(MATERIAL, format!("{material:?}"));
         }
         if let Some(set) = self.latest.state.key_set(key_id).filter(|_| !facts.is_empty()) {
             let versions = Vec::from_iter(set.materials.iter().map(|it| (it.material_id, it.activation.is_some())));
             facts.insert(VERSIONS.to_owned(), format!("{versions:?}"));
-            facts.insert(PRIMARY.to_owned(), set.primary.to_string());
+            facts.insert("the primary Region".to_owned(), set.primary.to_string());
             facts.insert("the schedule".to_owned(), format!("{:?}", set.rotation.map(|it| it.period_days)));
         }
         facts

@@ -96,16 +96,17 @@ impl World {
         }
     }
 
-    /// Returns whether only sources of a lost cluster have a version, and none shares one with the key in the control log.
+    /// Returns whether only sources of a lost cluster have a version, and none shares one with the key in the cluster.
     pub(super) fn is_unproven(&self, version: Version) -> bool {
-        let Some(set) = self.latest.state.key_set(&version.0).filter(|set| !set.materials.is_empty()) else {
-            return false;
-        };
+        let shared = self.latest.state.key_set(&version.0).into_iter().flat_map(|set| &set.materials);
+        let own = self.sites.iter().filter_map(|site| site.disk.regional.key(&version.0));
+        let own = own.filter(|record| !record.is_multi_region()).flat_map(|record| &record.materials);
+        let known: Vec<_> = shared.map(|it| it.material_id).chain(own.map(|it| it.material_id)).collect();
         let folders: Vec<_> = (0..self.sites.len()).filter_map(|at| self.read_folder(at)).collect();
         let sources = self.backups.iter().chain(&folders).flat_map(|backup| &backup.parts);
         let having: Vec<&Signed> = sources.filter(|signed| signed.versions().any(|it| it == version)).collect();
-        let is_shared = |(key_id, id): Version| key_id == set.key_id && set.material(&id).is_some();
-        !having.is_empty()
+        let is_shared = |(key_id, id): Version| key_id == version.0 && known.contains(&id);
+        !(known.is_empty() || having.is_empty())
             && having.iter().all(|signed| signed.cluster != self.cluster && !signed.versions().any(is_shared))
     }
 

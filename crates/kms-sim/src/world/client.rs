@@ -8,10 +8,7 @@ use kms_core::regional::{
     CreateKey, GrantConstraints, GrantPrincipal, ImportMaterial, KeyRecord, NewGrant, NewMaterial, RegionalBody,
     RotateMaterial, SetAlias,
 };
-use kms_types::{
-    AliasName, GrantId, GrantOperation, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RotationType,
-    limits,
-};
+use kms_types::{AliasName, GrantId, GrantOperation, ImportType, KeyId, KeyMaterialId, Origin, RotationType, limits};
 use std::collections::BTreeSet;
 
 /// Validity of imported material that expires, in days.
@@ -32,7 +29,7 @@ impl World {
 
     pub(super) fn create(&mut self, at: usize, kind: Kind) -> bool {
         let (number, initial) = (self.draw(), self.new_properties());
-        let (account, spec, usage) = (cast::account(), KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+        let (account, (spec, usage)) = (cast::account(), self.spec);
         let is_imported = matches!(kind, Kind::MultiRegionImported | Kind::SingleRegionImported);
         let origin = if is_imported { Origin::External } else { Origin::AwsKms };
         let material_id = (!is_imported).then(|| cast::material(number));

@@ -33,7 +33,7 @@ excuses! {
     VersionLost: 285,
     /// The operator who ordered this removal has agreed to lose this version.
     Consent: 440,
-    /// That operator has agreed to lose the single-Region keys of a node that could not list them.
+    /// That operator has agreed to lose the keys that only a node has which could not list them.
     UnlistedKeys: 40,
     /// The copy that the plan of this removal counted on has vanished since the node checked the consent.
     CopyLostAfterConsent: 20,
@@ -49,12 +49,10 @@ excuses! {
     ImageNotNoticed: 10,
     /// A source of a lost cluster shares no material with the key in the new one, so it could be made up.
     NoSharedVersion: 10,
-    /// A Region that has left a key holds it again only if its source is the first to return the key or a lost import.
-    FormerHolderFirst: 45,
-    /// No source of a lost cluster shows the last primary Region, so the order of the restores decides.
-    PrimaryByOrder: 25,
-    /// A source lists an imported version whose material no source has. It returns only with the key set.
-    EmptyVersion: 50,
+    /// The source of a replica that has ended returns a key or an import only while the cluster has no other copy.
+    LastCopyOfFormerReplica: 15,
+    /// A store knows only when it has installed a version, so the source that returns the version first decides its place.
+    TimeOfInstallation: 2,
     /// A key that has lost a version cannot become ready in every Region that holds it.
     KeyNotWhole: 80,
     /// A Region lacks the current version while it recovers from a lost disk or waits for new boxes.
@@ -70,6 +68,7 @@ excuses! {
     /// A client has enabled the key after the deletion that a store carries out, so a later source may return it.
     EnabledSinceDeletion: 70,
     /// The control log has lost an import that waited for its rotation, and the key set has got another version since.
+    /// Or it has lost the withdrawal of such an import.
     SecondPendingImport: 10,
 }
 

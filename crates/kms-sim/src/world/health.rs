@@ -78,7 +78,8 @@ impl World {
             if known.is_subset(&site.disk.told) {
                 continue;
             }
-            if !key_id.is_multi_region() && site.disk.regional.key(key_id).is_none() {
+            if !key_id.is_multi_region() && site.disk.regional.key(key_id).is_none() && !self.is_destroyed(*at, key_id)
+            {
                 return Err(format!("health: {} has no finding, and lacks {key_id}", site.region));
             }
             let mut bound = self.clone();

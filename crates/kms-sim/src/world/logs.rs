@@ -68,6 +68,7 @@ impl World {
                 RegionalBody::CreateReplica(body) | RegionalBody::RenewReplica { new: body, .. } => {
                     self.tell_of_kept(at, body.key_id);
                 }
+                RegionalBody::ForgetMaterial { material_id, .. } => self.forget_import(at, *material_id),
                 RegionalBody::InstallMaterial(body) if is_new(&body.key_id) => self.tell_of_kept(at, body.key_id),
                 _ => {}
             }

@@ -203,12 +203,13 @@ impl World {
         true
     }
 
-    /// Follows the advice to replicate a key to the Region of a backup. Its owner enables it for that, and imports new
-    /// material if it has none.
+    /// Follows the advice to replicate a key to the Region of a backup. Its owner enables it for that, and imports
+    /// material unless that would hide a loss.
     pub(super) fn replicate_as_advised(&mut self, at: usize, key_id: KeyId) {
         let Some(primary) = self.latest.state.key_set(&key_id).and_then(|set| self.site(&set.primary)) else { return };
         let known = &self.latest.state.key_set(&key_id).unwrap().materials;
-        let is_unused = known.iter().all(|it| !self.ledger.ciphertexts.contains(&(key_id, it.material_id)));
+        let is_owed = |it: &_| self.ledger.ciphertexts.contains(it) && !self.ledger.destroyed.contains(&(primary, *it));
+        let is_unused = known.iter().all(|it| !is_owed(&(key_id, it.material_id)));
         let import = if known.is_empty() { Request::ImportNew } else { Request::Import { expires: false } };
         let requests = [Request::CancelDeletion].into_iter().chain(is_unused.then_some(import));
         for request in requests.chain([Request::Enable, Request::Replicate(u8::try_from(at).unwrap())]) {

@@ -139,32 +139,54 @@ pub fn grant_of_a_destroyed_replica_that_returns() -> Result<(), String> {
 /// An older copy has a deleted replica, and acknowledges a policy and a grant after the key was replicated again. They arrive
 /// at the new replica with the copy's store, or only with its folder and its backup if it `loses_disk`.
 pub fn requests_to_a_former_replica(loses_disk: bool) -> Result<(), String> {
-    let mut world = World::with_key(Kind::MultiRegion);
+    let mut world = World::with_former_replica()?;
     let key_id = world.keys[0];
-    world.configure_folders(true);
-    world.ask(0, Request::Replicate(1), 0);
-    world.copy_disk(1);
-    world.ask(1, Request::Delete, 0);
-    world.now = world.now.plus(World::day().days(WINDOW_DAYS));
-    world.settle()?;
-    world.ask(0, Request::Replicate(1), 0);
-    assert!(world.put_copy_back(1));
-    for request in [Request::PutPolicy, Request::ChangeGrant, Request::ChangeAlias] {
-        assert!(world.request(1, request, Some(&key_id)));
-    }
-    assert!(!world.ledger.of_former.is_empty());
     world.back_up(1);
     if loses_disk {
         world.lose_disk(1, Damage::Disk);
     }
     world.settle()?;
-    world.restore_backup(0)?;
+    world.restore_backup(1)?;
     assert!(world.restore_to_end(world.read_folder(1).unwrap())?);
     assert_eq!(world.sites[1].disk.regional.aliases_of(&key_id).count(), 0);
     world.converge()
 }
 
+/// The same requests are in a backup file. A new cluster gets it and that of the new replica, in this `order`.
+pub fn backups_of_two_replicas(order: [usize; 2]) -> Result<(), String> {
+    let mut world = World::with_former_replica()?;
+    let key_id = world.keys[0];
+    world.back_up(1);
+    world.lose_cluster()?;
+    order.into_iter().chain(order).try_for_each(|number| world.restore_backup(number))?;
+    let store = &world.sites[1].disk.regional;
+    assert_eq!(store.key(&key_id).unwrap().policy, world.backups[0].parts[0].source.keys[0].record.policy);
+    assert_eq!((store.aliases_of(&key_id).count(), store.grants_of(&key_id, None).count()), (0, 0));
+    world.converge()
+}
+
 impl World {
+    /// Returns a cluster in which the second Region has made a backup of a new replica. It has then started from a copy with
+    /// the former one, and has acknowledged requests.
+    fn with_former_replica() -> Result<Self, String> {
+        let mut world = Self::with_key(Kind::MultiRegion);
+        let key_id = world.keys[0];
+        world.configure_folders(true);
+        world.ask(0, Request::Replicate(1), 0);
+        world.copy_disk(1);
+        world.ask(1, Request::Delete, 0);
+        world.now = world.now.plus(Self::day().days(WINDOW_DAYS));
+        world.settle()?;
+        world.ask(0, Request::Replicate(1), 0);
+        world.back_up(1);
+        assert!(world.put_copy_back(1));
+        for request in [Request::PutPolicy, Request::ChangeGrant, Request::ChangeAlias] {
+            assert!(world.request(1, request, Some(&key_id)));
+        }
+        assert!(!world.ledger.of_former.is_empty());
+        Ok(world)
+    }
+
     fn with_key(kind: Kind) -> Self {
         let mut world = Self::found(3, 3, false);
         world.ask(0, Request::Create(kind), 0);

@@ -49,7 +49,10 @@ impl World {
         }
         if self.is_leaving(at) {
             let consent = self.ledger.decided.get(&self.sites[at].node_id);
-            let is_covered = consent.is_some_and(|consent| last.iter().all(|version| self.covers(consent, version)));
+            let is_covered = consent.is_some_and(|consent| {
+                last.iter().all(|version| self.covers(consent, version))
+                    || self.excuse(Excuse::UnlistedKeys, consent.loss.has_unlisted)
+            });
             return is_covered.then_some(()).ok_or_else(|| "the removal has no consent for it".to_owned());
         }
         let mut tried = self.unattended();

@@ -3,7 +3,7 @@
 use super::{Damage, Kind, Left, Request, Sent, View, World};
 use crate::cast;
 use kms_core::control::{ControlBody, ControlCommand, FormatLevel, MembershipBody, NewMember, ProposalId};
-use kms_types::Timestamp;
+use kms_types::{KeySpec, KeyUsage, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -56,6 +56,7 @@ impl World {
             cluster: 0,
             backups: Vec::new(),
             self_restores: 0,
+            spec: (KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt),
             is_unattended: false,
             ledger: Arc::default(),
             excused: Default::default(),

@@ -54,6 +54,13 @@ impl World {
         self.ledger().additions.retain(|(site, it), (key, _)| (*site, *key) != (at, key_id) || !is_import(it));
     }
 
+    /// Releases a store from a pending import that the key set no longer has. A source that returns it binds the store again.
+    pub(super) fn forget_import(&mut self, at: usize, material_id: KeyMaterialId) {
+        if let Some((_, number)) = self.ledger.additions.get(&(at, Addition::Import(material_id))) {
+            self.sites[at].disk.told.remove(number);
+        }
+    }
+
     /// Checks that a key has every addition that binds its store, and none that no client has made in this Region.
     pub(super) fn check_additions(&self, at: usize, record: &KeyRecord) -> Result<(), String> {
         let (key_id, store) = (record.key_id, &self.sites[at].disk.regional);
@@ -71,7 +78,12 @@ impl World {
         let binds = |key: &KeyId, number| *key == key_id && self.sites[at].disk.told.contains(number);
         let binding =
             self.ledger.additions.iter().filter(|((site, _), (key, number))| *site == at && binds(key, number));
-        match binding.map(|((_, addition), _)| addition).filter(is_needed).find(|it| !found.contains(it)) {
+        let is_refused = |addition: &Addition| matches!(addition, Addition::Import(id) if self.excuse(Excuse::NoSharedVersion, self.is_unproven((key_id, *id))));
+        match binding
+            .map(|((_, addition), _)| addition)
+            .filter(is_needed)
+            .find(|it| !found.contains(it) && !is_refused(it))
+        {
             Some(lost) => Err(format!("store: {lost:?} is gone, and no client has removed it")),
             None => Ok(()),
         }

@@ -44,8 +44,10 @@ impl World {
         };
         let mut changes = self.withdrawn(at, key_id, |what| is_due(what) && (exists || !what.is_property()));
         // An import that waited for its rotation may have been withdrawn, or have lost its place.
-        let has_place =
-            |addition: &Addition| !matches!(addition, Addition::Import(id) if !self.is_version(&key_id, id));
+        // Another Region may return it after this key's turn.
+        let staged = self.latest.state.key_set(&key_id).and_then(|set| set.staged()).filter(|_| has_ended);
+        let is_placed = |id: &_| self.is_version(&key_id, id) && staged.is_none_or(|it| it.material_id != *id);
+        let has_place = |addition: &Addition| !matches!(addition, Addition::Import(id) if !is_placed(id));
         let added = self.ledger.additions.iter();
         let added = added.filter(|((site, it), (key, _))| exists && (*site, *key) == (at, key_id) && has_place(it));
         changes.extend(added.map(|(_, (_, number))| number));

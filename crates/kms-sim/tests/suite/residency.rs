@@ -146,6 +146,7 @@ impl Run {
                 epoch: 2,
                 holders: BTreeMap::from([(region.clone(), Holder::new(created_at, initial))]),
                 rotation: None,
+                primary_claim: None,
                 rotation_set_at: kms_types::Timestamp::default(),
                 on_demand_rotations: 0,
                 materials: vec![version(id, &region, [&region].into_iter())],

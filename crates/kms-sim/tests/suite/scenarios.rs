@@ -43,3 +43,9 @@ fn a_deleted_replica_gives_no_access_to_its_successor() -> Result<(), String> {
     scenarios::requests_to_a_former_replica(false)?;
     scenarios::requests_to_a_former_replica(true)
 }
+
+#[test]
+fn a_deleted_replica_gives_no_access_to_its_successor_in_a_new_cluster() -> Result<(), String> {
+    scenarios::backups_of_two_replicas([0, 1])?;
+    scenarios::backups_of_two_replicas([1, 0])
+}

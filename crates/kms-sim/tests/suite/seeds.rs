@@ -126,6 +126,7 @@ const NOTABLE: &[&str] = &[
     "held dates resolved",
     "import deleted",
     "imported material activated",
+    "key of another spec",
     "keys moved away",
     "keys moved back",
     "keys set aside",

@@ -139,7 +139,8 @@ impl ControlState {
         let (to, _) = replicas.max_by_key(|(region, it)| {
             (self.takes_keys(region), self.check_holder(set, region).is_ok(), it.status == HolderStatus::Ready)
         })?;
-        let moved = KeySet { primary: to.clone(), epoch: set.epoch.saturating_add(1), ..set.clone() };
+        let moved =
+            KeySet { primary: to.clone(), epoch: set.epoch.saturating_add(1), primary_claim: None, ..set.clone() };
         Some(ControlChange::PutKeySet(Arc::new(moved)))
     }
 

@@ -62,6 +62,7 @@ impl ControlState {
         if set.is_held_by(region) {
             if let Some(epoch) = body.primary_epoch.and_then(|saved| set.epoch_after_backup(region, saved)) {
                 (set.primary, set.epoch) = (region.clone(), epoch);
+                set.primary_claim = set.primary_claim.and(body.primary_epoch);
             }
             if let Some((schedule, set_at)) = body.rotation.filter(|(_, set_at)| *set_at > set.rotation_set_at) {
                 check_schedule(&set, schedule)?;
@@ -73,12 +74,16 @@ impl ControlState {
         let is_forbidden = |holder: &RegionName| {
             self.binds_whole_keys() && self.check_residency(&account, &body.key_id, &tags, holder).is_err()
         };
+        let (staged, count) = (set.staged().map(|version| version.material_id), set.materials.len());
         for version in &body.versions {
             let mut version = version.clone();
             version.boxes.retain(|holder, _| !is_forbidden(holder));
             if set.material(&version.material_id).is_some() || self.may_return(&set, &version) {
                 merge(&mut set, &version, may_add)?;
             }
+        }
+        if (set.materials.len() > count || set.staged().is_none()) && self.format_level >= FormatLevel::EVIDENCE {
+            set.settle_overtaken(staged);
         }
         if may_add {
             set.on_demand_rotations = set.on_demand_rotations.max(body.on_demand_rotations);

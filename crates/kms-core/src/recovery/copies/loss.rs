@@ -1,7 +1,7 @@
 //! What is lost when Regions or their disks are given up, and whether an operator has agreed to that.
 
 use super::{Availability, Copies, Report, activated};
-use crate::control::{ControlState, FormatLevel, HolderStatus, KeySet, MembershipBody, RELEASED_MAX, Refusal};
+use crate::control::{ControlState, FormatLevel, HolderStatus, KeyEnd, KeySet, MembershipBody, RELEASED_MAX, Refusal};
 use kms_types::{KeyId, KeyMaterialId, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -193,9 +193,15 @@ impl<'a> Copies<'a> {
     #[must_use]
     pub fn unreturned(&self, departing: &BTreeSet<RegionName>) -> Vec<(KeyId, KeyMaterialId)> {
         let control = self.control;
+        // An operator who has given a key up has not agreed to lose a copy of which the control log never knew.
+        let is_recorded = |key_id: &KeyId, id: &KeyMaterialId| {
+            let mut holdings = control.history(key_id).into_iter().flat_map(|history| &history.holdings);
+            control.key_end(key_id) == Some(KeyEnd::Deleted)
+                || holdings.any(|it| it.material_id == *id && departing.contains(&it.region))
+        };
         let is_lacked = |key_id: &KeyId, id: &KeyMaterialId| match control.key_set(key_id) {
             Some(set) => set.material(id).is_none() && !control.was_withdrawn(key_id, id),
-            None => key_id.is_multi_region() && control.history(key_id).is_none(),
+            None => key_id.is_multi_region() && !is_recorded(key_id, id),
         };
         let stays = |key_id: &KeyId, id: &KeyMaterialId| {
             let mut staying = self.inventories.keys().filter(|it| !departing.contains(*it) && control.takes_keys(it));

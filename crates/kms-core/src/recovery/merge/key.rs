@@ -1,10 +1,14 @@
 //! The cells of one key resource, and the rows that follow from them.
 
+use super::successor::later;
 use super::{Replica, keep_greater, may_give_access};
 use crate::RotationSchedule;
-use crate::regional::{ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, Removal, Stamp};
+use crate::regional::{
+    ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,
+};
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin, RotationType, Timestamp};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// A value with its stamp. The later stamp wins. With equal stamps the greater value does, which keeps the merge
@@ -20,6 +24,7 @@ pub(crate) struct Cell<T> {
 pub(crate) struct KeyCells {
     resource: Resource,
     base: Stamp,
+    lineage: Option<Lineage>,
     pub(crate) listed: Stamp,
     pub(crate) state: Cell<Lifecycle>,
     pub(crate) policy: Cell<(Arc<str>, NameEpoch)>,
@@ -74,6 +79,7 @@ impl KeyCells {
         let mut cells = Self {
             resource: Resource { created_at, key_id, account, kind: (spec, usage, origin) },
             base: stamps.base,
+            lineage: stamps.lineage,
             listed: stamps.listed,
             state,
             policy: cell(stamps.of(&Property::Policy), (Arc::clone(&record.policy), record.policy_names)),
@@ -117,20 +123,20 @@ impl KeyCells {
         self.resource.key_id
     }
 
-    pub(super) const fn replica(&self) -> Replica {
-        Replica { created_at: self.resource.created_at, base: self.base }
+    pub(crate) fn replica(&self) -> Replica {
+        Replica::new(self.resource.created_at, self.base, self.lineage)
     }
 
-    /// Takes the stamps from the properties that [may give access](may_give_access) and were set after `began`.
-    pub(super) fn drop_access_after(&mut self, began: Stamp) {
+    /// Takes the stamps from the properties that [may give access](may_give_access) and were set in a period.
+    pub(crate) fn drop_access_in(&mut self, period: &Range<Stamp>) {
         let state = self.state.value;
         for (property, stamp) in [(Property::State, &mut self.state.stamp), (Property::Policy, &mut self.policy.stamp)]
         {
-            if *stamp > began && may_give_access(&property, state) {
+            if period.contains(stamp) && may_give_access(&property, state) {
                 *stamp = self.base;
             }
         }
-        self.tags.retain(|_, cell| cell.stamp <= began);
+        self.tags.retain(|_, cell| !period.contains(&cell.stamp));
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -138,6 +144,9 @@ impl KeyCells {
             if other > *own {
                 *own = other;
             }
+        }
+        if self.lineage.or(other.lineage).is_some() {
+            self.lineage = later(self.replica().lineage, other.replica().lineage);
         }
         keep(&mut self.resource, other.resource);
         keep(&mut self.base, other.base);
@@ -228,7 +237,8 @@ impl KeyCells {
             rotation: self.rotation.value,
             on_demand_rotations: self.on_demand_rotations,
         };
-        let mut stamps = KeyStamps { listed: self.listed, ..KeyStamps::since(self.base) };
+        let lineage = self.lineage.and_then(|_| self.replica().continued_at(record.created_at));
+        let mut stamps = KeyStamps { listed: self.listed, lineage, ..KeyStamps::since(self.base) };
         // Only the recovery from a lost disk shows a key as disabled underneath while it waits for an import.
         let may_wait = stored.is_some_and(|it| it.lifecycle == Lifecycle::Disabled && it.lacks_import());
         if record.lifecycle == Lifecycle::Disabled && record.lacks_import() && !may_wait {

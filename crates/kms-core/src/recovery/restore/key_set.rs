@@ -2,10 +2,10 @@
 
 use super::addition::addressed;
 use super::step::Draft;
-use super::{Action, Addition, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Stamping, Step};
+use super::{Action, Addition, Consent, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Stamping, Step};
 use crate::control::{
-    Activation, ControlState, FormatLevel, Holder, HoldingEnd, KeptProperties, KeyEnd, KeySet, MaterialVersion,
-    Placement, ResealMaterial, RestoreMaterial, SealedBox, Subject,
+    Activation, ControlState, FormatLevel, Holder, HolderStatus, HoldingEnd, KeptProperties, KeyEnd, KeySet,
+    MaterialVersion, Placement, ResealMaterial, RestoreMaterial, SealedBox, Subject,
 };
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::copies::{Absence, Availability, Report, availability};
@@ -32,8 +32,9 @@ impl Restorer {
                 report.fate = if is_unknown { Fate::NoMaterial } else { Fate::Destroyed };
                 return None;
             }
-            report.fate = Fate::Exists;
-            let existing = present.regional.key(&record.key_id)?;
+            let existing = present.regional.key(&record.key_id);
+            report.fate = if existing.is_some() { Fate::Exists } else { Fate::NoMaterial };
+            let existing = existing?;
             return self.plan_rows(offer, rows, Some(existing), present, report).filter(|step| !step.needs_material());
         };
         let set = control.key_set(&record.key_id).map(AsRef::as_ref);
@@ -64,7 +65,7 @@ impl Restorer {
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition(saved, set, rows, kept(rows, control).filter(|_| joins), present);
+        let addition = self.addition((saved, offer.consent), set, rows, kept(rows, control).filter(|_| joins), present);
         report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
@@ -80,7 +81,7 @@ impl Restorer {
         let settings = is_holder.then(|| self.plan_settings((saved, record), set, offer.consent, control, report));
         let merge = is_holder.then(|| self.plan_rows(offer, rows, existing, present, report));
         if let Some(body) = addition {
-            report.add_imports(body.versions.iter().filter(|it| set.material(&it.material_id).is_none()).count());
+            report.add_addition(&body, set, record);
             // A refused version keeps no revocation from the key resource.
             let rows = merge.flatten().filter(|step| existing.is_some() && !step.needs_material());
             return self.plan_addition(body, set, offer.key, present, report).or(rows);
@@ -88,10 +89,14 @@ impl Restorer {
         let Some(holder) = holder else {
             // Without an obstacle the source would count as merged, and a folder would drop it.
             let is_alive = self.terms.stamping == Stamping::Recorded && !self.is_destroyed(rows, present);
-            let is_owed =
-                |id| self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control);
-            let mut imports = offered(saved, record).filter(|_| set.is_external());
-            report.obstacle = imports.any(|version| is_owed(&version.material_id)).then_some(Obstacle::NotHeld);
+            let is_owed = |id: &_| {
+                self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control)
+            };
+            let is_needed = |version: &MaterialVersion| match set.is_external() {
+                true => is_owed(&version.material_id),
+                false => is_alive && !has_opened_boxes(set, control),
+            };
+            report.obstacle = offered(saved, record).any(is_needed).then_some(Obstacle::NotHeld);
             return None;
         };
         let installation = self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control);
@@ -198,7 +203,7 @@ impl Restorer {
             report.fate = Fate::Destroyed;
             return None;
         }
-        let Some(set) = kept(rows, control).and_then(|kept| self.returning_set(saved, record, kept)) else {
+        let Some(set) = kept(rows, control).and_then(|kept| self.returning_set(saved, record, kept, control)) else {
             report.fate = Fate::NoMaterial;
             return None;
         };
@@ -228,12 +233,20 @@ impl Restorer {
     }
 
     /// Returns the key set with this Region as primary and only holder, or `None` if the backup has no material for it.
-    fn returning_set(&self, saved: &KeySet, record: &KeyRecord, kept: KeptProperties) -> Option<KeySet> {
+    fn returning_set(
+        &self,
+        saved: &KeySet,
+        record: &KeyRecord,
+        kept: KeptProperties,
+        control: &ControlState,
+    ) -> Option<KeySet> {
         let mut set = saved.clone();
         // The control log sets the time at which it adds the Region.
         let holder = Holder::new(Timestamp::from_millis(0), kept.properties.clone());
         set.holders = BTreeMap::from([(self.region.clone(), Holder { kept: Some(kept), ..holder })]);
         set.primary = self.region.clone();
+        let claim = saved.claim_of(&self.region).unwrap_or_default();
+        set.primary_claim = (control.format_level() >= FormatLevel::EVIDENCE).then_some(claim);
         set.epoch = set.epoch.saturating_add(1);
         // The Region may have been behind when the backup was made. Another Region's backup can add the rest.
         set.materials.retain(|version| saved.is_external() || record.has_material(&version.material_id));
@@ -248,7 +261,7 @@ impl Restorer {
     /// Returns what the backup adds to a key set that exists.
     fn addition(
         &self,
-        saved: &KeySet,
+        (saved, consent): (&KeySet, Consent),
         set: &KeySet,
         (record, stamps): &(KeyRecord, KeyStamps),
         joins: Option<KeptProperties>,
@@ -262,11 +275,18 @@ impl Restorer {
             let waits = set.is_external() && it.activation.is_none() && set.material(&it.material_id).is_none();
             waits && (is_deleted(&Property::Import(it.material_id)) || self.has_primary_withdrawn(set, it))
         };
+        // The source that has returned the key set has brought the imports that it only lists, so any other one does too.
+        let has_returned = control.history(&set.key_id).is_some_and(|history| history.restored);
+        let takes_listed =
+            consent == Consent::Given && set.is_external() && has_returned && self.is_of_key(record, set, control);
+        let is_offered = |it: &MaterialVersion| takes_listed || record.has_material(&it.material_id);
         let may_hold = &|region: &RegionName| forbidding(control, saved, record, region).is_none();
         Addition { region: &self.region, control, set, may_hold }.command(Offered {
-            versions: offered(saved, record).filter(|it| !is_withdrawn(it)).cloned().collect(),
+            versions: saved.materials.iter().filter(|it| is_offered(it) && !is_withdrawn(it)).cloned().collect(),
             on_demand_rotations: saved.on_demand_rotations,
-            primary_epoch: (joins.is_some() && saved.primary == self.region).then_some(saved.epoch),
+            primary_epoch: joins.as_ref().and_then(|_| self.primary_claim(saved, set, true, control)).filter(|claim| {
+                *claim > 0 || consent == Consent::Given && set.epoch_after_backup(&self.region, 0).is_some()
+            }),
             joins,
             rotation: None,
         })
@@ -285,11 +305,7 @@ impl Restorer {
             body.versions.iter().map(|it| &it.material_id).filter(|id| set.material(id).is_none()).peekable();
         let adds_version = added.peek().is_some();
         let needs_proof = adds_version || (body.joins.is_some() && !set.is_external());
-        let mut present = key.record.materials.iter().filter(|version| version.is_present());
-        let has_proof = set.materials.is_empty() || present.any(|it| control.has_had(set, &it.material_id));
-        // After `recover`, the control log may lack every import that this cluster has signed in a backup.
-        let is_own_import = set.is_external() && set.spec == KeySpec::SymmetricDefault && !self.terms.new_cluster;
-        let needs_vouchers = needs_proof && !has_proof && !is_own_import;
+        let needs_vouchers = needs_proof && !self.is_of_key(&key.record, set, control);
         // A voucher is the word of this Region, which the holders of generated material do not take.
         let is_unconfirmed =
             needs_vouchers && !set.is_external() && !control.confirming_holders(set, &self.region).is_empty();
@@ -300,6 +316,14 @@ impl Restorer {
         } else {
             (control.format_level() < FormatLevel::COPIES).then_some(Obstacle::Upgrade)
         }
+    }
+
+    /// Returns whether a source needs no vouchers to show that it is of this key.
+    fn is_of_key(&self, record: &KeyRecord, set: &KeySet, control: &ControlState) -> bool {
+        let mut present = record.materials.iter().filter(|version| version.is_present());
+        // After `recover`, the control log may lack every import that this cluster has signed in a backup.
+        let is_own_import = set.is_external() && set.spec == KeySpec::SymmetricDefault && !self.terms.new_cluster;
+        set.materials.is_empty() || is_own_import || present.any(|it| control.has_had(set, &it.material_id))
     }
 
     /// Returns whether the control state shows that no other Region has a version.
@@ -346,6 +370,14 @@ fn forbidding(control: &ControlState, saved: &KeySet, record: &KeyRecord, region
     let tags: Vec<_> = absent.chain([&record.tags]).collect();
     let rule = control.forbidding(&Subject { tags: &tags, ..Subject::of(saved) }, region)?;
     Some(Obstacle::Forbidden(rule.name.clone()))
+}
+
+/// Returns whether any holder has tried its boxes with its present keys. Until then, nothing shows which material it lacks.
+fn has_opened_boxes(set: &KeySet, control: &ControlState) -> bool {
+    set.holders.iter().any(|(region, holder)| {
+        let has_tried = holder.status == HolderStatus::Ready || !holder.unopened.is_empty();
+        has_tried && control.region(region).is_some_and(|entry| entry.recovery.unconfirmed.is_none())
+    })
 }
 
 /// Returns the versions whose material the backup has.

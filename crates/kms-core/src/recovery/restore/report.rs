@@ -1,5 +1,6 @@
 //! What a restore does with a key, for the operator.
 
+use crate::control::{KeySet, RestoreMaterial};
 use crate::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_types::{AliasName, GrantId, KeyId, KeyState};
 
@@ -155,8 +156,18 @@ impl KeyReport {
                 != (new.lifecycle, &new.description, &new.tags, new.rotation);
     }
 
+    /// Adds the effect of a command for the key set. `record` is the key resource of the source.
+    pub(super) fn add_addition(&mut self, body: &RestoreMaterial, set: &KeySet, record: &KeyRecord) {
+        let (present, listed): (Vec<_>, Vec<_>) =
+            body.versions.iter().partition(|it| record.has_material(&it.material_id));
+        self.add_imports(present.iter().filter(|it| set.material(&it.material_id).is_none()).count());
+        // The key then waits for an import in every Region.
+        self.lacks_material |= listed.iter().any(|it| it.activation.is_some());
+        self.replaces |= !listed.is_empty() || body.primary_epoch == Some(0);
+    }
+
     /// Counts imports as returning that the merge has left out only because the key set has yet to get these `versions`.
-    pub(super) fn add_imports(&mut self, versions: usize) {
+    fn add_imports(&mut self, versions: usize) {
         let added = versions.min(self.imports_left_out);
         self.imports = self.imports.saturating_add(added);
         self.imports_left_out = self.imports_left_out.saturating_sub(added);

@@ -47,6 +47,9 @@ impl Restorer {
         let (origin, key_id) = (self.terms.origin, key.record.key_id);
         let mut stamps =
             key.stamps.clone().unwrap_or_else(|| unstamped::stamps(&key.record, origin.taken_at, origin.store_since));
+        // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
+        let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
+        stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
         let mut record = KeyRecord::clone(&key.record);
         let stored = present.regional.key(&key_id);
         record.policy_names = match stored.filter(|stored| self.terms.new_cluster && stored.policy == record.policy) {

@@ -9,9 +9,6 @@ use crate::regional::{KeyRecord, KeyStamps, Property};
 impl Restorer {
     /// Plans the settings of a source that are later than those in the control log. The Region must hold the key when it takes
     /// the step.
-    ///
-    /// Only a new cluster takes the primary Region. In the source's own cluster, an operator may have moved the key away from
-    /// this Region for a reason, at an epoch that the source has too.
     pub(super) fn plan_settings(
         &self,
         (saved, record): (&KeySet, &KeyRecord),
@@ -27,7 +24,7 @@ impl Restorer {
         }
         let body = Addition { region: &self.region, control, set, may_hold: &|_| false }.command(Offered {
             on_demand_rotations: saved.on_demand_rotations,
-            primary_epoch: (self.terms.new_cluster && saved.primary == self.region).then_some(saved.epoch),
+            primary_epoch: self.primary_claim(saved, set, false, control),
             rotation: Some((saved.rotation, saved.rotation_set_at)),
             ..Offered::default()
         })?;
@@ -36,6 +33,24 @@ impl Restorer {
         let replaces = moves || body.rotation.is_some() && period(saved) != period(set);
         report.replaces |= replaces;
         (!replaces || consent == Consent::Given).then(|| Step(Draft::Material(Box::new(body))))
+    }
+
+    /// Returns the claim of a source that this Region is the primary one. It counts only while restores decide that: an
+    /// operator may have moved the key away for a reason, at an epoch that the source has too.
+    pub(super) fn primary_claim(
+        &self,
+        saved: &KeySet,
+        set: &KeySet,
+        joins: bool,
+        control: &ControlState,
+    ) -> Option<u64> {
+        let claim = saved.claim_of(&self.region);
+        if control.format_level() < FormatLevel::EVIDENCE {
+            return claim.filter(|_| joins || self.terms.new_cluster);
+        }
+        set.primary_claim
+            .and(claim.or(joins.then_some(0)))
+            .filter(|_| control.forbidding_set(set, &self.region).is_none())
     }
 
     /// Plans the withdrawal of a pending import that an earlier source has brought to a new cluster. Only the primary Region

@@ -189,7 +189,8 @@ impl FolderMerge {
     /// Adds a state of a key set. An older copy writes sets that lack later versions, so every version stays that was
     /// ever activated, and so does the later rotation schedule.
     pub fn add_key_set(&mut self, set: Arc<KeySet>) {
-        let progress = |set: &KeySet| (set.epoch, set.current().map(|it| it.created_at));
+        let activated = |set: &KeySet| set.materials.iter().filter(|it| it.activation.is_some()).count();
+        let progress = |set: &KeySet| (set.epoch, activated(set), set.current().map(|it| it.created_at));
         let (mut set, other) = match self.sets.key_set(&set.key_id).cloned() {
             Some(known) if progress(&known) > progress(&set) => (known, set),
             Some(known) => (set, known),
@@ -208,6 +209,7 @@ impl FolderMerge {
             let boxes = set.holders.keys().filter(|_| !set.is_external()).map(empty).collect();
             set.materials.retain(|known| known.material_id != version.material_id);
             set.insert(MaterialVersion { boxes, imported_by: BTreeSet::new(), ..version.clone() });
+            set.settle_overtaken(set.staged().map(|it| it.material_id));
         }
         self.sets.absorb(&ControlChange::PutKeySet(set));
     }

@@ -2,13 +2,14 @@
 //! plan shows the same rows.
 
 use super::{Step, put};
-use crate::recovery::merge::{Cell, Cells, KeyCells, is_destroyed, keep_greater};
+use crate::recovery::merge::{Cell, Cells, KeyCells, Replica, is_destroyed, keep_greater};
 use crate::regional::{
     GrantRange, GrantRecord, KeyRecord, Lifecycle, Merge, NewMaterial, Property, RegionalChange, RegionalRefusal,
     RegionalState, Removal, Stamp,
 };
 use kms_types::{KeyId, limits};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Most grants deleted by one command, whose rows the store writes as one batch.
@@ -32,8 +33,16 @@ impl RegionalState {
 
     /// Returns the rows that a merge changes. Wrapped material is empty in them.
     pub(crate) fn merged_rows(&self, offer: &Cells, range: GrantRange) -> Step {
-        let mut merged = self.cells_beside(offer, range)?;
-        merged.merge(offer.clone());
+        let mut offer = offer.clone();
+        let succeeded: Vec<_> = offer.keys.values().filter_map(|key| self.succeeded_by(key)).collect();
+        for (record, period) in &succeeded {
+            self.revocations_of(record, period).for_each(|(removal, stamp)| offer.remove(removal, stamp));
+        }
+        let mut merged = self.cells_beside(&offer, range)?;
+        for (record, period) in &succeeded {
+            merged.keys.entry(record.key_id).and_modify(|key| key.drop_access_in(period));
+        }
+        merged.merge(offer);
         let revoked = merged
             .grants
             .iter()
@@ -72,6 +81,14 @@ impl RegionalState {
         let later = removals.into_iter().filter(|(removal, stamp)| self.removal(removal) < Some(*stamp));
         changes.extend(later.map(|(removal, stamp)| RegionalChange::PutRemoval(removal, stamp)));
         Ok(changes)
+    }
+
+    /// Returns a resource that has returned as a deleted replica, if these are the cells of its successor, and the period of
+    /// that succession. The control log decides about the replicas since the resource's creation.
+    fn succeeded_by(&self, offered: &KeyCells) -> Option<(&KeyRecord, Range<Stamp>)> {
+        let record = self.key(&offered.key_id())?;
+        let period = offered.replica().succession(Replica::of(record, &self.stamps(record)))?;
+        (period.end <= Stamp::at(record.created_at)).then_some((record, period))
     }
 
     /// Returns the store's cells that an offer can change.

@@ -7,14 +7,15 @@ use crate::regional::{
     CreateReplica, KeyRecord, KeyStamps, Lifecycle, RegionalBody, RegionalChange, RegionalState, Removal, Stamp,
 };
 use kms_types::Timestamp;
+use std::ops::Range;
 
 /// Most tombstones in one command, whose rows the store writes as one batch.
 const TOMBSTONES_PER_COMMAND: usize = 1_000;
 
 impl CreateReplica {
-    /// Returns when this replica began, if it succeeds a resource with these stamps.
-    fn succession(&self, former: &KeyRecord, stamps: &KeyStamps) -> Option<Stamp> {
-        Replica { created_at: self.created_at, base: self.stamps.base }.succession(Replica::of(former, stamps))
+    /// Returns the period in which this replica has succeeded a resource with these stamps.
+    fn succession(&self, former: &KeyRecord, stamps: &KeyStamps) -> Option<Range<Stamp>> {
+        Replica::new(self.created_at, self.stamps.base, self.stamps.lineage).succession(Replica::of(former, stamps))
     }
 
     /// Returns whether this is the replica of a former resource, which the control log has added again. Any other replica
@@ -28,12 +29,8 @@ impl RegionalState {
     /// Returns the next command that undoes the access which a former replica has given since the `new` one began. The former
     /// replica's policy has authorised those requests.
     pub(crate) fn closing(&self, former: &KeyRecord, new: &CreateReplica) -> Option<RegionalBody> {
-        let (key_id, began) = (former.key_id, new.succession(former, &self.stamps(former))?);
-        let aliases = self.aliases_of(&key_id).filter_map(|name| self.alias(&former.account, name));
-        let aliases = aliases.map(|it| (Removal::Alias(it.account, it.name.clone()), it.updated_at));
-        let grants = self.grants_of(&key_id, None).map(|it| (Removal::Grant(key_id, it.grant_id), it.created_at));
-        let later = aliases.chain(grants).filter(|(_, at)| Stamp::at(*at) > began).take(TOMBSTONES_PER_COMMAND);
-        let removals: Vec<_> = later.map(|(removal, at)| (removal, Stamp::at(at).next_step())).collect();
+        let period = new.succession(former, &self.stamps(former))?;
+        let removals: Vec<_> = self.revocations_of(former, &period).take(TOMBSTONES_PER_COMMAND).collect();
         if !removals.is_empty() {
             return Some(Cells::of_removals(removals).into());
         }
@@ -41,13 +38,26 @@ impl RegionalState {
         self.closed_stamps(former, new).map(|_| renewal())
     }
 
+    /// Returns the tombstones of the aliases and grants that a resource has got in a period.
+    pub(super) fn revocations_of(
+        &self,
+        record: &KeyRecord,
+        period: &Range<Stamp>,
+    ) -> impl Iterator<Item = (Removal, Stamp)> {
+        let aliases = self.aliases_of(&record.key_id).filter_map(|name| self.alias(&record.account, name));
+        let aliases = aliases.map(|it| (Removal::Alias(it.account, it.name.clone()), Stamp::at(it.updated_at)));
+        let grants = self.grants_of(&record.key_id, None);
+        let grants = grants.map(|it| (Removal::Grant(it.key_id, it.grant_id), Stamp::at(it.created_at)));
+        aliases.chain(grants).filter(|(_, stamp)| period.contains(stamp)).map(|(it, stamp)| (it, stamp.next_step()))
+    }
+
     /// Returns a former replica's stamps without the later ones that may give access, if it has any. Those properties then
     /// lose against the `new` replica's.
     fn closed_stamps(&self, former: &KeyRecord, new: &CreateReplica) -> Option<KeyStamps> {
         let mut stamps = self.stamps(former).into_owned();
-        let (began, count) = (new.succession(former, &stamps)?, stamps.own.len());
+        let (period, count) = (new.succession(former, &stamps)?, stamps.own.len());
         let state = if stamps.waits_disabled { Lifecycle::Disabled } else { former.lifecycle };
-        stamps.own.retain(|property, stamp| *stamp <= began || !may_give_access(property, state));
+        stamps.own.retain(|property, stamp| !period.contains(stamp) || !may_give_access(property, state));
         (stamps.own.len() < count).then_some(stamps)
     }
 
@@ -75,7 +85,9 @@ impl RegionalState {
         let listed = self.stamps(&former).listed;
         if new.is_return_of(&former) || listed == new.stamps.listed && listed > Stamp::at(former.created_at) {
             // Without a row, the stamps would follow from the new creation time.
-            let stamps = RegionalChange::PutStamps(new.key_id, self.stamps(&former).into_owned().into());
+            let mut stamps = self.stamps(&former).into_owned();
+            stamps.lineage = new.stamps.lineage.or(stamps.lineage);
+            let stamps = RegionalChange::PutStamps(new.key_id, stamps.into());
             return Ok(vec![put(KeyRecord { created_at: new.created_at, ..former }), stamps]);
         }
         if changes.contains(&RegionalChange::DeleteKey(new.key_id)) {

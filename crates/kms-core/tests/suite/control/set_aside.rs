@@ -207,7 +207,12 @@ fn returns_after_another_region(origin: Origin) {
 
     let (former, record) = (store.key(&key()).unwrap(), late.state.key(&key()).unwrap());
     assert_eq!(**record, KeyRecord { created_at: late.log.added_at(&b()), ..KeyRecord::clone(former) });
-    assert_eq!(late.state.stamps(record), store.stamps(former));
+    let [began, returned] = [former, record].map(|it| kms_core::regional::Stamp::at(it.created_at));
+    let lineage = Some(kms_core::regional::Lineage { began, returned });
+    assert_eq!(
+        *late.state.stamps(record),
+        kms_core::regional::KeyStamps { lineage, ..store.stamps(former).into_owned() }
+    );
     assert_eq!((late.state.aliases_of(&key()).count(), late.state.grant_count_of(&key())), (1, 1));
 }
 

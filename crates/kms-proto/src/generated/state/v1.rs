@@ -1274,6 +1274,10 @@ pub struct KeySet {
     /// When a caller last set the rotation schedule. Needs format level 8.
     #[prost(uint64, tag = "70")]
     pub rotation_set_at_ms: u64,
+    /// Present while restores decide the primary Region: the epoch at which its source shows it as the primary, or 0.
+    /// Needs format level 9.
+    #[prost(uint64, optional, tag = "71")]
+    pub primary_claim: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Holder {
@@ -1614,6 +1618,9 @@ pub struct KeyStamps {
     /// The key was disabled when it began to wait for an import.
     #[prost(bool, tag = "5")]
     pub waits_disabled: bool,
+    /// The replica that a restored resource continues. In the control log it needs format level 9.
+    #[prost(message, optional, tag = "6")]
+    pub lineage: ::core::option::Option<key_stamps::Lineage>,
 }
 /// Nested message and enum types in `KeyStamps`.
 pub mod key_stamps {
@@ -1636,6 +1643,15 @@ pub mod key_stamps {
             #[prost(bytes, tag = "3")]
             ImportedMaterialId(::prost::alloc::vec::Vec<u8>),
         }
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Lineage {
+        /// When a caller created the replica.
+        #[prost(uint64, tag = "1")]
+        pub began: u64,
+        /// When it first returned from a source.
+        #[prost(uint64, tag = "2")]
+        pub returned: u64,
     }
 }
 /// Row 0x41: a tombstone. Its key continues with 1, key ID and grant ID; with 2, account and alias name; with 3 and key ID;

@@ -411,6 +411,7 @@ pub(crate) fn key_set() -> KeySet {
         epoch: 7,
         holders: BTreeMap::from([(virginia(), ready), (ireland(), creating)]),
         rotation: Some(schedule()),
+        primary_claim: None,
         rotation_set_at: kms_types::Timestamp::default(),
         on_demand_rotations: 1,
         materials: vec![
@@ -435,6 +436,7 @@ fn external_key_set(versions: Vec<u8>) -> KeySet {
     KeySet {
         origin: Origin::External,
         rotation: None,
+        primary_claim: None,
         rotation_set_at: kms_types::Timestamp::default(),
         on_demand_rotations: 0,
         materials: versions.into_iter().map(version).collect(),

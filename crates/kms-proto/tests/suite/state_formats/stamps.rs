@@ -4,7 +4,7 @@ use crate::state_formats::samples::{at, grant, initial, material, multi, single}
 use crate::state_formats::strategies;
 use kms_core::control::identity::{IdentityChange, Position, Revision, Switch, Switched};
 use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
-use kms_core::regional::{KeyStamps, Property, RegionalChange, Removal, Stamp};
+use kms_core::regional::{KeyStamps, Lineage, Property, RegionalChange, Removal, Stamp};
 use kms_types::{AliasName, GrantId, Timestamp};
 use proptest::collection::btree_map;
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ const SINGLE: [Property; 4] = [Property::State, Property::Policy, Property::Desc
 fn sample() -> KeyStamps {
     let properties = SINGLE.into_iter().chain([Property::Tag("team".to_owned()), Property::Import(material(1))]);
     let own = properties.zip(3..).map(|(property, day)| (property, Stamp::at(at(day)).next_step())).collect();
-    KeyStamps { base: Stamp::at(at(2)), listed: Stamp::at(at(1)), own, waits_disabled: true }
+    KeyStamps { base: Stamp::at(at(2)), listed: Stamp::at(at(1)), own, waits_disabled: true, lineage: None }
 }
 
 pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
@@ -68,8 +68,10 @@ pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
         ".{0,4}".prop_map(Property::Tag),
         strategies::material().prop_map(Property::Import),
     ];
-    (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>())
-        .prop_map(|(base, listed, own, waits_disabled)| KeyStamps { base, listed, own, waits_disabled })
+    let lineage = prop::option::of((stamp(), stamp()).prop_map(|(began, returned)| Lineage { began, returned }));
+    (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>(), lineage).prop_map(
+        |(base, listed, own, waits_disabled, lineage)| KeyStamps { base, listed, own, waits_disabled, lineage },
+    )
 }
 
 pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {

@@ -258,10 +258,10 @@ pub(crate) fn key_set() -> impl Strategy<Value = KeySet> {
     let holders = btree_map(region(), holder(), 1..4);
     let version = (time(), option::of(rotation_type()), sealed(), activation(), ".{0,4}", any::<bool>());
     let versions = btree_map(material(), version, 1..4);
-    let numbers = (time(), 1..=u64::MAX, option::of(schedule()), time(), any::<u32>());
+    let numbers = (time(), 1..=u64::MAX, option::of(schedule()), time(), any::<u32>(), any::<Option<u64>>());
     (key(), account(), kind(), holders, versions, numbers, any::<prop::sample::Index>(), any::<bool>()).prop_map(
         |(key_id, account, (spec, usage, origin), mut holders, versions, numbers, primary, staged)| {
-            let (created_at, epoch, rotation, rotation_set_at, on_demand_rotations) = numbers;
+            let (created_at, epoch, rotation, rotation_set_at, on_demand_rotations, primary_claim) = numbers;
             let mut materials: Vec<_> = versions
                 .into_iter()
                 .map(|(material_id, (created_at, rotation_type, sealed, activation, description, imported))| {
@@ -290,7 +290,7 @@ pub(crate) fn key_set() -> impl Strategy<Value = KeySet> {
             #[rustfmt::skip]
             let set = KeySet {
                 key_id, account, spec, usage, origin, created_at, primary, epoch, holders, rotation,
-                rotation_set_at, on_demand_rotations, materials,
+                rotation_set_at, on_demand_rotations, materials, primary_claim,
             };
             set
         },
