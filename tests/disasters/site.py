@@ -20,6 +20,7 @@ from harness.signed import Connection
 
 HOSTS = {"us-east-1": "127.0.0.2", "eu-west-1": "127.0.0.3", "ap-southeast-1": "127.0.0.4"}
 REGIONS = tuple(HOSTS)
+GRPC_PORT = 8720
 # Short, so that waiting periods end during a run.
 DAY_SECONDS = 4
 DEADLINE_SECONDS = 90
@@ -200,8 +201,13 @@ class Site(Installed):
         """Follows the runbook for a lost machine up to the start of the new node, which has the same address."""
         members = json.loads(self.insist("region", "list", "--output", "json"))["members"]
         node = next(it["node_id"] for it in members if it["region"] == region and it["standing"] != "removed")
-        self.insist("region", "replace", region, "--node", str(node), "--yes", "--no-wait")
+        target = (f"{region}={HOSTS[region]}", "--grpc-port", str(GRPC_PORT))
+        self.insist("region", "replace", *target, "--node", str(node), "--yes", "--no-wait")
         self._bind_to_its_address(region)
+        # The command takes the peers from the control log. That of version 0.2 has the addresses of another machine.
+        file = self.directory / region / "node.toml"
+        peer = re.compile(r'(region = "([^"]+)"\nnode_id = \d+\naddress = )"[^"]+"')
+        file.write_text(peer.sub(lambda it: f'{it[1]}"{HOSTS[it[2]]}:{GRPC_PORT}"', file.read_text()))
         self._install(region)
 
     @contextmanager

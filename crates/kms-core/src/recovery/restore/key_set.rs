@@ -88,20 +88,27 @@ impl Restorer {
         }
         let Some(holder) = holder else {
             // Without an obstacle the source would count as merged, and a folder would drop it.
-            let is_alive = self.terms.stamping == Stamping::Recorded && !self.is_destroyed(rows, present);
-            let is_owed = |id: &_| {
-                self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control)
-            };
-            let is_needed = |version: &MaterialVersion| match set.is_external() {
-                true => is_owed(&version.material_id),
-                false => is_alive && !has_opened_boxes(set, control),
-            };
-            report.obstacle = offered(saved, record).any(is_needed).then_some(Obstacle::NotHeld);
+            report.obstacle = self.may_be_needed((saved, set), rows, present).then_some(Obstacle::NotHeld);
             return None;
         };
         let installation = self.plan_installation((set, holder), existing.map(AsRef::as_ref), &wanted, control);
         let withdrawal = self.plan_withdrawal((saved, &rows.1), set, offer.consent, present, report);
         installation.or(merge.flatten()).or(settings.flatten()).or(withdrawal)
+    }
+
+    /// Returns whether the source of a Region that does not hold the key may have material that the holders lack.
+    fn may_be_needed(
+        &self,
+        (saved, set): (&KeySet, &KeySet),
+        rows: &(KeyRecord, KeyStamps),
+        present: &Present<'_>,
+    ) -> bool {
+        let control = present.control;
+        let is_alive = self.terms.stamping == Stamping::Recorded && !self.is_destroyed(rows, present);
+        offered(saved, &rows.0).map(|version| &version.material_id).any(|id| match set.is_external() {
+            true => self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control),
+            false => is_alive && !has_opened_boxes(set, control),
+        })
     }
 
     /// Returns the residency rule that keeps the material of an existing key out of this Region.
