@@ -1624,6 +1624,15 @@ pub struct KeyStamps {
 }
 /// Nested message and enum types in `KeyStamps`.
 pub mod key_stamps {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Lineage {
+        /// When a caller created the replica.
+        #[prost(uint64, tag = "1")]
+        pub began: u64,
+        /// When it first returned from a source.
+        #[prost(uint64, tag = "2")]
+        pub returned: u64,
+    }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Own {
         #[prost(uint64, tag = "4")]
@@ -1643,15 +1652,6 @@ pub mod key_stamps {
             #[prost(bytes, tag = "3")]
             ImportedMaterialId(::prost::alloc::vec::Vec<u8>),
         }
-    }
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Lineage {
-        /// When a caller created the replica.
-        #[prost(uint64, tag = "1")]
-        pub began: u64,
-        /// When it first returned from a source.
-        #[prost(uint64, tag = "2")]
-        pub returned: u64,
     }
 }
 /// Row 0x41: a tombstone. Its key continues with 1, key ID and grant ID; with 2, account and alias name; with 3 and key ID;
