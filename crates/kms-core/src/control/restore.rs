@@ -87,9 +87,12 @@ impl ControlState {
                 Some(last.at) < registered_at && !is_deleted
             });
             let is_needed = |left: Mark| {
-                // This Region could have joined in place of one whose source was restored first.
-                let is_restored =
-                    |it: &Holder| it.added_at > left.at && it.kept.iter().any(KeptProperties::has_lineage);
+                // This Region could have joined in place of one whose source was restored first. Only the journal shows
+                // that no caller has deleted its replica.
+                let is_restored = |it: &Holder| {
+                    let has_returned = it.added_at > left.at && it.kept.iter().any(KeptProperties::has_lineage);
+                    has_returned && self.journal_covers(left.index)
+                };
                 history.given_up_in(region).is_some()
                     || self
                         .key_set(key_id)

@@ -160,6 +160,11 @@ impl ControlState {
         self.journal.range(index.saturating_add(1)..).map(|(_, entry)| entry)
     }
 
+    /// Returns whether the journal would still have the change at an index.
+    pub(crate) fn journal_covers(&self, index: u64) -> bool {
+        self.journal.keys().next().is_some_and(|oldest| *oldest <= index)
+    }
+
     /// Returns the outcomes of recent proposals.
     #[must_use]
     pub fn recent(&self) -> &RecentProposals {

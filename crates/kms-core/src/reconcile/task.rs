@@ -7,7 +7,7 @@ use crate::control::{
 };
 use crate::recovery::behind::{Knowledge, change, later_in_log};
 use crate::recovery::lost_versions;
-use crate::recovery::merge::{Cells, Replica, is_destroyed};
+use crate::recovery::merge::{Cells, Replica, is_destroyed, later_replica};
 use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::is_set_aside;
 use crate::regional::{
@@ -258,8 +258,12 @@ impl Place<'_> {
         let Task::Submit(RegionalBody::CreateReplica(mut new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
-        if new.is_return_of(record) && self.control.format_level() >= FormatLevel::EVIDENCE {
-            new.stamps.lineage = Replica::of(record, &self.regional.stamps(record)).continued_at(new.created_at);
+        let mut returning = new.is_return_of(record).then(|| Cells::of_kept(record, &kept, &new.stamps));
+        if let Some(cells) = returning.as_mut().filter(|_| self.control.format_level() >= FormatLevel::EVIDENCE) {
+            // The source that has joined and the store may have different replicas. The resource continues the later one.
+            let stored = Replica::of(record, &self.regional.stamps(record));
+            cells.close_former(key_id, stored);
+            new.stamps.lineage = later_replica(new.stamps.lineage, stored.continued_at(new.created_at));
         }
         if let Some(closing) = self.regional.closing(record, &new) {
             return Some(Task::SubmitOnceCertain(closing));
@@ -269,10 +273,8 @@ impl Place<'_> {
             return Some(Task::SubmitOnceCertain(destroy));
         }
         // The resource is usable as soon as it is renewed, so it takes later properties first.
-        let cells = match new.is_return_of(record) {
-            true => Some(Cells::of_kept(record, &kept, &new.stamps)),
-            false => is_changed.then(|| Cells::of_successor(record, &kept, &new.stamps, is_set_aside)),
-        };
+        let cells =
+            returning.or_else(|| is_changed.then(|| Cells::of_successor(record, &kept, &new.stamps, is_set_aside)));
         let later = cells.and_then(|cells| change(self.regional, cells));
         Some(Task::SubmitOnceCertain(later.unwrap_or(RegionalBody::RenewReplica { created_at, new })))
     }

@@ -98,7 +98,7 @@ fn is_request(region: &RegionName, control: &ControlState, mark: Mark) -> bool {
     let mut nodes = control.members().filter(|entry| entry.node.region == *region);
     match entry {
         Some(entry) => entry.change != SharedChange::ChangeMembers,
-        None if control.journal_after(0).next().is_some_and(|oldest| oldest.index < mark.index) => false,
+        None if control.journal_covers(mark.index) => false,
         None => !nodes.any(|it| it.standing == MemberStanding::Leaving || it.since >= mark.at),
     }
 }

@@ -1,7 +1,6 @@
 //! The cells of one key resource, and the rows that follow from them.
 
-use super::successor::later;
-use super::{Replica, keep_greater, may_give_access};
+use super::{Replica, keep_greater, later_replica, may_give_access};
 use crate::RotationSchedule;
 use crate::regional::{
     ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,
@@ -146,7 +145,7 @@ impl KeyCells {
             }
         }
         if self.lineage.or(other.lineage).is_some() {
-            self.lineage = later(self.replica().lineage, other.replica().lineage);
+            self.lineage = later_replica(self.replica().lineage, other.replica().lineage);
         }
         keep(&mut self.resource, other.resource);
         keep(&mut self.base, other.base);

@@ -21,7 +21,7 @@ impl Replica {
         let created = Stamp::at(created_at);
         // A resource that has returned from a source has a base from before its creation.
         let own = (base >= created).then_some(Lineage { began: created, returned: Stamp::NEVER });
-        Self { created, base, lineage: later(recorded, own) }
+        Self { created, base, lineage: later_replica(recorded, own) }
     }
 
     pub(crate) fn of(record: &KeyRecord, stamps: &KeyStamps) -> Self {
@@ -47,7 +47,7 @@ impl Replica {
 }
 
 /// Returns the later replica. Of two returns of the same one, the first counts.
-pub(super) fn later(one: Option<Lineage>, other: Option<Lineage>) -> Option<Lineage> {
+pub(crate) fn later_replica(one: Option<Lineage>, other: Option<Lineage>) -> Option<Lineage> {
     one.into_iter().chain(other).max_by_key(|lineage| (lineage.began, Reverse(lineage.returned)))
 }
 

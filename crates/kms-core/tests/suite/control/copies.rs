@@ -2,7 +2,7 @@
 
 use super::{Log, a, activate, b, key, material};
 use kms_core::control::{
-    ControlBody, ControlChange, FormatLevel, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
+    ControlBody, ControlChange, FormatLevel, KeyEnd, KeySet, MembershipBody, NewMember, RecoveryBody, Refusal,
 };
 use kms_core::recovery::copies::{Absence, Availability, Copies, Departure, Inventories, Loss, LossPlan, StoredKey};
 use kms_types::{KeyId, Origin, RegionName, RotationType};
@@ -229,6 +229,18 @@ fn a_plan_names_material_that_only_the_departing_store_has_and_the_control_log_l
     assert_eq!(lost(&plan), Some(vec![3]));
     assert_eq!(plan.loss.multi_region[&other], [1, 3].map(material).into());
     assert_eq!(Vec::from_iter(plan.keys.iter().map(|it| it.key_id)), [other, key()], "operators see only these keys");
+}
+
+#[test]
+fn a_plan_names_an_unrecorded_copy_of_a_key_that_was_given_up() {
+    let mut log = log();
+    log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
+    let holders = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: log.added_at(&b()) });
+    log.does(&c(), ControlBody::Membership(MembershipBody::GiveUpKeys { node_id: 1, keys: [key()].into() }));
+    assert_eq!(log.state.key_end(&key()), Some(KeyEnd::GivenUp));
+    let inventories = BTreeMap::from([(c(), holders[&b()].clone())]);
+    assert_eq!(lost(&plan(&log, &inventories, c(), Departure::Disk)), Some(vec![1, 2]));
 }
 
 #[test]

@@ -60,9 +60,10 @@ impl Site {
                 }
                 Some(Task::ReturnVersions(body)) => {
                     let confirmed = control.confirmation(&a(), region, *body.clone(), |_, _, _| true);
-                    let is_held = control.key_set(&key()).unwrap().is_held_by(region);
+                    let set = control.key_set(&key()).unwrap();
+                    let needs_holder = !set.is_held_by(region) && body.extends(set);
                     let (proposer, body) =
-                        if is_held { (region.clone(), body) } else { (a(), confirmed.unwrap().into()) };
+                        if needs_holder { (a(), confirmed.unwrap().into()) } else { (region.clone(), body) };
                     self.log.does(&proposer, ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)));
                 }
                 Some(Task::Reseal { to, materials }) => {
@@ -235,6 +236,38 @@ fn a_released_replica_is_set_aside_and_one_that_its_owner_deleted_is_destroyed()
         }
         assert_eq!((site.settle(), site.state.key(&key()).is_some()), (!is_request, !is_request));
     }
+}
+
+#[test]
+fn a_replica_that_a_leader_with_a_fast_clock_has_released_is_set_aside() {
+    let mut site = Site::holding(b(), Origin::AwsKms);
+    let begin = MembershipBody::BeginRemoval { node_id: 2, relies_on: BTreeSet::new() };
+    site.log.does(&a(), ControlBody::Membership(begin));
+    site.log.now += 1;
+    let body = ControlBody::Membership(MembershipBody::ReleaseReplicas { node_id: 2, keys: [key()].into() });
+    let release = ControlCommand { proposal_id: ProposalId([9; 16]), region: a(), at: at(1_000_000), body };
+    let applied = site.log.state.apply(LogPosition { term: 1, index: site.log.now }, &release);
+    assert_eq!(applied.outcome, ControlOutcome::Done);
+    site.log.does(&a(), ControlBody::Membership(MembershipBody::FinishRemoval { node_id: 2 }));
+    assert!(site.settle() && site.has_material());
+}
+
+#[test]
+fn a_deletion_that_has_left_the_journal_does_not_let_a_region_join_a_restored_key() {
+    let mut site = Site::holding(a(), Origin::AwsKms);
+    site.log.replicate();
+    site.log.does(&b(), ControlBody::RemoveReplica { key_id: key(), added_at: site.log.added_at(&b()) });
+    for _ in 0..kms_core::control::JOURNAL_MAX {
+        site.log.does(&a(), ControlBody::SetRotation(SetRotation { key_id: key(), expected_epoch: 1, schedule: None }));
+    }
+    let backup = site.back_up();
+    site.log.does(&b(), ControlBody::Membership(MembershipBody::GiveUpKeys { node_id: 1, keys: [key()].into() }));
+    site.state = RegionalState::default();
+    site.restore(&backup);
+    let mut entry = kms_core::control::RegionEntry::clone(site.log.state.region(&b()).unwrap());
+    entry.registered_at = at(site.log.now);
+    site.log.state.absorb(&kms_core::control::ControlChange::PutRegion(entry.into()));
+    assert!(site.log.state.key_set(&key()).is_some() && !site.log.state.may_join(&key(), &b()));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use kms_core::RotationSchedule;
-use kms_core::control::{RegionEntry, SetRotation};
+use kms_core::control::{RegionEntry, RestoreMaterial, SetRotation};
 use kms_core::reconcile::outdated_boxes;
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::recovery::behind::Baseline;
@@ -73,7 +73,7 @@ impl Site {
             let present = Present {
                 regional,
                 control,
-                now: at(0),
+                now: at(self.log.now + 1),
                 in_principals_file: &|_| false,
                 is_revoked: &|_| false,
                 has_signed: &|_, _| false,
@@ -85,6 +85,12 @@ impl Site {
             let Some(step) = step else { return fate };
             let wrap = |id: &KeyMaterialId| Ok::<_, ()>(NewMaterial { material_id: *id, wrapped: vec![1] });
             match step.action(|_, _| Ok(sealed()), wrap).unwrap() {
+                Action::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(mut body)))
+                    if body.joins.is_some() =>
+                {
+                    body.on_behalf_of = Some(self.region.clone());
+                    self.log.does(&a(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(body)));
+                }
                 Action::Propose(body) => drop(self.log.does(&self.region, body)),
                 Action::Submit(body) => edit(&mut self.state, body),
                 Action::Reconcile => drop(self.settle()),
@@ -167,6 +173,55 @@ fn a_replica_that_is_set_aside_returns_its_versions_through_a_holder() {
     site.log.state = before;
     assert!(site.settle());
     assert_eq!(site.versions(), [(material(1), true), (material(2), true)]);
+}
+
+#[test]
+fn a_replica_that_is_set_aside_replaces_boxes_that_do_not_open() {
+    let mut site = Site::new(b());
+    site.create(Origin::AwsKms);
+    let before = site.log.state.clone();
+    site.log.replicate();
+    site.settle();
+    site.log.state = before;
+    let (added_at, materials) = (site.log.added_at(&a()), [material(1)].into());
+    let report = RecoveryBody::ReportUnopened { key_id: key(), added_at, materials, checksum: None };
+    site.log.does(&a(), ControlBody::Recovery(report));
+    let unopened = |site: &Site| site.log.state.key_set(&key()).unwrap().holders[&a()].unopened.len();
+    assert_eq!(unopened(&site), 1);
+    assert!(site.settle());
+    assert_eq!(unopened(&site), 0);
+}
+
+#[test]
+fn a_rotation_that_a_returning_version_has_overtaken_does_not_make_older_material_current() {
+    let mut site = Site::holding(b(), Origin::AwsKms);
+    site.log.does(&a(), site.log.stage(2, RotationType::OnDemand));
+    let before = site.log.state.clone();
+    site.log.does(&a(), activate(2, 1));
+    site.rotate(3);
+    let mut returning = site.log.state.key_set(&key()).unwrap().materials.clone();
+    returning.retain(|version| version.material_id == material(3));
+    site.log.state = before;
+    let body = RestoreMaterial {
+        key_id: key(),
+        versions: returning,
+        on_demand_rotations: 2,
+        joins: None,
+        primary_epoch: None,
+        rotation: None,
+        on_behalf_of: None,
+    };
+    site.log.does(&b(), ControlBody::Recovery(RecoveryBody::RestoreMaterial(Box::new(body))));
+    assert_eq!(site.versions(), [1, 2, 3].map(|n| (material(n), true)));
+}
+
+#[test]
+fn a_source_without_the_key_set_is_not_merged_while_the_region_lacks_the_key() {
+    let mut site = Site::holding(b(), Origin::AwsKms);
+    let backup = KeyBackup { set: None, ..site.back_up() };
+    assert_eq!(site.restore(&backup), Fate::Exists);
+    site.state = RegionalState::default();
+    assert_eq!(site.restore(&backup), Fate::NoMaterial);
 }
 
 #[test]

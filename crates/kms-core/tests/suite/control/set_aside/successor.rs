@@ -79,6 +79,34 @@ fn a_backup_of_the_older_copy_changes_nothing_once_the_region_has_caught_up() {
 }
 
 #[test]
+fn a_deleted_replica_gives_no_access_if_one_of_the_two_is_set_aside_and_the_other_joins_from_a_backup() {
+    for stores_former in [true, false] {
+        let mut former = Site::with_former_replica(Origin::External);
+        let [mut primary, mut successor] = [a(), b()].map(|region| {
+            let mut site = Site { log: Log { state: former.log.state.clone(), ..former.log }, ..Site::new(region) };
+            site.settle();
+            site
+        });
+        successor.log.now += 10;
+        former.log.now = successor.log.now;
+        former.give_access();
+        let backup = if stores_former { successor.back_up() } else { former.back_up() };
+
+        // The control log loses the key, and the primary Region returns it.
+        primary.log = Log { now: former.log.now, ..Site::new(a()).log };
+        primary.log.does(&a(), primary.return_command().unwrap());
+        primary.settle();
+        let mut site = Site { log: primary.log, ..if stores_former { former } else { successor } };
+        assert!(site.settle());
+        site.restore(&backup);
+        assert!(!site.settle());
+        let tags = site.state.key(&key()).unwrap().tags.len();
+        let lists = (site.state.aliases_of(&key()).count(), site.state.grants_of(&key(), None).count());
+        assert_eq!((site.policy(), tags, lists), ("", 0, (0, 0)), "{stores_former}");
+    }
+}
+
+#[test]
 fn material_that_the_older_copy_imports_again_stays() {
     let mut site = Site::with_former_replica(Origin::External);
     let (material, import_type) =
