@@ -298,6 +298,7 @@ fn control_rows() -> Vec<(&'static str, ControlChange)> {
         ("region-left", ControlChange::PutRegion(Arc::new(RegionEntry { left_at: Some(at(8)), ..signing }))),
         ("key-set", ControlChange::PutKeySet(Arc::new(key_set()))),
         ("key-set-activated-by", ControlChange::PutKeySet(Arc::new(key_set_activated_by(ireland())))),
+        ("key-set-primary-claim", ControlChange::PutKeySet(Arc::new(KeySet { primary_claim: Some(0), ..key_set() }))),
         ("key-set-external", ControlChange::PutKeySet(Arc::new(external_key_set(vec![1, 2])))),
         ("key-set-external-new", ControlChange::PutKeySet(Arc::new(external_key_set(vec![])))),
         ("audit-checkpoints", ControlChange::PutCheckpoints(virginia(), Arc::new(vec![checkpoint(&[ireland()])]))),

@@ -46,8 +46,10 @@ fn access_key(number: u32) -> Switched {
 pub(crate) fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
     let (grant, stamp) = (grant(), Stamp::at(at(3)).next_step());
     let tombstone = |removal| RegionalChange::PutRemoval(removal, stamp);
+    let lineage = Some(Lineage { began: Stamp::at(at(1)), returned: stamp });
     vec![
         ("stamps", RegionalChange::PutStamps(single(), Arc::new(sample()))),
+        ("stamps-with-lineage", RegionalChange::PutStamps(multi(), Arc::new(KeyStamps { lineage, ..sample() }))),
         ("tombstone-of-grant", tombstone(Removal::Grant(grant.key_id, grant.grant_id))),
         ("tombstone-of-alias", tombstone(Removal::Alias(grant.account, AliasName::parse("alias/orders").unwrap()))),
         ("tombstone-of-key", tombstone(Removal::Key(single()))),
