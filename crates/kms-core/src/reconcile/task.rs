@@ -258,7 +258,8 @@ impl Place<'_> {
         let Task::Submit(RegionalBody::CreateReplica(mut new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
-        let mut returning = new.is_return_of(record).then(|| Cells::of_kept(record, &kept, &new.stamps));
+        let renewed = || KeyRecord { created_at: new.created_at, ..record.clone() };
+        let mut returning = new.is_return_of(record).then(|| Cells::of_kept(&renewed(), &kept, &new.stamps));
         if let Some(cells) = returning.as_mut().filter(|_| self.control.format_level() >= FormatLevel::EVIDENCE) {
             // The source that has joined and the store may have different replicas. The resource continues the later one.
             let stored = Replica::of(record, &self.regional.stamps(record));

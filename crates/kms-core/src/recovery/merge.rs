@@ -8,7 +8,7 @@ mod key;
 mod successor;
 
 pub(crate) use key::{Cell, KeyCells};
-pub(crate) use successor::{Replica, later_replica, may_give_access};
+pub(crate) use successor::{Replica, later_replica};
 
 use crate::control::{ControlState, KeptProperties, KeySet};
 use crate::recovery::backup::KeyBackup;

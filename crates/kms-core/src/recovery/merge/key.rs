@@ -1,6 +1,7 @@
 //! The cells of one key resource, and the rows that follow from them.
 
-use super::{Replica, keep_greater, later_replica, may_give_access};
+use super::successor::may_give_access;
+use super::{Replica, keep_greater, later_replica};
 use crate::RotationSchedule;
 use crate::regional::{
     ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,

@@ -44,6 +44,15 @@ impl Replica {
         let end = returns.filter(|returned| *returned > began).min().unwrap_or(Stamp::NEVER);
         (first.max(former.base) < began).then(|| began.next_step()..end)
     }
+
+    /// Returns the stamps of a `former` replica without the later ones that may give access, if it has any. Those properties
+    /// then lose against this replica's.
+    pub(crate) fn closed_stamps(self, former: &KeyRecord, stamps: &KeyStamps) -> Option<KeyStamps> {
+        let (period, mut closed) = (self.succession(Self::of(former, stamps))?, stamps.clone());
+        let state = if stamps.waits_disabled { Lifecycle::Disabled } else { former.lifecycle };
+        closed.own.retain(|property, stamp| !period.contains(stamp) || !may_give_access(property, state));
+        (closed.own.len() < stamps.own.len()).then_some(closed)
+    }
 }
 
 /// Returns the later replica. Of two returns of the same one, the first counts.
@@ -52,7 +61,7 @@ pub(crate) fn later_replica(one: Option<Lineage>, other: Option<Lineage>) -> Opt
 }
 
 /// Returns whether the present value of a property can give access. Policies can depend on tags.
-pub(crate) fn may_give_access(property: &Property, state: Lifecycle) -> bool {
+pub(super) fn may_give_access(property: &Property, state: Lifecycle) -> bool {
     match property {
         Property::Policy | Property::Tag(_) => true,
         Property::State => state == Lifecycle::Enabled,

@@ -10,6 +10,7 @@ use crate::control::{
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::copies::{Absence, Availability, Report, availability};
 use crate::recovery::lost_versions;
+use crate::recovery::merge::Replica;
 use crate::regional::{InstallMaterial, KeyRecord, KeyStamps, Lifecycle, Property, RegionalBody, Stamp};
 use kms_types::{KeyMaterialId, KeySpec, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,7 +66,7 @@ impl Restorer {
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition((saved, offer.consent), set, rows, kept(rows, control).filter(|_| joins), present);
+        let addition = self.addition((saved, offer.consent), set, rows, kept(rows, present).filter(|_| joins), present);
         report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
@@ -210,7 +211,7 @@ impl Restorer {
             report.fate = Fate::Destroyed;
             return None;
         }
-        let Some(set) = kept(rows, control).and_then(|kept| self.returning_set(saved, record, kept, control)) else {
+        let Some(set) = kept(rows, present).and_then(|kept| self.returning_set(saved, record, kept, control)) else {
             report.fate = Fate::NoMaterial;
             return None;
         };
@@ -393,12 +394,15 @@ fn offered<'a>(saved: &'a KeySet, record: &'a KeyRecord) -> impl Iterator<Item =
 }
 
 /// Returns the properties with which a key resource returns. One that was being created would have become usable.
-fn kept((record, stamps): &(KeyRecord, KeyStamps), control: &ControlState) -> Option<KeptProperties> {
-    let (mut record, mut stamps) = (record.clone(), stamps.clone());
+fn kept((record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> Option<KeptProperties> {
+    // The store may have set the successor of the source's replica aside.
+    let stored = present.regional.key(&record.key_id).map(|it| Replica::of(it, &present.regional.stamps(it)));
+    let closed = stored.and_then(|successor| successor.closed_stamps(record, stamps));
+    let (mut record, mut stamps) = (record.clone(), closed.unwrap_or_else(|| stamps.clone()));
     if record.lifecycle == Lifecycle::Creating {
         // It has not shown whether it was about to start disabled.
         record.lifecycle = if record.materials.is_empty() { Lifecycle::Enabled } else { Lifecycle::Disabled };
         stamps.own.insert(Property::State, Stamp::UNKNOWN);
     }
-    KeptProperties::of(&record, &stamps, control.format_level())
+    KeptProperties::of(&record, &stamps, present.control.format_level())
 }

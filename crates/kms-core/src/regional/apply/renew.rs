@@ -2,9 +2,9 @@
 //! changed after the new replica began.
 
 use super::{Step, put};
-use crate::recovery::merge::{Cells, Replica, may_give_access};
+use crate::recovery::merge::{Cells, Replica};
 use crate::regional::{
-    CreateReplica, KeyRecord, KeyStamps, Lifecycle, RegionalBody, RegionalChange, RegionalState, Removal, Stamp,
+    CreateReplica, KeyRecord, Lifecycle, RegionalBody, RegionalChange, RegionalState, Removal, Stamp,
 };
 use kms_types::Timestamp;
 use std::ops::Range;
@@ -13,9 +13,8 @@ use std::ops::Range;
 const TOMBSTONES_PER_COMMAND: usize = 1_000;
 
 impl CreateReplica {
-    /// Returns the period in which this replica has succeeded a resource with these stamps.
-    fn succession(&self, former: &KeyRecord, stamps: &KeyStamps) -> Option<Range<Stamp>> {
-        Replica::new(self.created_at, self.stamps.base, self.stamps.lineage).succession(Replica::of(former, stamps))
+    fn replica(&self) -> Replica {
+        Replica::new(self.created_at, self.stamps.base, self.stamps.lineage)
     }
 
     /// Returns whether this is the replica of a former resource, which the control log has added again. Any other replica
@@ -29,13 +28,18 @@ impl RegionalState {
     /// Returns the next command that undoes the access which a former replica has given since the `new` one began. The former
     /// replica's policy has authorised those requests.
     pub(crate) fn closing(&self, former: &KeyRecord, new: &CreateReplica) -> Option<RegionalBody> {
-        let period = new.succession(former, &self.stamps(former))?;
+        let stamps = self.stamps(former);
+        let mut period = new.replica().succession(Replica::of(former, &stamps))?;
+        if new.is_return_of(former) {
+            // The resource will keep its aliases and grants, so the earlier ones must go too.
+            period.start = Stamp::UNKNOWN;
+        }
         let removals: Vec<_> = self.revocations_of(former, &period).take(TOMBSTONES_PER_COMMAND).collect();
         if !removals.is_empty() {
             return Some(Cells::of_removals(removals).into());
         }
         let renewal = || RegionalBody::RenewReplica { created_at: former.created_at, new: Box::new(new.clone()) };
-        self.closed_stamps(former, new).map(|_| renewal())
+        new.replica().closed_stamps(former, &stamps).map(|_| renewal())
     }
 
     /// Returns the tombstones of the aliases and grants that a resource has got in a period.
@@ -49,16 +53,6 @@ impl RegionalState {
         let grants = self.grants_of(&record.key_id, None);
         let grants = grants.map(|it| (Removal::Grant(it.key_id, it.grant_id), Stamp::at(it.created_at)));
         aliases.chain(grants).filter(|(_, stamp)| period.contains(stamp)).map(|(it, stamp)| (it, stamp.next_step()))
-    }
-
-    /// Returns a former replica's stamps without the later ones that may give access, if it has any. Those properties then
-    /// lose against the `new` replica's.
-    fn closed_stamps(&self, former: &KeyRecord, new: &CreateReplica) -> Option<KeyStamps> {
-        let mut stamps = self.stamps(former).into_owned();
-        let (period, count) = (new.succession(former, &stamps)?, stamps.own.len());
-        let state = if stamps.waits_disabled { Lifecycle::Disabled } else { former.lifecycle };
-        stamps.own.retain(|property, stamp| !period.contains(stamp) || !may_give_access(property, state));
-        (stamps.own.len() < count).then_some(stamps)
     }
 
     /// Returns whether a caller has changed a former replica after the new replica `began`. An older copy of the store accepts
@@ -79,7 +73,7 @@ impl RegionalState {
     pub(super) fn renew_replica(&self, created_at: Timestamp, new: &CreateReplica) -> Step {
         let former = self.record(&new.key_id)?;
         let mut changes = self.destroy_replica(&new.key_id, created_at)?;
-        if let Some(stamps) = self.closed_stamps(&former, new) {
+        if let Some(stamps) = new.replica().closed_stamps(&former, &self.stamps(&former)) {
             return Ok(vec![RegionalChange::PutStamps(new.key_id, stamps.into())]);
         }
         let listed = self.stamps(&former).listed;

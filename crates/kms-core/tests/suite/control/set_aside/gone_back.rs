@@ -66,9 +66,14 @@ impl Site {
 
     /// Restores a key, and returns its fate in the plan.
     pub(super) fn restore(&mut self, key: &KeyBackup) -> Fate {
+        self.restore_for(key, 20).expect("the restore ends")
+    }
+
+    /// The same, but interrupted after some steps. `None` if the restore has not ended by then.
+    pub(super) fn restore_for(&mut self, key: &KeyBackup, steps: usize) -> Option<Fate> {
         let terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
         let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
-        for _ in 0..20 {
+        for _ in 0..steps {
             let (regional, control) = (&self.state, &self.log.state);
             let present = Present {
                 regional,
@@ -82,7 +87,7 @@ impl Site {
                 restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
             assert_eq!(report.obstacle, None);
             let fate = *fate.get_or_insert(report.fate);
-            let Some(step) = step else { return fate };
+            let Some(step) = step else { return Some(fate) };
             let wrap = |id: &KeyMaterialId| Ok::<_, ()>(NewMaterial { material_id: *id, wrapped: vec![1] });
             match step.action(|_, _| Ok(sealed()), wrap).unwrap() {
                 Action::Propose(ControlBody::Recovery(RecoveryBody::RestoreMaterial(mut body)))
@@ -96,7 +101,7 @@ impl Site {
                 Action::Reconcile => drop(self.settle()),
             }
         }
-        panic!("the restore does not end");
+        None
     }
 
     /// Carries out a caller's deletion of the replica in `b()`.

@@ -1,6 +1,7 @@
 //! An older copy still has a deleted replica, and acknowledges requests after the key was replicated again.
 
 use super::*;
+use kms_core::recovery::backup::KeyBackup;
 
 impl Site {
     /// Applies a caller's request after every entry of the control log.
@@ -78,31 +79,86 @@ fn a_backup_of_the_older_copy_changes_nothing_once_the_region_has_caught_up() {
     }
 }
 
-#[test]
-fn a_deleted_replica_gives_no_access_if_one_of_the_two_is_set_aside_and_the_other_joins_from_a_backup() {
-    for stores_former in [true, false] {
-        let mut former = Site::with_former_replica(Origin::External);
-        let [mut primary, mut successor] = [a(), b()].map(|region| {
-            let mut site = Site { log: Log { state: former.log.state.clone(), ..former.log }, ..Site::new(region) };
-            site.settle();
-            site
-        });
-        successor.log.now += 10;
-        former.log.now = successor.log.now;
-        former.give_access();
-        let backup = if stores_former { successor.back_up() } else { former.back_up() };
-
-        // The control log loses the key, and the primary Region returns it.
-        primary.log = Log { now: former.log.now, ..Site::new(a()).log };
+/// Returns a former replica that has given access, and its successor. The control log has lost their key, and the primary
+/// Region has returned it. With `was_restored`, the successor had returned from a backup before that access was given.
+fn both_set_aside(was_restored: bool) -> [Site; 2] {
+    let mut former = Site::with_former_replica(Origin::External);
+    let [mut primary, mut successor] = [a(), b()].map(|region| {
+        let mut site = Site { log: Log { state: former.log.state.clone(), ..former.log }, ..Site::new(region) };
+        site.settle();
+        site
+    });
+    let mut lose_key = |site: &mut Site, now| {
+        primary.log = Log { now, ..Site::new(a()).log };
         primary.log.does(&a(), primary.return_command().unwrap());
         primary.settle();
-        let mut site = Site { log: primary.log, ..if stores_former { former } else { successor } };
+        site.log = Log { state: primary.log.state.clone(), ..primary.log };
+    };
+    if was_restored {
+        let backup = successor.back_up();
+        lose_key(&mut successor, 100);
+        successor.state = RegionalState::default();
+        successor.restore(&backup);
+    }
+    former.log.now = 200;
+    former.give_access();
+    [former, successor].map(|mut site| {
+        lose_key(&mut site, 300);
         assert!(site.settle());
-        site.restore(&backup);
-        assert!(!site.settle());
-        let tags = site.state.key(&key()).unwrap().tags.len();
-        let lists = (site.state.aliases_of(&key()).count(), site.state.grants_of(&key(), None).count());
-        assert_eq!((site.policy(), tags, lists), ("", 0, (0, 0)), "{stores_former}");
+        site
+    })
+}
+
+impl Site {
+    /// Returns a backup of a replica that is set aside, as if the key set still named it.
+    fn back_up_as_holder(&self) -> KeyBackup {
+        KeyBackup { set: self.log.state.key_set(&key()).cloned(), ..self.back_up() }
+    }
+
+    /// Lets a source join, and checks the replica before and after the rest of its restore.
+    #[track_caller]
+    fn gets_no_access_with(&mut self, backup: &KeyBackup) {
+        for steps in [1, 20] {
+            self.restore_for(backup, steps);
+            assert!(!self.settle());
+            let tags = self.state.key(&key()).unwrap().tags.len();
+            let lists = (self.state.aliases_of(&key()).count(), self.state.grants_of(&key(), None).count());
+            assert_eq!((self.policy(), tags, lists), ("", 0, (0, 0)), "after {steps} steps");
+        }
+    }
+}
+
+#[test]
+fn a_deleted_replica_that_is_set_aside_gives_no_access_to_a_successor_that_joins() {
+    for was_restored in [false, true] {
+        let [mut former, successor] = both_set_aside(was_restored);
+        former.gets_no_access_with(&successor.back_up_as_holder());
+    }
+}
+
+#[test]
+fn a_deleted_replica_that_joins_gives_no_access_to_a_successor_that_is_set_aside() {
+    for (was_restored, has_lineage) in [(false, true), (true, true), (false, false)] {
+        let [former, mut successor] = both_set_aside(was_restored);
+        let mut backup = former.back_up_as_holder();
+        if !has_lineage {
+            // As after a restore below level 9.
+            let created_at = at(backup.record.created_at.millis() + 1);
+            backup.record = KeyRecord { created_at, ..KeyRecord::clone(&backup.record) }.into();
+        }
+        successor.gets_no_access_with(&backup);
+    }
+}
+
+#[test]
+fn a_deleted_replica_that_has_joined_gives_no_access_to_an_older_copy_with_its_successor() {
+    for was_restored in [false, true] {
+        let [mut former, successor] = both_set_aside(was_restored);
+        let backup = former.back_up_as_holder();
+        former.state = RegionalState::default();
+        former.restore(&backup);
+        former.state = successor.state;
+        former.gets_no_access_with(&backup);
     }
 }
 
