@@ -216,11 +216,11 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
-        let result = match self.within_deadline(self.inner.read_index_here()).await? {
-            Ok(index) => pb::read_index_response::Result::Index(index),
-            Err(refusal) => pb::read_index_response::Result::NotLeader(Self::not_leader(refusal)?),
+        let (result, entry) = match self.within_deadline(self.inner.read_index_here()).await? {
+            Ok(entry) => (pb::read_index_response::Result::Index(entry.index), Some(wire::log_id_to_pb(&entry))),
+            Err(refusal) => (pb::read_index_response::Result::NotLeader(Self::not_leader(refusal)?), None),
         };
-        Ok(Response::new(pb::ReadIndexResponse { result: Some(result) }))
+        Ok(Response::new(pb::ReadIndexResponse { result: Some(result), entry }))
     }
 
     async fn replica_report(

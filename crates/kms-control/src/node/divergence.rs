@@ -5,7 +5,7 @@
 //! entries without applying them, so each message is checked before openraft gets it.
 //!
 //! ```text
-//! detect    by the IDs in a leader's message, by the index that it returns, or by a snapshot that lacks a revocation
+//! detect    by the IDs in a leader's message or answer, by its index, or by a snapshot that lacks a revocation
 //! refuse    no vote, no acknowledgement, no read barrier and so no lease; the observer stops requests
 //! fetch     the leader's state, including everything that is committed
 //! return    the revocations that this state lacks, and fetch it again
@@ -80,6 +80,20 @@ impl Inner {
             self.note_divergence(applied);
         }
         if self.has_diverged() { Err(ControlLogError::NoMajority { sent: false }) } else { Ok(()) }
+    }
+
+    /// Compares the entry that a leader has confirmed with the one that this node had applied before it asked. Two logs
+    /// can differ although the leader's is as long.
+    pub(super) fn compare_entries(&self, confirmed: &LogId, applied_before: &LogId) {
+        // The state may have been replaced during the call.
+        let applied = self.applied_entry().filter(|now| exclude_each_other(confirmed, now));
+        if let Some(applied) = applied.filter(|_| exclude_each_other(confirmed, applied_before)) {
+            self.note_divergence(applied.index);
+        }
+    }
+
+    pub(super) fn applied_entry(&self) -> Option<LogId> {
+        self.raft.metrics().borrow_watched().last_applied
     }
 
     /// Checks a state of the same or a later index before it replaces this node's. A snapshot has no entries to compare.

@@ -1,7 +1,7 @@
 //! What this node does when it leads, and log lines about the leader.
 
 use super::Inner;
-use crate::types::{CommandBytes, Reply, TypeConfig};
+use crate::types::{CommandBytes, LogId, Reply, TypeConfig};
 use kms_types::RegionName;
 use openraft::LinearizerOption;
 use openraft::async_runtime::WatchReceiver;
@@ -59,12 +59,12 @@ impl Inner {
         }
     }
 
-    /// Returns the index that a linearisable read needs, if this node leads and a majority confirms that within the
+    /// Returns the entry that a linearisable read needs, if this node leads and a majority confirms that within the
     /// lease.
-    pub(crate) async fn read_index_here(&self) -> Result<u64, LocalRefusal> {
+    pub(crate) async fn read_index_here(&self) -> Result<LogId, LocalRefusal> {
         let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(self.config.call_deadline());
         match self.raft.get_read_linearizer(option).await {
-            Ok(linearizer) => Ok(linearizer.read_log_id().index()),
+            Ok(linearizer) => Ok(*linearizer.read_log_id().log_id()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => Err(self.not_leader(&forward)),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(LocalRefusal::NotLeader(None)),
             Err(RaftError::Fatal(_)) => Err(LocalRefusal::Stopped),

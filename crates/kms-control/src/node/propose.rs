@@ -5,6 +5,8 @@
 
 use super::{ControlNode, Inner, LocalRefusal};
 use crate::links::CallError;
+use crate::types::LogId;
+use crate::wire::log_id_from_pb;
 use futures::future::BoxFuture;
 use kms_core::control::{ControlBody, ControlCommand, ControlOutcome, ProposalId, Refusal, RestoreMaterial};
 use kms_proto::control_codec::{decode_outcome, encode_readable};
@@ -175,8 +177,11 @@ impl Inner {
 
     /// Asks the leader for the index up to which entries are committed.
     pub(super) async fn committed_index(&self, until: Instant) -> Result<u64, ControlLogError> {
-        let applied = self.applied_index();
-        let index = self.with_leader(until, |leader| Box::pin(self.read_index_at(leader))).await?;
+        let (applied, applied_entry) = (self.applied_index(), self.applied_entry());
+        let (index, entry) = self.with_leader(until, |leader| Box::pin(self.read_index_at(leader))).await?;
+        if let Some((entry, applied_entry)) = entry.zip(applied_entry) {
+            self.compare_entries(&entry, &applied_entry);
+        }
         self.check_index(index, applied)?;
         Ok(index)
     }
@@ -287,13 +292,17 @@ impl Inner {
         Ok((outcome, index))
     }
 
-    async fn read_index_at(&self, leader: Leader) -> Result<u64, Miss> {
+    /// Returns the index that a read needs, and the entry there if another node names it.
+    async fn read_index_at(&self, leader: Leader) -> Result<(u64, Option<LogId>), Miss> {
         match leader {
-            Leader::Here => self.read_index_here().await.map_err(Miss::from),
+            Leader::Here => Ok((self.read_index_here().await?.index, None)),
             Leader::At(region) => {
                 let link = self.links.by_region(&region).ok_or(Miss::Retry(None))?;
-                match link.read_index(self.config.call_deadline() * 2).await?.result {
-                    Some(pb::read_index_response::Result::Index(index)) => Ok(index),
+                let answer = link.read_index(self.config.call_deadline() * 2).await?;
+                match answer.result {
+                    Some(pb::read_index_response::Result::Index(index)) => {
+                        Ok((index, answer.entry.map(log_id_from_pb)))
+                    }
                     Some(pb::read_index_response::Result::NotLeader(other)) => Err(Miss::hint(other)),
                     None => Err(Miss::Retry(None)),
                 }

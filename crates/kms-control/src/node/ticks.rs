@@ -41,7 +41,7 @@ async fn lead(inner: &Inner) -> Infallible {
             set_timer(inner, false);
             inner.probes.heartbeat.notify_waiters();
             // A read barrier sends a heartbeat to every member. openraft's trigger for one would log a line each time.
-            if let Ok(Ok(_index)) = timeout_at(due + heartbeat, inner.read_index_here()).await {
+            if let Ok(Ok(_entry)) = timeout_at(due + heartbeat, inner.read_index_here()).await {
                 due += inner.config.idle_heartbeat(due.elapsed());
                 sleep_until(due).await;
             } else {

@@ -207,9 +207,7 @@ async fn a_leader_keeps_its_place_while_large_entries_fill_a_slow_link() {
     const ENTRIES: u8 = 16;
     let mut cluster = Cluster::new().await;
     cluster.default_times = true;
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
+    cluster.start_founders().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     let slow = (leader + 1) % 3;
     cluster.register(leader, 0).await;
@@ -241,9 +239,7 @@ async fn one_proposal_after_another_costs_the_leader_one_round_trip_each() {
     const PROPOSALS: u8 = 20;
     let mut cluster = Cluster::new().await;
     cluster.slow_down(ROUND_TRIP);
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
+    cluster.start_founders().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     cluster.register(leader, 0).await;
     let mut fastest = Duration::MAX;
@@ -281,10 +277,7 @@ async fn read_barrier_needs_a_majority_and_sees_everything_committed() {
 async fn a_node_that_was_away_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::new().await;
     cluster.snapshot_log_entries = 32;
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
-    cluster.leader_among(&[0, 1, 2]).await;
+    cluster.start_founders().await;
     cluster.register(0, 0).await;
     cluster.kill(2).await;
     for key in 1..=150 {
@@ -308,10 +301,7 @@ async fn a_snapshot_over_a_slow_link_that_breaks_is_continued_and_delays_nothing
     const KEYS: u8 = 64;
     let mut cluster = Cluster::new().await;
     cluster.snapshot_log_entries = 32;
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
-    cluster.leader_among(&[0, 1, 2]).await;
+    cluster.start_founders().await;
     cluster.register(0, 0).await;
     cluster.kill(2).await;
     for number in 1..=KEYS {

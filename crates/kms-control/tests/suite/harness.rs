@@ -96,18 +96,30 @@ impl Running {
 }
 
 impl Cluster {
-    /// Starts all three and waits until they agree on a leader.
+    /// Starts a cluster of three.
     pub async fn start() -> Self {
-        let mut cluster = Self::new().await;
-        for index in 0..REGIONS.len() {
-            cluster.start_node(index).await;
-        }
-        cluster.leader_among(&[0, 1, 2]).await;
-        // A heartbeat names the leader before the first entry names the members.
-        for index in 0..REGIONS.len() {
-            cluster.node(index).read_barrier(TIMEOUT).await.unwrap();
-        }
+        Self::start_of(REGIONS.len()).await
+    }
+
+    /// Starts a cluster of this many founders.
+    pub async fn start_of(founders: usize) -> Self {
+        let mut cluster = Self::of(founders).await;
+        cluster.start_founders().await;
         cluster
+    }
+
+    /// Starts the founders, and waits until each votes, and knows the leader and the members.
+    pub async fn start_founders(&mut self) {
+        let all: Vec<usize> = (0..self.founders).collect();
+        for index in &all {
+            self.start_node(*index).await;
+        }
+        self.leader_among(&all).await;
+        // A heartbeat names the leader before the first entry names the members.
+        for index in all {
+            self.node(index).read_barrier(TIMEOUT).await.unwrap();
+            eventually("the founder votes", || self.node(index).is_undoubted().then_some(())).await;
+        }
     }
 
     pub async fn new() -> Self {

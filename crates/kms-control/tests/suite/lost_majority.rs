@@ -12,16 +12,6 @@ fn numbers(indices: &[usize]) -> BTreeSet<u64> {
     indices.iter().map(|index| *index as u64 + 1).collect()
 }
 
-async fn start(size: usize) -> Cluster {
-    let mut cluster = Cluster::of(size).await;
-    for index in 0..size {
-        cluster.start_node(index).await;
-    }
-    let all: Vec<usize> = (0..size).collect();
-    cluster.leader_among(&all).await;
-    cluster
-}
-
 /// Gives up members as an operator does, who repeats a request that was refused only for the moment.
 async fn give_up(cluster: &Cluster, at: usize, lost: &[usize]) -> u64 {
     loop {
@@ -29,6 +19,8 @@ async fn give_up(cluster: &Cluster, at: usize, lost: &[usize]) -> u64 {
         match cluster.node(at).give_up(numbers(lost), epoch).await {
             Ok(epoch) => return epoch,
             Err(GiveUpError::Passing(_) | GiveUpError::NotFormedYet) => {}
+            // A restarted node has continued an earlier request since the survey.
+            Err(GiveUpError::AnotherEpoch { current }) if current == epoch + 1 => {}
             Err(error) => panic!("{error}"),
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -89,7 +81,7 @@ async fn one_survivor_of_three_continues_with_all_that_it_had() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_survivors_the_one_with_the_furthest_log_leads_and_both_may_be_lost_later() {
-    let mut cluster = start(5).await;
+    let mut cluster = Cluster::start_of(5).await;
     cluster.register(0, 1).await;
     cluster.isolate(4);
     cluster.leader_among(&[0, 1, 2, 3]).await;
@@ -120,7 +112,7 @@ async fn of_two_survivors_the_one_with_the_furthest_log_leads_and_both_may_be_lo
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_crashes_in_between_continues() {
     for declared in [false, true] {
-        let mut cluster = start(3).await;
+        let mut cluster = Cluster::start().await;
         cluster.register(2, 1).await;
         cluster.same_state(&[0, 1, 2]).await;
         for index in [0, 1] {
@@ -145,7 +137,7 @@ async fn a_node_that_crashes_in_between_continues() {
 /// On one thread, Raft's task runs before the survey only if the start waits for it.
 #[tokio::test]
 async fn a_node_knows_the_voters_as_soon_as_it_has_started() {
-    let mut cluster = start(3).await;
+    let mut cluster = Cluster::start().await;
     cluster.register(2, 1).await;
     cluster.kill(2).await;
     let node = cluster.try_start(2).await.unwrap();
@@ -154,7 +146,7 @@ async fn a_node_knows_the_voters_as_soon_as_it_has_started() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_recovery_ends_when_the_members_are_back() {
-    let mut cluster = start(3).await;
+    let mut cluster = Cluster::start().await;
     cluster.register(2, 1).await;
     cluster.kill(2).await;
     // As after a crash immediately after the decision was stored.
@@ -170,7 +162,7 @@ async fn an_interrupted_recovery_ends_when_the_members_are_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_is_given_up_while_a_majority_lives() {
-    let mut cluster = start(3).await;
+    let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
     cluster.kill(2).await;
     let refused = async |lost: &[usize], epoch| cluster.node(0).give_up(numbers(lost), epoch).await.unwrap_err();
@@ -195,7 +187,7 @@ async fn nobody_is_given_up_while_a_majority_lives() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_with_empty_disks_are_filled_and_not_given_up() {
     for both_return in [true, false] {
-        let mut cluster = start(3).await;
+        let mut cluster = Cluster::start().await;
         cluster.register(0, 7).await;
         cluster.same_state(&[0, 1, 2]).await;
         let leader = cluster.leader_among(&[0, 1, 2]).await;

@@ -74,10 +74,7 @@ fn new_member(cluster: &Cluster, index: usize) -> NewMember {
 
 /// Starts this many founders and waits until the control log names them.
 async fn founded(count: usize) -> Cluster {
-    let mut cluster = Cluster::of(count).await;
-    for index in 0..count {
-        cluster.start_node(index).await;
-    }
+    let cluster = Cluster::start_of(count).await;
     let recorded = || (0..count).all(|index| cluster.node(index).members().len() == count).then_some(());
     eventually("the founders are recorded", recorded).await;
     cluster
@@ -135,8 +132,9 @@ async fn two_members_become_three_and_then_four_under_writes() {
         cluster.register(new, 1).await;
     }
     writer.finish(&cluster, &[0, 1, 2, 3]).await;
-    let status = cluster.node(0).members().remove(3);
-    assert_eq!((status.entry.standing, status.reached), (MemberStanding::Present, Some(status.last_log)));
+    let level = || Some(cluster.node(0).members().remove(3)).filter(|it| it.reached == Some(it.last_log));
+    let status = eventually("the new member has confirmed the last entry", level).await;
+    assert_eq!(status.entry.standing, MemberStanding::Present);
     // The configuration of the founders names two members. Restarted, they still know all four.
     for index in [0, 1] {
         cluster.kill(index).await;
@@ -153,9 +151,8 @@ async fn two_members_become_three_and_then_four_under_writes() {
 async fn a_new_member_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::new().await;
     cluster.snapshot_log_entries = 32;
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
+    cluster.start_founders().await;
+    eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
     for number in 1..=150 {
         cluster.register(0, number).await;
     }

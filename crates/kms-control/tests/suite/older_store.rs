@@ -9,6 +9,7 @@ use kms_service::{ControlLog, ControlLogError};
 use kms_store::{Keyspace, MemoryStore, Store, WriteBatch};
 use kms_types::SerialNumber;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::Code;
 
 /// A backup of a stopped node's store.
@@ -19,10 +20,7 @@ fn copy_of(cluster: &Cluster, index: usize) -> Arc<MemoryStore> {
 async fn start_with_markers() -> Cluster {
     let mut cluster = Cluster::new().await;
     cluster.directories = Some(REGIONS.map(|_| tempfile::tempdir().unwrap()).into());
-    for index in 0..REGIONS.len() {
-        cluster.start_node(index).await;
-    }
-    cluster.leader_among(&[0, 1, 2]).await;
+    cluster.start_founders().await;
     cluster
 }
 
@@ -168,8 +166,8 @@ async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
 }
 
 /// Lets the third node get `entries` more than the copies of the others have, after `elections`, and a revocation. Then
-/// stops it, and starts the others from their copies.
-async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries: u8) {
+/// stops it, and starts the others from their copies. Returns the last index that the third node has applied.
+async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries: u8) -> u64 {
     eventually("the latest level", || (cluster.node(0).state().format_level() == FormatLevel::LATEST).then_some(()))
         .await;
     cluster.register(0, 1).await;
@@ -185,6 +183,7 @@ async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries:
     }
     let revocation = ControlBody::Operators(OperatorBody::RevokeSerial(SerialNumber::parse("7a").unwrap()));
     assert_eq!(cluster.node(2).propose(revocation).await.unwrap().outcome, ControlOutcome::Done);
+    let applied = cluster.node(2).read_barrier(TIMEOUT).await.unwrap();
     cluster.stores[2].barrier().unwrap();
     for index in [2, 1, 0] {
         cluster.kill(index).await;
@@ -192,6 +191,7 @@ async fn leave_the_third_ahead(cluster: &mut Cluster, elections: usize, entries:
     for index in [0, 1] {
         restore(cluster, index, &copies[index]).await;
     }
+    applied
 }
 
 /// Starts the third node, which must return its revocation and follow the others, also after a restart.
@@ -231,13 +231,31 @@ async fn a_node_that_returns_with_later_terms_follows_the_accepted_copies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_read_succeeds_on_a_diverged_log_that_is_as_long_as_the_leaders() {
+    let mut cluster = start_with_markers().await;
+    eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
+    let length = leave_the_third_ahead(&mut cluster, 0, 10).await;
+    for index in [0, 1] {
+        assert!(cluster.node(index).accept_store().await.unwrap());
+    }
+    while cluster.node(0).read_barrier(TIMEOUT).await.unwrap() < length {
+        cluster.register(0, 2).await;
+    }
+    cluster.start_node(2).await;
+    // Without the leader's messages, only its answer shows the difference.
+    for index in [0, 1] {
+        cluster.cut_calls(index, 2);
+    }
+    let read = cluster.node(2).read_barrier(Duration::from_secs(3)).await;
+    assert!(read.is_err() || key_of(&cluster, 2, 0) == 2, "{read:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_ahead_of_restored_disk_images_follows_them_without_a_command() {
     let mut cluster = Cluster::new().await;
     // The third node has a snapshot of entries that the others never get.
     cluster.snapshot_log_entries = 16;
-    for index in [0, 1, 2] {
-        cluster.start_node(index).await;
-    }
+    cluster.start_founders().await;
     leave_the_third_ahead(&mut cluster, 0, 40).await;
     the_third_follows(&mut cluster).await;
 }
@@ -398,12 +416,17 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
     cluster.same_state(&[0, 1, 2]).await;
+    // A state is visible before its rows are written.
+    cluster.node(2).read_barrier(TIMEOUT).await.unwrap();
     cluster.stores[2].barrier().unwrap();
     cluster.kill(2).await;
     damage(&cluster.stores[2]);
     cluster.start_node(2).await;
     // Cut off from the others after the comparison, it cannot be filled.
-    let doubt = || (cluster.node(2).doubt() == Some(Doubt::StateDiffers)).then(|| cluster.isolate(2));
+    // The doubt may have come and gone between two polls. The node has then replaced the state with which it started.
+    let is_noticed =
+        || cluster.node(2).doubt() == Some(Doubt::StateDiffers) || cluster.observers[2].seen().replaced > 1;
+    let doubt = || is_noticed().then(|| cluster.isolate(2));
     eventually("the doubt", doubt).await;
     if cluster.node(2).doubt().is_some() {
         let refused = cluster.node(2).propose(crate::harness::register(2)).await;

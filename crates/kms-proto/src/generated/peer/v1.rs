@@ -261,6 +261,9 @@ pub struct NotLeader {
 pub struct ReadIndexRequest {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexResponse {
+    /// The leader's entry at that index. Versions before 0.4 do not send it.
+    #[prost(message, optional, tag = "3")]
+    pub entry: ::core::option::Option<LogId>,
     #[prost(oneof = "read_index_response::Result", tags = "1, 2")]
     pub result: ::core::option::Option<read_index_response::Result>,
 }
