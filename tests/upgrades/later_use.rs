@@ -6,8 +6,16 @@ use meridian_tests::{EU, REGIONS, US, cli, eventually};
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
+/// Uses each of these features in turn. `key_id` has its primary in us-east-1.
+pub(crate) async fn all(cluster: &Installed, key_id: &str) {
+    an_operator_is_created_and_revoked(cluster).await;
+    keys_leave_a_region_and_return(cluster, key_id).await;
+    a_root_key_changes(cluster).await;
+    the_authority_is_replaced(cluster).await;
+}
+
 /// Creates an operator, which reads, and revokes it.
-pub(crate) async fn an_operator_is_created_and_revoked(cluster: &Installed) {
+async fn an_operator_is_created_and_revoked(cluster: &Installed) {
     let out = cluster.directory().join("viewer");
     drop(
         cluster.cli(&["operator", "create", "viewer", "--rights", "read", "--out", out.to_str().unwrap()]).await.done(),
@@ -20,7 +28,7 @@ pub(crate) async fn an_operator_is_created_and_revoked(cluster: &Installed) {
 }
 
 /// Moves all keys away from the primary Region of `key_id`, and back.
-pub(crate) async fn keys_leave_a_region_and_return(cluster: &Installed, key_id: &str) {
+async fn keys_leave_a_region_and_return(cluster: &Installed, key_id: &str) {
     let kms = cluster.kms(US);
     for (option, is_back) in [("--from", false), ("--back-to", true)] {
         let promoted = cluster.cli(&["promote", option, US, "--yes", "--output", "json"]).await.done().json();
@@ -34,7 +42,7 @@ pub(crate) async fn keys_leave_a_region_and_return(cluster: &Installed, key_id: 
 }
 
 /// Changes the root key of eu-west-1, and deletes the previous one.
-pub(crate) async fn a_root_key_changes(cluster: &Installed) {
+async fn a_root_key_changes(cluster: &Installed) {
     let directory = cluster.directory().join(EU);
     let mut key =
         std::fs::File::options().write(true).create_new(true).mode(0o600).open(directory.join("new.key")).unwrap();
@@ -54,7 +62,7 @@ pub(crate) async fn a_root_key_changes(cluster: &Installed) {
 }
 
 /// Takes all steps of the replacement.
-pub(crate) async fn the_authority_is_replaced(cluster: &Installed) {
+async fn the_authority_is_replaced(cluster: &Installed) {
     let former = std::fs::read_to_string(cluster.authority()).unwrap();
     use_copies(cluster);
     for expected in ["Step 1", "Step 2", "Step 3", "Step 4"] {

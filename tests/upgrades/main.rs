@@ -9,12 +9,14 @@ mod load;
 #[path = "../chaos/register.rs"]
 #[expect(unused_imports, reason = "its unit tests run with the suite `chaos`")]
 mod register;
+mod restored;
 mod traces;
 
 use load::Load;
 use meridian_tests::installed::Installed;
 use meridian_tests::random::say;
 use meridian_tests::{EU, Kms, REGIONS, US, binary, cli, keys, released, skip};
+use restored::Restored;
 use serde_json::Value;
 use std::path::Path;
 use std::process::ExitCode;
@@ -55,6 +57,7 @@ async fn upgrade_from(released: &Path) {
     let mut load = Load::start(&clients, &key_id).await;
     let mut traces = vec![Traces::leave(&clients, "released").await];
     let mut has_new_format = true;
+    let mut restored = None;
 
     for (round, program) in [("forward", present), ("back", released), ("forward again", present)] {
         for region in REGIONS {
@@ -78,6 +81,12 @@ async fn upgrade_from(released: &Path) {
             left.check(&clients).await;
         }
         traces.push(Traces::leave(&clients, round).await);
+        if round == "forward" {
+            restored = Restored::from_a_lost_cluster(&cluster, released).await;
+        }
+        if let Some(restored) = &restored {
+            restored.check(&cluster).await;
+        }
         if program == present {
             // A second epoch of the Region KEK, and material that is wrapped under it.
             drop(cluster.cli(&["region", "rotate-kek", EU, "--yes"]).await.done());
@@ -90,10 +99,7 @@ async fn upgrade_from(released: &Path) {
         an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
         say("upgrades: the new format is in force, and the released version stops at it");
     }
-    later_use::an_operator_is_created_and_revoked(&cluster).await;
-    later_use::keys_leave_a_region_and_return(&cluster, &key_id).await;
-    later_use::a_root_key_changes(&cluster).await;
-    later_use::the_authority_is_replaced(&cluster).await;
+    later_use::all(&cluster, &key_id).await;
     load.replaces(EU, true);
     cluster.kill(EU);
     cluster.start_again(EU).await;
@@ -103,6 +109,10 @@ async fn upgrade_from(released: &Path) {
     load.end(&clients).await;
     for left in &traces {
         left.check(&clients).await;
+    }
+    if let Some(restored) = &restored {
+        restored.check(&cluster).await;
+        say("upgrades: a key that was restored before the rollback has kept all versions");
     }
 }
 

@@ -1,0 +1,71 @@
+//! A restore before the upgrade is finished. The released version must read what that restore has stored.
+
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::installed::Installed;
+use meridian_tests::{EU, REGIONS, US, eventually, keys};
+use std::path::Path;
+
+/// The first format level whose version writes backup folders.
+const FOLDERS_FROM: u64 = 7;
+/// In the order of their restores. The primary Region is last, so that its restore moves the key.
+const HOLDERS: [&str; 2] = [EU, US];
+const TEXT: &[u8] = b"of a lost cluster";
+
+/// A multi-Region key that has returned from the folders of a lost cluster.
+pub(crate) struct Restored {
+    key_id: String,
+    /// One for each version of the key.
+    ciphertexts: [Vec<u8>; 2],
+}
+
+impl Restored {
+    /// Loses another cluster of the released version, and restores its key. `None` if that version has no folders.
+    pub(crate) async fn from_a_lost_cluster(cluster: &Installed, released: &Path) -> Option<Self> {
+        let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.done().json();
+        if status["regions"][0]["level"].as_u64().unwrap() < FOLDERS_FROM {
+            return None;
+        }
+        let folders = HOLDERS.map(|region| (region, BackupFolder::create()));
+        let restored = Self::lose(released, &folders).await;
+        for (region, folder) in &folders {
+            drop(folder.restore(cluster, &["--to", region, "--yes", "--new-cluster"]).await.done());
+        }
+        Some(restored)
+    }
+
+    async fn lose(released: &Path, folders: &[(&str, BackupFolder)]) -> Self {
+        let mut lost = Installed::make_with(released, &REGIONS, &[]);
+        lost.serve_http();
+        for (region, folder) in folders {
+            lost.configure(region, &folder.section());
+        }
+        lost.start_all().await;
+        let us = lost.kms(US);
+        let key_id = keys::create_primary(&us).await;
+        keys::replicate(&us, &lost.kms(EU), &key_id).await;
+        let first = keys::encrypt(&us, &key_id, TEXT).await;
+        let material = keys::rotate(&us, &key_id).await;
+        keys::material_becomes(&lost.kms(EU), &key_id, &material).await;
+        let ciphertexts = [first, keys::encrypt(&us, &key_id, TEXT).await];
+        // A clean stop completes the folder.
+        for region in HOLDERS {
+            assert!(lost.stop(region).0.success(), "{region} ends in good order");
+        }
+        Self { key_id, ciphertexts }
+    }
+
+    /// Checks that both Regions have every version, and the primary Region of the lost cluster.
+    pub(crate) async fn check(&self, cluster: &Installed) {
+        for region in HOLDERS {
+            let kms = cluster.kms(region);
+            for ciphertext in &self.ciphertexts {
+                assert_eq!(keys::decrypt(&kms, ciphertext).await, TEXT, "{region}");
+            }
+            eventually("the restored key has its primary Region", || async {
+                let described = kms.describe_key().key_id(&self.key_id).send().await.unwrap().key_metadata?;
+                (described.multi_region_configuration?.primary_key?.region? == US).then_some(())
+            })
+            .await;
+        }
+    }
+}
