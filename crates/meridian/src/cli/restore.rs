@@ -20,6 +20,9 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
+/// Most reads of a folder whose files are being replaced.
+const READS_MAX: usize = 5;
+
 /// Check a backup, or restore from it what its Region has lost.
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -165,11 +168,31 @@ fn read_file(path: &Path, identity: &BackupIdentity) -> anyhow::Result<Backup> {
 fn read_folder(files: &RegionFiles, identity: &BackupIdentity, reads_covered: bool) -> anyhow::Result<Folder> {
     let opening = &with_identity(identity);
     let reader = FolderReader { files, opening, is_own: &|_| None, progress: &|| {}, reads_covered };
-    let folder = reader.read(&files.list()?, |_| true).map_err(failure)?;
+    let folder = read_listed(|| Ok(files.list()?), |listed| Ok(reader.read(listed, |_| true).map_err(failure)?))?;
     if folder.backups.is_empty() {
         unreadable("", &folder.damage, &folder.locked.iter().map(|(_, why)| why.clone()).collect::<Vec<_>>())?;
     }
     Ok(folder)
+}
+
+/// Lists files and reads them. A running node removes older files after a full backup, so a read that fails while a listed
+/// file vanishes starts again. The next listing has that full backup.
+fn read_listed<F: PartialEq, T>(
+    list: impl Fn() -> anyhow::Result<Vec<F>>,
+    read: impl Fn(&[F]) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let mut listed = list()?;
+    for _ in 1..READS_MAX {
+        let outcome = read(&listed);
+        if outcome.is_ok() {
+            return outcome;
+        }
+        let before = std::mem::replace(&mut listed, list()?);
+        if before.iter().all(|file| listed.contains(file)) {
+            return outcome;
+        }
+    }
+    read(&listed)
 }
 
 fn regions_in(directory: &Path) -> anyhow::Result<Vec<RegionFiles>> {
@@ -196,4 +219,29 @@ fn read_identity(path: &Path) -> anyhow::Result<BackupIdentity> {
 
 fn key_id(text: &str) -> Result<KeyId, String> {
     KeyId::parse(text).map_err(|_invalid| "must be a key ID".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// Reads a folder whose only file is replaced during the first `replaced` reads. Returns the file and the reads.
+    fn read_while(replaced: usize, is_readable: bool) -> (Option<usize>, usize) {
+        let reads = Cell::new(0);
+        let file = || reads.get().min(replaced);
+        let read = |listed: &[usize]| {
+            reads.set(reads.get() + 1);
+            (is_readable && listed == [file()]).then(file).context("the file cannot be opened")
+        };
+        (read_listed(|| Ok(vec![file()]), read).ok(), reads.get())
+    }
+
+    #[test]
+    fn a_folder_is_read_again_only_if_a_listed_file_has_vanished() {
+        assert_eq!(read_while(0, true), (Some(0), 1));
+        assert_eq!(read_while(2, true), (Some(2), 3));
+        assert_eq!(read_while(0, false), (None, 1));
+        assert_eq!(read_while(usize::MAX, true), (None, READS_MAX));
+    }
 }
