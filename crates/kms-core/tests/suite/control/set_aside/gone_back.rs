@@ -66,7 +66,7 @@ impl Site {
 
     /// Restores a key, and returns its fate in the plan.
     pub(super) fn restore(&mut self, key: &KeyBackup) -> Fate {
-        self.restore_for(key, 20).expect("the restore ends")
+        self.restore_for(key, 20).unwrap_or_else(|| panic!("the restore does not end"))
     }
 
     /// The same, but interrupted after some steps. `None` if the restore has not ended by then.
