@@ -5,7 +5,7 @@
 //! entries without applying them, so each message is checked before openraft gets it.
 //!
 //! ```text
-//! detect    by the IDs in a leader's message or answer, by its index, or by a snapshot that lacks a revocation
+//! detect    by the IDs that a leader sends, by the index that it confirms, or by a snapshot that lacks a revocation
 //! refuse    no vote, no acknowledgement, no read barrier and so no lease; the observer stops requests
 //! fetch     the leader's state, including everything that is committed
 //! return    the revocations that this state lacks, and fetch it again
