@@ -260,11 +260,13 @@ impl Place<'_> {
         };
         let renewed = || KeyRecord { created_at: new.created_at, ..record.clone() };
         let mut returning = new.is_return_of(record).then(|| Cells::of_kept(&renewed(), &kept, &new.stamps));
-        if let Some(cells) = returning.as_mut().filter(|_| self.control.format_level() >= FormatLevel::EVIDENCE) {
+        if let Some(cells) = returning.as_mut() {
             // The source that has joined and the store may have different replicas. The resource continues the later one.
             let stored = Replica::of(record, &self.regional.stamps(record));
             cells.close_former(key_id, stored);
-            new.stamps.lineage = later_replica(new.stamps.lineage, stored.continued_at(new.created_at));
+            let is_recorded = self.control.format_level() >= FormatLevel::EVIDENCE;
+            let continued = stored.continued_at(new.created_at).filter(|_| is_recorded);
+            new.stamps.lineage = later_replica(new.stamps.lineage, continued);
         }
         if let Some(closing) = self.regional.closing(record, &new) {
             return Some(Task::SubmitOnceCertain(closing));

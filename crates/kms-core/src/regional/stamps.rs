@@ -106,6 +106,8 @@ pub struct Lineage {
     pub began: Stamp,
     /// When it first returned from a source.
     pub returned: Stamp,
+    /// Whether no record shows the beginning. The replica existed at `began`, and may be older.
+    pub is_estimate: bool,
 }
 
 impl KeyStamps {

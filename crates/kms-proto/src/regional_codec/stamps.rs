@@ -24,7 +24,11 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
         Own { property, stamp: stamp.0 }
     });
     let KeyStamps { base, listed, waits_disabled, lineage, .. } = *stamps;
-    let lineage = lineage.map(|it| pb::key_stamps::Lineage { began: it.began.0, returned: it.returned.0 });
+    let lineage = lineage.map(|it| pb::key_stamps::Lineage {
+        began: it.began.0,
+        returned: it.returned.0,
+        is_estimate: it.is_estimate,
+    });
     pb::KeyStamps { format: VERSION, base: base.0, listed: listed.0, own: own.collect(), waits_disabled, lineage }
 }
 
@@ -39,7 +43,11 @@ pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
         Ok((property, Stamp(own.stamp)))
     });
     let own = own.collect::<Result<_, FormatError>>()?;
-    let lineage = m.lineage.map(|it| Lineage { began: Stamp(it.began), returned: Stamp(it.returned) });
+    let lineage = m.lineage.map(|it| Lineage {
+        began: Stamp(it.began),
+        returned: Stamp(it.returned),
+        is_estimate: it.is_estimate,
+    });
     Ok(KeyStamps { base: Stamp(m.base), listed: Stamp(m.listed), own, waits_disabled: m.waits_disabled, lineage })
 }
 

@@ -146,7 +146,7 @@ impl KeyCells {
             }
         }
         if self.lineage.or(other.lineage).is_some() {
-            self.lineage = later_replica(self.replica().lineage, other.replica().lineage);
+            self.lineage = later_replica(Some(self.replica().lineage), Some(other.replica().lineage));
         }
         keep(&mut self.resource, other.resource);
         keep(&mut self.base, other.base);

@@ -12,16 +12,20 @@ use std::ops::Range;
 pub(crate) struct Replica {
     created: Stamp,
     base: Stamp,
-    /// `None` for a resource that still awaits its source, or that an earlier version has restored.
-    pub(super) lineage: Option<Lineage>,
+    pub(super) lineage: Lineage,
 }
 
 impl Replica {
     pub(crate) fn new(created_at: Timestamp, base: Stamp, recorded: Option<Lineage>) -> Self {
         let created = Stamp::at(created_at);
-        // A resource that has returned from a source has a base from before its creation.
-        let own = (base >= created).then_some(Lineage { began: created, returned: Stamp::NEVER });
-        Self { created, base, lineage: later_replica(recorded, own) }
+        let apparent = match base {
+            // The resource still awaits its source, and will continue the replica that the source has.
+            Stamp::UNKNOWN => Lineage { began: created, returned: Stamp::NEVER, is_estimate: true },
+            // It has returned from a source. The base is the beginning, or the time of a source without stamps.
+            _ if base < created => Lineage { began: base, returned: created, is_estimate: true },
+            _ => Lineage { began: created, returned: Stamp::NEVER, is_estimate: false },
+        };
+        Self { created, base, lineage: later_replica(recorded, Some(apparent)).unwrap_or(apparent) }
     }
 
     pub(crate) fn of(record: &KeyRecord, stamps: &KeyStamps) -> Self {
@@ -31,18 +35,23 @@ impl Replica {
     /// Returns the [`KeyStamps::lineage`] of a resource that is created at this time and continues this replica.
     pub(crate) fn continued_at(self, created_at: Timestamp) -> Option<Lineage> {
         let created = Stamp::at(created_at);
-        let lineage = self.lineage.filter(|lineage| lineage.began.max(self.base) < created)?;
-        Some(Lineage { returned: lineage.returned.min(created), ..lineage })
+        let lineage = Lineage { returned: self.lineage.returned.min(created), ..self.lineage };
+        let is_apparent = lineage == Self::new(created_at, self.base, None).lineage;
+        (self.existed_at() < created && !is_apparent).then_some(lineage)
     }
 
     /// Returns the period in which the `former` replica was deleted and this one had succeeded it. It ends if a restore has
     /// returned the former one, because callers then had no other replica to ask.
     pub(crate) fn succession(self, former: Self) -> Option<Range<Stamp>> {
-        let began = self.lineage?.began;
-        let first = former.lineage.map_or(former.created, |lineage| lineage.began);
-        let returns = former.lineage.map(|lineage| lineage.returned).into_iter().chain([former.created]);
+        let Lineage { began, is_estimate, .. } = self.lineage;
+        let returns = [former.lineage.returned, former.created].into_iter();
         let end = returns.filter(|returned| *returned > began).min().unwrap_or(Stamp::NEVER);
-        (first.max(former.base) < began).then(|| began.next_step()..end)
+        // After an estimate, a replica would count as the successor of its own earlier sources.
+        (!is_estimate && former.existed_at() < began).then(|| began.next_step()..end)
+    }
+
+    fn existed_at(self) -> Stamp {
+        self.lineage.began.max(self.base)
     }
 
     /// Returns the stamps of a `former` replica without the later ones that may give access, if it has any. Those properties
@@ -55,9 +64,11 @@ impl Replica {
     }
 }
 
-/// Returns the later replica. Of two returns of the same one, the first counts.
+/// Returns the later replica. Of two returns of the same one, the first counts. Estimates count last, and the earlier of
+/// two does, because more replicas can have succeeded it.
 pub(crate) fn later_replica(one: Option<Lineage>, other: Option<Lineage>) -> Option<Lineage> {
-    one.into_iter().chain(other).max_by_key(|lineage| (lineage.began, Reverse(lineage.returned)))
+    let rank = |it: &Lineage| ((!it.is_estimate).then_some(it.began), Reverse((it.began, it.returned)));
+    one.into_iter().chain(other).max_by_key(rank)
 }
 
 /// Returns whether the present value of a property can give access. Policies can depend on tags.

@@ -209,7 +209,7 @@ fn returns_after_another_region(origin: Origin) {
     let (former, record) = (store.key(&key()).unwrap(), late.state.key(&key()).unwrap());
     assert_eq!(**record, KeyRecord { created_at: late.log.added_at(&b()), ..KeyRecord::clone(former) });
     let [began, returned] = [former, record].map(|it| kms_core::regional::Stamp::at(it.created_at));
-    let lineage = Some(kms_core::regional::Lineage { began, returned });
+    let lineage = Some(kms_core::regional::Lineage { began, returned, is_estimate: false });
     assert_eq!(
         *late.state.stamps(record),
         kms_core::regional::KeyStamps { lineage, ..store.stamps(former).into_owned() }

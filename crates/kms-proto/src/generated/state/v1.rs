@@ -1632,6 +1632,9 @@ pub mod key_stamps {
         /// When it first returned from a source.
         #[prost(uint64, tag = "2")]
         pub returned: u64,
+        /// No record shows the beginning. The replica existed at `began`, and may be older.
+        #[prost(bool, tag = "3")]
+        pub is_estimate: bool,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Own {

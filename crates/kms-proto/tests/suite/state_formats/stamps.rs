@@ -46,7 +46,7 @@ fn access_key(number: u32) -> Switched {
 pub(crate) fn regional_rows() -> Vec<(&'static str, RegionalChange)> {
     let (grant, stamp) = (grant(), Stamp::at(at(3)).next_step());
     let tombstone = |removal| RegionalChange::PutRemoval(removal, stamp);
-    let lineage = Some(Lineage { began: Stamp::at(at(1)), returned: stamp });
+    let lineage = Some(Lineage { began: Stamp::at(at(1)), returned: stamp, is_estimate: false });
     vec![
         ("stamps", RegionalChange::PutStamps(single(), Arc::new(sample()))),
         ("stamps-with-lineage", RegionalChange::PutStamps(multi(), Arc::new(KeyStamps { lineage, ..sample() }))),
@@ -70,7 +70,9 @@ pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
         ".{0,4}".prop_map(Property::Tag),
         strategies::material().prop_map(Property::Import),
     ];
-    let lineage = prop::option::of((stamp(), stamp()).prop_map(|(began, returned)| Lineage { began, returned }));
+    let lineage = (stamp(), stamp(), any::<bool>());
+    let lineage =
+        prop::option::of(lineage.prop_map(|(began, returned, is_estimate)| Lineage { began, returned, is_estimate }));
     (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>(), lineage).prop_map(
         |(base, listed, own, waits_disabled, lineage)| KeyStamps { base, listed, own, waits_disabled, lineage },
     )

@@ -2,6 +2,37 @@
 
 use super::*;
 use kms_core::recovery::backup::KeyBackup;
+use kms_core::regional::{KeyStamps, Stamp};
+
+/// What a source shows of the beginning of its replica.
+#[derive(Clone, Copy, Debug)]
+enum Past {
+    /// The resource is the one that a caller has created.
+    Original,
+    /// A restore below level 9 has given it this creation time, and no lineage.
+    RestoredAt(u64),
+    /// A caller has created it in a Region whose backup was still to return, so it has no base.
+    Awaited,
+}
+
+/// The former replica begins at 6 and its successor at 15. The former one gives access from 200 on.
+const PASTS: [Past; 4] = [Past::Original, Past::RestoredAt(10), Past::RestoredAt(250), Past::Awaited];
+
+impl Past {
+    fn of(self, backup: KeyBackup) -> KeyBackup {
+        match self {
+            Self::Original => backup,
+            Self::RestoredAt(time) => KeyBackup {
+                record: KeyRecord { created_at: at(time), ..KeyRecord::clone(&backup.record) }.into(),
+                ..backup
+            },
+            Self::Awaited => {
+                let stamps = backup.stamps.map(|it| KeyStamps { base: Stamp::UNKNOWN, listed: Stamp::UNKNOWN, ..it });
+                KeyBackup { stamps, ..backup }
+            }
+        }
+    }
+}
 
 impl Site {
     /// Applies a caller's request after every entry of the control log.
@@ -138,27 +169,58 @@ fn a_deleted_replica_that_is_set_aside_gives_no_access_to_a_successor_that_joins
 
 #[test]
 fn a_deleted_replica_that_joins_gives_no_access_to_a_successor_that_is_set_aside() {
-    for (was_restored, has_lineage) in [(false, true), (true, true), (false, false)] {
+    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
+        println!("{past:?}, successor restored: {was_restored}");
         let [former, mut successor] = both_set_aside(was_restored);
-        let mut backup = former.back_up_as_holder();
-        if !has_lineage {
-            // As after a restore below level 9.
-            let created_at = at(backup.record.created_at.millis() + 1);
-            backup.record = KeyRecord { created_at, ..KeyRecord::clone(&backup.record) }.into();
-        }
-        successor.gets_no_access_with(&backup);
+        successor.gets_no_access_with(&past.of(former.back_up_as_holder()));
     }
 }
 
 #[test]
 fn a_deleted_replica_that_has_joined_gives_no_access_to_an_older_copy_with_its_successor() {
-    for was_restored in [false, true] {
+    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
+        println!("{past:?}, successor restored: {was_restored}");
         let [mut former, successor] = both_set_aside(was_restored);
-        let backup = former.back_up_as_holder();
+        let backup = past.of(former.back_up_as_holder());
         former.state = RegionalState::default();
         former.restore(&backup);
         former.state = successor.state;
         former.gets_no_access_with(&backup);
+    }
+}
+
+#[test]
+fn a_deleted_replica_that_has_joined_loses_its_access_to_a_backup_of_its_successor() {
+    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
+        println!("{past:?}, successor restored: {was_restored}");
+        let [mut former, successor] = both_set_aside(was_restored);
+        let backup = past.of(former.back_up_as_holder());
+        former.state = RegionalState::default();
+        former.restore(&backup);
+        assert_eq!(former.policy(), "later");
+        former.gets_no_access_with(&successor.back_up_as_holder());
+        former.gets_no_access_with(&backup);
+    }
+}
+
+#[test]
+fn a_replica_is_no_successor_of_itself_whatever_its_sources_show() {
+    for (first, second) in PASTS.into_iter().flat_map(|first| PASTS.map(|second| (first, second))) {
+        let [mut site, _] = both_set_aside(false);
+        let earlier = first.of(site.back_up_as_holder());
+        let now = std::mem::replace(&mut site.log.now, 260);
+        site.acknowledge(RegionalBody::PutKeyPolicy(key(), "last".to_owned(), Default::default()));
+        site.add_grant_and_alias(3);
+        site.log.now = now;
+        let later = second.of(site.back_up_as_holder());
+        for order in [[&earlier, &later], [&later, &earlier]] {
+            let mut site = Site { log: Log { state: site.log.state.clone(), ..site.log }, ..Site::new(b()) };
+            for backup in order {
+                site.restore(backup);
+            }
+            let grants = site.state.grants_of(&key(), None).count();
+            assert_eq!((site.policy(), grants), ("last", 3), "{first:?}, {second:?}");
+        }
     }
 }
 
