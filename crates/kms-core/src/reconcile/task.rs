@@ -191,7 +191,9 @@ impl Place<'_> {
             // A replica that has returned from a backup began before the control log added it again.
             listed = listed.min(stamps.base);
             // A backup that is still to return replaces the default policy, but not one that a caller has chosen.
-            let is_chosen = kept.properties.policy != (self.default_policy)(&set.account);
+            let has_returned =
+                stamps.lineage.is_some() || holder.kept.is_some() && holder.status != HolderStatus::Ready;
+            let is_chosen = !has_returned && kept.properties.policy != (self.default_policy)(&set.account);
             if is_chosen && stamps.base == Stamp::UNKNOWN && self.control.format_level() >= FormatLevel::STAMPS {
                 stamps.own.entry(Property::Policy).or_insert(Stamp::at(holder.added_at));
             }

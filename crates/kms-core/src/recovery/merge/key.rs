@@ -127,6 +127,11 @@ impl KeyCells {
         Replica::new(self.resource.created_at, self.base, self.lineage)
     }
 
+    /// Makes every later merge keep the lineage.
+    pub(super) fn record_lineage(&mut self) {
+        self.lineage = Some(self.replica().lineage);
+    }
+
     /// Takes the stamps from the properties that [may give access](may_give_access) and were set in a period.
     pub(crate) fn drop_access_in(&mut self, period: &Range<Stamp>) {
         let state = self.state.value;

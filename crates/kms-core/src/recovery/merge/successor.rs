@@ -46,8 +46,10 @@ impl Replica {
         let Lineage { began, is_estimate, .. } = self.lineage;
         let returns = [former.lineage.returned, former.created].into_iter();
         let end = returns.filter(|returned| *returned > began).min().unwrap_or(Stamp::NEVER);
-        // After an estimate, a replica would count as the successor of its own earlier sources.
-        (!is_estimate && former.existed_at() < began).then(|| began.next_step()..end)
+        // A replica must not succeed its own sources. A later base is from a source without stamps, whose resource may
+        // have been created by a restore.
+        let is_doubtful = is_estimate || former.lineage.is_estimate && self.base > began;
+        (!is_doubtful && former.existed_at() < began).then(|| began.next_step()..end)
     }
 
     fn existed_at(self) -> Stamp {
@@ -88,6 +90,10 @@ impl Cells {
         for (key_id, own, its) in pairs.collect::<Vec<_>>() {
             self.close_former(key_id, its);
             other.close_former(key_id, own);
+            if own.succession(its).or(its.succession(own)).is_some() {
+                // The merge may get the creation time of the former replica's return.
+                self.keys.entry(key_id).and_modify(KeyCells::record_lineage);
+            }
         }
         self.merge(other);
     }

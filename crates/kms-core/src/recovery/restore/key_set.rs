@@ -397,11 +397,7 @@ fn offered<'a>(saved: &'a KeySet, record: &'a KeyRecord) -> impl Iterator<Item =
 fn kept((record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> Option<KeptProperties> {
     // The store may have set the successor of the source's replica aside.
     let stored = present.regional.key(&record.key_id).map(|it| Replica::of(it, &present.regional.stamps(it)));
-    let mut closed = stored.and_then(|successor| successor.closed_stamps(record, stamps));
-    if let Some(closed) = closed.as_mut().filter(|closed| closed.base == Stamp::UNKNOWN) {
-        // A policy without any stamp would count as one that a caller has just chosen.
-        closed.own.entry(Property::Policy).or_insert(Stamp::UNKNOWN);
-    }
+    let closed = stored.and_then(|successor| successor.closed_stamps(record, stamps));
     let (mut record, mut stamps) = (record.clone(), closed.unwrap_or_else(|| stamps.clone()));
     if record.lifecycle == Lifecycle::Creating {
         // It has not shown whether it was about to start disabled.

@@ -96,7 +96,9 @@ impl Restorer {
         }
         let dropped = regional.removal(&Removal::Tombstones);
         report.is_outdated = dropped.is_some_and(|dropped| dropped.time() >= self.terms.origin.taken_at);
-        let lists = !(self.terms.keys_only || report.is_outdated);
+        let is_premature = is_premature(offer.consent, &cells, regional);
+        report.obstacle = report.obstacle.take().or(is_premature.then_some(Obstacle::Changed));
+        let lists = !(self.terms.keys_only || report.is_outdated || is_premature);
         if !lists {
             (cells.aliases, cells.grants) = Default::default();
         }
@@ -291,6 +293,12 @@ impl Restorer {
         };
         is_same.then(|| Arc::new(GrantRecord { names, ..GrantRecord::clone(grant) }))
     }
+}
+
+/// Returns whether a caller who only wants additions offers the successor of the stored replica. Its aliases and grants must
+/// wait: the restore that replaces the stored replica would revoke them as that replica's.
+fn is_premature(consent: Consent, cells: &Cells, regional: &RegionalState) -> bool {
+    consent == Consent::NotAsked && cells.keys.values().any(|key| regional.succeeded_by(key).is_some())
 }
 
 /// Returns whether a source may add its versions to a single-Region key. A made-up one could otherwise choose the key's next

@@ -85,7 +85,7 @@ impl RegionalState {
 
     /// Returns a resource that has returned as a deleted replica, if these are the cells of its successor, and the period of
     /// that succession. The control log decides about the replicas since the resource's creation.
-    fn succeeded_by(&self, offered: &KeyCells) -> Option<(&KeyRecord, Range<Stamp>)> {
+    pub(crate) fn succeeded_by(&self, offered: &KeyCells) -> Option<(&KeyRecord, Range<Stamp>)> {
         let record = self.key(&offered.key_id())?;
         let period = offered.replica().succession(Replica::of(record, &self.stamps(record)))?;
         (period.end <= Stamp::at(record.created_at)).then_some((record, period))

@@ -7,7 +7,7 @@ use kms_core::reconcile::outdated_boxes;
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::restore::{
-    Action, Batch, Consent, Fate, KeyPlan, Offer, Present, Restorer, Source, Stamping, Terms,
+    self, Action, Batch, Consent, Fate, KeyPlan, Offer, Present, Restorer, Source, Stamping, Terms,
 };
 use kms_core::regional::{Removal, ScheduleDeletion, Stamp};
 
@@ -71,6 +71,17 @@ impl Site {
 
     /// The same, but interrupted after some steps. `None` if the restore has not ended by then.
     pub(super) fn restore_for(&mut self, key: &KeyBackup, steps: usize) -> Option<Fate> {
+        self.restore_with(key, steps, Consent::Given, None)
+    }
+
+    /// The same for a caller with this consent. Every plan must have the obstacle.
+    pub(super) fn restore_with(
+        &mut self,
+        key: &KeyBackup,
+        steps: usize,
+        consent: Consent,
+        obstacle: Option<&restore::Obstacle>,
+    ) -> Option<Fate> {
         let terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
         let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
         for _ in 0..steps {
@@ -83,9 +94,8 @@ impl Site {
                 is_revoked: &|_| false,
                 has_signed: &|_, _| false,
             };
-            let KeyPlan { report, step } =
-                restorer.plan(&Offer { key, grants_after: None, consent: Consent::Given }, &present);
-            assert_eq!(report.obstacle, None);
+            let KeyPlan { report, step } = restorer.plan(&Offer { key, grants_after: None, consent }, &present);
+            assert_eq!(report.obstacle.as_ref(), obstacle);
             let fate = *fate.get_or_insert(report.fate);
             let Some(step) = step else { return Some(fate) };
             let wrap = |id: &KeyMaterialId| Ok::<_, ()>(NewMaterial { material_id: *id, wrapped: vec![1] });

@@ -2,6 +2,8 @@
 
 use super::*;
 use kms_core::recovery::backup::KeyBackup;
+use kms_core::recovery::merge::Cells;
+use kms_core::recovery::restore::{Consent, FolderMerge, Obstacle};
 use kms_core::regional::{KeyStamps, Stamp};
 
 /// What a source shows of the beginning of its replica.
@@ -67,6 +69,13 @@ impl Site {
         self.acknowledge(RegionalBody::Tag(key(), [("later".to_owned(), String::new())].into()));
         self.acknowledge(RegionalBody::EnableKey(key()));
         self.add_grant_and_alias(2);
+    }
+
+    fn import_again(&mut self) {
+        let (material, import_type) =
+            (NewMaterial { material_id: material(1), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
+        let body = ImportMaterial { key_id: key(), material, import_type, expires_at: None, description: None };
+        self.acknowledge(RegionalBody::ImportMaterial(Box::new(body)));
     }
 
     fn policy(&self) -> &str {
@@ -204,6 +213,66 @@ fn a_deleted_replica_that_has_joined_loses_its_access_to_a_backup_of_its_success
 }
 
 #[test]
+fn a_policy_without_a_stamp_does_not_get_the_time_at_which_its_replica_joins() {
+    let [mut former, successor] = both_set_aside(false);
+    let backup = KeyBackup {
+        stamps: Some(KeyStamps::default()),
+        aliases: Vec::new(),
+        grants: Vec::new(),
+        ..former.back_up_as_holder()
+    };
+    former.state = RegionalState::default();
+    former.restore(&backup);
+    assert_eq!(former.policy(), "later");
+    former.gets_no_access_with(&successor.back_up_as_holder());
+}
+
+#[test]
+fn a_folder_keeps_a_successor_apart_from_a_deleted_replica_that_was_restored_later() {
+    let [former, successor] = both_set_aside(false).map(|site| site.back_up_as_holder());
+    let files = [Past::RestoredAt(250).of(former.clone()), former, successor];
+    for order in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+        let mut folder = FolderMerge::default();
+        for file in order.map(|at| &files[at]) {
+            folder.add(Cells::of_key(file, file.stamps.as_ref().unwrap()));
+        }
+        let key = folder.finish().keys.remove(0);
+        assert_eq!((&*key.record.policy, key.aliases.len(), key.grants.len()), ("", 0, 0), "{order:?}");
+    }
+}
+
+#[test]
+fn a_source_without_stamps_is_no_successor_because_it_was_restored_once() {
+    let [mut site, _] = both_set_aside(false);
+    let earlier = Past::RestoredAt(100).of(Site::with_former_replica(Origin::External).back_up_as_holder());
+    let earlier =
+        KeyBackup { stamps: Some(KeyStamps::since(Stamp::at(at(150)))), set: site.back_up_as_holder().set, ..earlier };
+    let later = Past::RestoredAt(250).of(site.back_up_as_holder());
+    site.state = RegionalState::default();
+    for backup in [later, earlier] {
+        site.restore(&backup);
+    }
+    assert_eq!((site.policy(), site.state.grants_of(&key(), None).count()), ("later", 2));
+}
+
+#[test]
+fn a_restore_that_only_adds_does_not_cost_a_successor_its_own_grants() {
+    let [mut former, mut successor] = both_set_aside(false);
+    successor.log.now = 250;
+    successor.import_again();
+    successor.add_grant_and_alias(3);
+    let [backup, later] = [&former, &successor].map(Site::back_up_as_holder);
+    former.state = RegionalState::default();
+    former.restore(&backup);
+
+    assert!(former.restore_with(&later, 20, Consent::NotAsked, Some(&Obstacle::Changed)).is_some());
+    assert_eq!(former.policy(), "later");
+    former.restore(&later);
+    assert_eq!(former.state.aliases_of(&key()).collect::<Vec<_>>(), [&alias(3)]);
+    assert!(former.state.grants_of(&key(), None).eq(successor.state.grants_of(&key(), None)));
+}
+
+#[test]
 fn a_replica_is_no_successor_of_itself_whatever_its_sources_show() {
     for (first, second) in PASTS.into_iter().flat_map(|first| PASTS.map(|second| (first, second))) {
         let [mut site, _] = both_set_aside(false);
@@ -227,10 +296,7 @@ fn a_replica_is_no_successor_of_itself_whatever_its_sources_show() {
 #[test]
 fn material_that_the_older_copy_imports_again_stays() {
     let mut site = Site::with_former_replica(Origin::External);
-    let (material, import_type) =
-        (NewMaterial { material_id: material(1), wrapped: vec![1] }, ImportType::ExistingKeyMaterial);
-    let body = ImportMaterial { key_id: key(), material, import_type, expires_at: None, description: None };
-    site.acknowledge(RegionalBody::ImportMaterial(Box::new(body)));
+    site.import_again();
     assert!(!site.settle());
     assert_eq!((site.state.key(&key()).unwrap().state(), site.policy()), (KeyState::Enabled, ""));
 }
