@@ -94,11 +94,13 @@ impl Restorer {
         if let Some(existing) = existing {
             cells.close_former(record.key_id, Replica::of(existing, &regional.stamps(existing)));
         }
+        if let Some(obstacle) = obstacle_to_succession(&cells, offer.consent, present) {
+            report.obstacle = Some(obstacle);
+            return None;
+        }
         let dropped = regional.removal(&Removal::Tombstones);
         report.is_outdated = dropped.is_some_and(|dropped| dropped.time() >= self.terms.origin.taken_at);
-        let is_premature = is_premature(offer.consent, &cells, regional);
-        report.obstacle = report.obstacle.take().or(is_premature.then_some(Obstacle::Changed));
-        let lists = !(self.terms.keys_only || report.is_outdated || is_premature);
+        let lists = !(self.terms.keys_only || report.is_outdated);
         if !lists {
             (cells.aliases, cells.grants) = Default::default();
         }
@@ -295,10 +297,15 @@ impl Restorer {
     }
 }
 
-/// Returns whether a caller who only wants additions offers the successor of the stored replica. Its aliases and grants must
-/// wait: the restore that replaces the stored replica would revoke them as that replica's.
-fn is_premature(consent: Consent, cells: &Cells, regional: &RegionalState) -> bool {
-    consent == Consent::NotAsked && cells.keys.values().any(|key| regional.succeeded_by(key).is_some())
+/// Returns why the stored replica cannot give way to its successor, if the cells are those of a successor.
+fn obstacle_to_succession(cells: &Cells, consent: Consent, present: &Present<'_>) -> Option<Obstacle> {
+    cells.keys.values().find_map(|key| present.regional.succeeded_by(key))?;
+    if present.control.format_level() < FormatLevel::EVIDENCE {
+        // Without a lineage, the control log's copy of the stored replica's policy would win again.
+        return Some(Obstacle::Upgrade);
+    }
+    // Grants that were only added would be revoked later, as those of the stored replica.
+    (consent == Consent::NotAsked).then_some(Obstacle::Changed)
 }
 
 /// Returns whether a source may add its versions to a single-Region key. A made-up one could otherwise choose the key's next
