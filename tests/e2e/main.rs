@@ -79,6 +79,7 @@ mod small_disk;
 mod staged_rotation;
 mod store_trouble;
 mod sts;
+mod successor;
 mod terminal;
 mod traces;
 mod unknown_command;
