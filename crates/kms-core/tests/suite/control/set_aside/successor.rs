@@ -20,6 +20,11 @@ enum Past {
 /// The former replica begins at 6 and its successor at 15. The former one gives access from 200 on.
 const PASTS: [Past; 4] = [Past::Original, Past::RestoredAt(10), Past::RestoredAt(250), Past::Awaited];
 
+/// Returns each past of the former replica, with a successor that has returned from a backup and with one that has not.
+fn cases() -> impl Iterator<Item = (bool, Past)> {
+    PASTS.into_iter().flat_map(|past| [(false, past), (true, past)])
+}
+
 impl Past {
     fn of(self, backup: KeyBackup) -> KeyBackup {
         match self {
@@ -157,13 +162,13 @@ impl Site {
 
     /// Lets a source join, and checks the replica before and after the rest of its restore.
     #[track_caller]
-    fn gets_no_access_with(&mut self, backup: &KeyBackup) {
+    fn gets_no_access_with(&mut self, backup: &KeyBackup, case: impl std::fmt::Debug) {
         for steps in [1, 20] {
             self.restore_for(backup, steps);
             assert!(!self.settle());
             let tags = self.state.key(&key()).unwrap().tags.len();
             let lists = (self.state.aliases_of(&key()).count(), self.state.grants_of(&key(), None).count());
-            assert_eq!((self.policy(), tags, lists), ("", 0, (0, 0)), "after {steps} steps");
+            assert_eq!((self.policy(), tags, lists), ("", 0, (0, 0)), "{case:?}, after {steps} steps");
         }
     }
 }
@@ -172,43 +177,40 @@ impl Site {
 fn a_deleted_replica_that_is_set_aside_gives_no_access_to_a_successor_that_joins() {
     for was_restored in [false, true] {
         let [mut former, successor] = both_set_aside(was_restored);
-        former.gets_no_access_with(&successor.back_up_as_holder());
+        former.gets_no_access_with(&successor.back_up_as_holder(), was_restored);
     }
 }
 
 #[test]
 fn a_deleted_replica_that_joins_gives_no_access_to_a_successor_that_is_set_aside() {
-    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
-        println!("{past:?}, successor restored: {was_restored}");
+    for case @ (was_restored, past) in cases() {
         let [former, mut successor] = both_set_aside(was_restored);
-        successor.gets_no_access_with(&past.of(former.back_up_as_holder()));
+        successor.gets_no_access_with(&past.of(former.back_up_as_holder()), case);
     }
 }
 
 #[test]
 fn a_deleted_replica_that_has_joined_gives_no_access_to_an_older_copy_with_its_successor() {
-    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
-        println!("{past:?}, successor restored: {was_restored}");
+    for case @ (was_restored, past) in cases() {
         let [mut former, successor] = both_set_aside(was_restored);
         let backup = past.of(former.back_up_as_holder());
         former.state = RegionalState::default();
         former.restore(&backup);
         former.state = successor.state;
-        former.gets_no_access_with(&backup);
+        former.gets_no_access_with(&backup, case);
     }
 }
 
 #[test]
 fn a_deleted_replica_that_has_joined_loses_its_access_to_a_backup_of_its_successor() {
-    for (was_restored, past) in PASTS.into_iter().flat_map(|past| [(false, past), (true, past)]) {
-        println!("{past:?}, successor restored: {was_restored}");
+    for case @ (was_restored, past) in cases() {
         let [mut former, successor] = both_set_aside(was_restored);
         let backup = past.of(former.back_up_as_holder());
         former.state = RegionalState::default();
         former.restore(&backup);
         assert_eq!(former.policy(), "later");
-        former.gets_no_access_with(&successor.back_up_as_holder());
-        former.gets_no_access_with(&backup);
+        former.gets_no_access_with(&successor.back_up_as_holder(), case);
+        former.gets_no_access_with(&backup, case);
     }
 }
 
@@ -224,7 +226,7 @@ fn a_policy_without_a_stamp_does_not_get_the_time_at_which_its_replica_joins() {
     former.state = RegionalState::default();
     former.restore(&backup);
     assert_eq!(former.policy(), "later");
-    former.gets_no_access_with(&successor.back_up_as_holder());
+    former.gets_no_access_with(&successor.back_up_as_holder(), ());
 }
 
 #[test]
@@ -282,7 +284,7 @@ fn a_successor_replaces_a_restored_deleted_replica_once_the_upgrade_is_finished(
 
     assert!(former.restore_with(&later, 20, Consent::Given, Some(&Obstacle::Upgrade)).is_some());
     former.log.does(&a(), ControlBody::RaiseFormat(FormatLevel::LATEST));
-    former.gets_no_access_with(&later);
+    former.gets_no_access_with(&later, ());
 }
 
 #[test]
