@@ -18,9 +18,9 @@ fn inode(directory: &Path) -> u64 {
     fs::metadata(directory.join("sled/db")).unwrap().ino()
 }
 
-/// Writes 48 MiB to the Raft log.
+/// Writes 80 MiB to the Raft log, so that these rows alone reach beyond the smallest file that is compacted.
 fn grow(store: &SledStore) {
-    for number in 0..48_u8 {
+    for number in 0..80_u8 {
         store.put_durably(Keyspace::RaftLog, &[number], &vec![number; 1024 * 1024]).unwrap();
     }
 }
@@ -44,7 +44,8 @@ fn the_space_of_removed_rows_is_given_back_once() {
         batch.put(*b"row in chunks", vec![7; 100_000]);
         store.write(keyspace, batch).unwrap();
     }
-    store.remove_range(Keyspace::RaftLog, &[0], Some(&[48])).unwrap();
+    // sled shortens a file whose end is free, perhaps to a size that is not compacted. The last row stays near that end.
+    store.remove_range(Keyspace::RaftLog, &[0], Some(&[79])).unwrap();
     store.barrier().unwrap();
     let (kept, before) = (rows(&store), store.approximate_bytes());
     drop(store);
