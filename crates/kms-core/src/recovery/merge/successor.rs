@@ -33,6 +33,7 @@ impl Replica {
     }
 
     /// Returns the [`KeyStamps::lineage`] of a resource that is created at this time and continues this replica.
+    /// Returns `None` if the resource's creation time and base show it already.
     pub(crate) fn continued_at(self, created_at: Timestamp) -> Option<Lineage> {
         let created = Stamp::at(created_at);
         let lineage = Lineage { returned: self.lineage.returned.min(created), ..self.lineage };
@@ -52,6 +53,7 @@ impl Replica {
         (!is_doubtful && former.existed_at() < began).then(|| began.next_step()..end)
     }
 
+    /// Returns the latest stamp that a successor's beginning must follow.
     fn existed_at(self) -> Stamp {
         self.lineage.began.max(self.base)
     }
@@ -66,8 +68,8 @@ impl Replica {
     }
 }
 
-/// Returns the later replica. Of two returns of the same one, the first counts. Estimates count last, and the earlier of
-/// two does, because more replicas can have succeeded it.
+/// Returns the later replica. Of two returns of the same one, the first counts. A recorded beginning wins against
+/// an estimate. Of two estimates the earlier one wins, because more replicas can have succeeded it.
 pub(crate) fn later_replica(one: Option<Lineage>, other: Option<Lineage>) -> Option<Lineage> {
     let rank = |it: &Lineage| ((!it.is_estimate).then_some(it.began), Reverse((it.began, it.returned)));
     one.into_iter().chain(other).max_by_key(rank)
@@ -91,7 +93,7 @@ impl Cells {
             self.close_former(key_id, its);
             other.close_former(key_id, own);
             if own.succession(its).or(its.succession(own)).is_some() {
-                // The merge may get the creation time of the former replica's return.
+                // The merge keeps the later creation time. If that is the former replica's return, it hides the successor.
                 self.keys.entry(key_id).and_modify(KeyCells::record_lineage);
             }
         }

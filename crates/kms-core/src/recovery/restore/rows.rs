@@ -297,7 +297,7 @@ impl Restorer {
     }
 }
 
-/// Returns why the stored replica cannot give way to its successor, if the cells are those of a successor.
+/// Returns why a restore cannot replace the stored replica with its successor, if the cells are those of a successor.
 fn obstacle_to_succession(cells: &Cells, consent: Consent, present: &Present<'_>) -> Option<Obstacle> {
     cells.keys.values().find_map(|key| present.regional.succeeded_by(key))?;
     if present.control.format_level() < FormatLevel::EVIDENCE {
