@@ -279,10 +279,19 @@ impl Installed {
 
     /// Runs an operator's command against this cluster.
     pub async fn cli(&self, arguments: &[&str]) -> Answer {
+        self.cli_with(binary::meridian(), arguments).await
+    }
+
+    /// Runs a command of another version of `meridian`, as [`Self::cli`] does.
+    ///
+    /// # Panics
+    /// Panics if the command cannot be run.
+    pub async fn cli_with(&self, program: &Path, arguments: &[&str]) -> Answer {
+        let program = program.to_owned();
         let file = self.directory().join("cluster.toml");
         let arguments = arguments.iter().copied().chain(["--cluster", file.to_str().expect("a plain path")]);
         let arguments: Vec<String> = arguments.map(str::to_owned).collect();
-        let run = move || cli::run(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        let run = move || cli::run_with(&program, &arguments.iter().map(String::as_str).collect::<Vec<_>>());
         tokio::task::spawn_blocking(run).await.expect("the command was run")
     }
 

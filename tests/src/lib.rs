@@ -16,6 +16,7 @@ pub mod binary;
 pub mod cli;
 pub mod cluster;
 pub mod collector;
+pub mod deleted_replica;
 pub mod http1;
 pub mod installed;
 pub mod keys;

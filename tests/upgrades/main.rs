@@ -10,6 +10,7 @@ mod load;
 #[expect(unused_imports, reason = "its unit tests run with the suite `chaos`")]
 mod register;
 mod restored;
+mod successor;
 mod traces;
 
 use load::Load;
@@ -33,7 +34,12 @@ fn main() -> ExitCode {
             Ok(binary) => {
                 say(&format!("upgrades: from and back to {}", version.name));
                 let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
-                runtime.expect("a runtime").block_on(upgrade_from(binary));
+                let runtime = runtime.expect("a runtime");
+                let level = runtime.block_on(upgrade_from(binary));
+                if level >= restored::FOLDERS_FROM {
+                    runtime.block_on(successor::gets_no_access(binary, level));
+                    say("upgrades: a deleted replica in the released data gives no access to its successor");
+                }
                 say(&format!("upgrades: {} passed", version.name));
                 tested += 1;
             }
@@ -47,7 +53,8 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-async fn upgrade_from(released: &Path) {
+/// Returns the format level of the released version.
+async fn upgrade_from(released: &Path) -> u64 {
     let present = binary::meridian();
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.serve_http();
@@ -94,6 +101,7 @@ async fn upgrade_from(released: &Path) {
         say(&format!("upgrades: {round}: {} acknowledged requests, none lost", load.acknowledged()));
     }
 
+    let level = restored::level(&cluster).await;
     if has_new_format {
         finish(&cluster).await;
         an_earlier_version_stops(&mut cluster, &mut load, released, present).await;
@@ -114,6 +122,7 @@ async fn upgrade_from(released: &Path) {
         restored.check(&cluster).await;
         say("upgrades: a key that was restored before the rollback has kept all versions");
     }
+    level
 }
 
 /// Creates a key in all Regions.

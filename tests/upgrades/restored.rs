@@ -6,10 +6,16 @@ use meridian_tests::{EU, REGIONS, US, eventually, keys};
 use std::path::Path;
 
 /// The first format level whose version writes backup folders.
-const FOLDERS_FROM: u64 = 7;
+pub(crate) const FOLDERS_FROM: u64 = 7;
 /// In the order of their restores. The primary Region is last, so that its restore moves the key.
 const HOLDERS: [&str; 2] = [EU, US];
 const TEXT: &[u8] = b"of a lost cluster";
+
+/// Returns the format level that is in force.
+pub(crate) async fn level(cluster: &Installed) -> u64 {
+    let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.done().json();
+    status["regions"][0]["level"].as_u64().unwrap()
+}
 
 /// A multi-Region key that has returned from the folders of a lost cluster.
 pub(crate) struct Restored {
@@ -21,8 +27,7 @@ pub(crate) struct Restored {
 impl Restored {
     /// Loses another cluster of the released version, and restores its key. `None` if that version has no folders.
     pub(crate) async fn from_a_lost_cluster(cluster: &Installed, released: &Path) -> Option<Self> {
-        let status = cluster.cli(&["upgrade", "status", "--output", "json"]).await.done().json();
-        if status["regions"][0]["level"].as_u64().unwrap() < FOLDERS_FROM {
+        if level(cluster).await < FOLDERS_FROM {
             return None;
         }
         let folders = HOLDERS.map(|region| (region, BackupFolder::create()));

@@ -227,10 +227,12 @@ impl Member {
     pub const POLICY_ARNS: Self = Self("policyArns");
     pub const POLICY_DOCUMENT: Self = Self("policyDocument");
     pub const PROVIDER: Self = Self("provider");
+    pub const REPLICATED_AGAIN_KEY_IDS: Self = Self("replicatedAgainKeyIds");
     pub const REPORT_SHA256: Self = Self("reportSha256");
     pub const ROLE_ARN: Self = Self("roleArn");
     pub const ROLE_NAME: Self = Self("roleName");
     pub const ROLE_SESSION_NAME: Self = Self("roleSessionName");
+    pub const SAME_REPLICA_KEY_IDS: Self = Self("sameReplicaKeyIds");
     pub const SOURCE_IDENTITY: Self = Self("sourceIdentity");
     pub const STATUS: Self = Self("status");
     pub const TO_REGION: Self = Self("toRegion");

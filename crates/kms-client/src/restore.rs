@@ -38,6 +38,10 @@ pub struct Options {
     pub keys_only: bool,
     /// Keys that return although they, or their imported material, count as destroyed.
     pub brought_back: BTreeSet<KeyId>,
+    /// Keys of which the backup and the Region have the same replica, where older data leaves that open.
+    pub same_replica: BTreeSet<KeyId>,
+    /// Keys of which one of the two has a deleted replica, where older data leaves that open.
+    pub replicated_again: BTreeSet<KeyId>,
 }
 
 /// What a restore would do.
@@ -96,8 +100,9 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
         later.iter().for_each(|later| source.backup.source.add_removals(&later.backup.source));
         Sending { client, region, source, options: &options, agreed: None }.send(&mut findings).await?;
     }
-    for key_id in options.brought_back.iter().map(KeyId::as_str) {
-        if findings.destroyed.contains(key_id) {
+    for named in options.brought_back.iter().chain(&options.same_replica).chain(&options.replicated_again) {
+        let key_id = named.as_str();
+        if options.brought_back.contains(named) && findings.destroyed.contains(key_id) {
             findings
                 .obstacles
                 .insert(key_id.to_owned(), "a multi-Region key that its owner deleted is never restored".to_owned());

@@ -12,7 +12,7 @@ use kms_proto::cluster::v1::{
     DescribeSealingKeyRequest, ItemFate, KeyFate, RestoreKeysRequest, RestoreKeysResponse, RestoredKey, SealedKey,
     SealedMaterial,
 };
-use kms_types::{GrantId, NameEpoch, RegionName};
+use kms_types::{GrantId, KeyId, NameEpoch, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -128,7 +128,10 @@ impl Sending<'_> {
                 };
                 bytes += sealed.key.len() + sealed.materials.iter().map(|it| it.sealed.len()).sum::<usize>();
                 request.keys.push(sealed);
-                request.destroyed_key_ids.extend(self.options.brought_back.get(&key_id).map(ToString::to_string));
+                let named = |keys: &BTreeSet<KeyId>| keys.get(&key_id).map(ToString::to_string);
+                request.destroyed_key_ids.extend(named(&self.options.brought_back));
+                request.same_replica_key_ids.extend(named(&self.options.same_replica));
+                request.replicated_again_key_ids.extend(named(&self.options.replicated_again));
             }
             request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
             let mut answer = self.ask(request, self.agreed.is_some()).await?;
@@ -162,6 +165,10 @@ impl Sending<'_> {
         if !answer.merges {
             let text =
                 format!("{region} runs an earlier version; upgrade it, or restore with the command of that version");
+            return Err(ClientError::failed(text));
+        }
+        if !answer.compares_replicas && !self.options.replicated_again.is_empty() {
+            let text = format!("{region} runs an earlier version, which would ignore --replicated-again; upgrade it");
             return Err(ClientError::failed(text));
         }
         Ok(answer)

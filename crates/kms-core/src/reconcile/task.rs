@@ -9,7 +9,7 @@ use crate::recovery::behind::{Knowledge, change, later_in_log};
 use crate::recovery::lost_versions;
 use crate::recovery::merge::{Cells, Replica, is_destroyed, later_replica};
 use crate::recovery::restore::{Addition, Offered};
-use crate::recovery::set_aside::is_set_aside;
+use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Removal, Stamp,
 };
@@ -198,6 +198,10 @@ impl Place<'_> {
                 stamps.own.entry(Property::Policy).or_insert(Stamp::at(holder.added_at));
             }
         }
+        let stamps = kept.stamps.get_or_insert_default();
+        if stamps.base == Stamp::UNKNOWN && follows_deletion(self.region, self.control, &set.key_id) {
+            stamps.outrank_deleted_replica(holder.added_at);
+        }
         Task::Submit(creation(set, holder.added_at, kept, listed))
     }
 
@@ -260,15 +264,21 @@ impl Place<'_> {
         let Task::Submit(RegionalBody::CreateReplica(mut new)) = self.creation(set, holder, kept.clone()) else {
             return None;
         };
+        let stored = Replica::of(record, &self.regional.stamps(record));
+        let may_succeed = new.replica().may_succeed(stored);
+        if may_succeed {
+            // This drops the earlier aliases and grants without tombstones, so that a source of the new resource returns its own.
+            new.stamps.listed = new.replica().lineage.began;
+        }
         let renewed = || KeyRecord { created_at: new.created_at, ..record.clone() };
         let mut returning = new.is_return_of(record).then(|| Cells::of_kept(&renewed(), &kept, &new.stamps));
         if let Some(cells) = returning.as_mut() {
             // The source that has joined and the store may have different replicas. The resource continues the later one.
-            let stored = Replica::of(record, &self.regional.stamps(record));
             cells.close_former(key_id, stored);
             let is_recorded = self.control.format_level() >= FormatLevel::EVIDENCE;
-            let continued = stored.continued_at(new.created_at).filter(|_| is_recorded);
-            new.stamps.lineage = later_replica(new.stamps.lineage, continued);
+            let continued = stored.continued_at(new.created_at).filter(|_| is_recorded && !may_succeed);
+            let joined = new.stamps.lineage.filter(|_| !stored.may_succeed(new.replica()));
+            new.stamps.lineage = later_replica(joined, continued);
         }
         if let Some(closing) = self.regional.closing(record, &new) {
             return Some(Task::SubmitOnceCertain(closing));

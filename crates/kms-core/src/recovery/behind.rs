@@ -7,8 +7,8 @@
 
 use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::reconcile::{Step, next_step};
-use crate::recovery::merge::{Cells, Replica};
-use crate::recovery::set_aside::{deleted_in, is_set_aside};
+use crate::recovery::merge::{Cells, KeyCells, Replica};
+use crate::recovery::set_aside::{deleted_in, follows_deletion, is_set_aside};
 use crate::recovery::unstamped;
 use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
 use kms_types::{KeyId, RegionName, Timestamp};
@@ -62,7 +62,7 @@ impl Baseline {
     #[must_use]
     pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
         let mut later: Vec<RegionalBody> = self.destroyed(regional, control).collect();
-        let (is_copy, mut gone) = (is_copy || !later.is_empty(), Vec::new());
+        let (is_copy, mut gone, mut bases) = (is_copy || !later.is_empty(), Vec::new(), Vec::new());
         for record in regional.multi_region_keys().filter_map(|key_id| regional.key(key_id)) {
             let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
             if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {
@@ -71,6 +71,7 @@ impl Baseline {
                 let has_successor = set.is_some_and(|set| set.is_held_by(&self.region));
                 gone.extend((!has_successor && !is_set_aside(&self.region, control, record)).then_some(destroy));
             } else if let Some(holder) = set.and_then(|set| set.holders.get(&self.region)) {
+                bases.extend(self.base_of_successor(regional, control, record));
                 later.extend(later_in_log(regional, record, holder));
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
                 let copy = unstamped::OlderCopy { region: &self.region, regional, control, started: self.started };
@@ -88,8 +89,29 @@ impl Baseline {
             .into_iter()
             .chain(gone)
             .chain(later)
+            .chain(bases)
             .chain(self.tombstones(regional, control))
             .collect()
+    }
+
+    /// Gives a base to the successor of a deleted replica, if 0.3 has recovered it without stamps after a lost disk.
+    fn base_of_successor(
+        &self,
+        regional: &RegionalState,
+        control: &ControlState,
+        record: &KeyRecord,
+    ) -> Option<RegionalBody> {
+        let stamps = regional.stamps(record);
+        let began = match (stamps.base, stamps.listed) {
+            (Stamp::UNKNOWN, _) if follows_deletion(&self.region, control, &record.key_id) => record.created_at,
+            // 0.3 has restored such a replica, perhaps to a cluster that knows of no deletion.
+            (Stamp::UNKNOWN, listed) if listed != Stamp::UNKNOWN && listed.time() < record.created_at => listed.time(),
+            _ => return None,
+        };
+        let (mut stamps, mut cells) = (stamps.into_owned(), Cells::default());
+        stamps.outrank_deleted_replica(began);
+        cells.merge_key(KeyCells::of(record, &stamps));
+        change(regional, cells)
     }
 
     /// Gives the store the destructions that only the control log has, so that its backups have them if the cluster is lost.

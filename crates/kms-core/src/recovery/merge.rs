@@ -32,6 +32,8 @@ pub struct Cells {
     pub(crate) grants: BTreeMap<(KeyId, GrantId), Listed<GrantRecord>>,
     pub(crate) last_uses: BTreeMap<KeyId, (Timestamp, LastUse)>,
     pub(crate) removals: BTreeMap<Removal, Stamp>,
+    /// Whether an operator has decided that the source and the store have the same replica.
+    pub(crate) is_stored_replica: bool,
 }
 
 /// An alias or grant, and the latest stamp at which a source had it; see [`KeyStamps::listed`].
@@ -56,7 +58,7 @@ impl Cells {
     pub fn of_state(state: &RegionalState) -> Self {
         let mut cells = Self::of_removals(state.removals().map(|(removal, stamp)| (removal.clone(), stamp)));
         for (record, last_use) in state.keys_with_last_uses() {
-            cells.merge_key(KeyCells::of(record, &state.stamps(record)));
+            cells.merge_key(KeyCells::of(record, &state.stamps(record).dated(record)));
             cells.last_uses.extend(last_use.map(|used| (record.key_id, (used.at, used.clone()))));
         }
         state.aliases().for_each(|alias| cells.add_alias(alias, cells.listed(&alias.target)));

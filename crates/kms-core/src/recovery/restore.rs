@@ -9,6 +9,7 @@
 mod addition;
 mod diverged;
 mod key_set;
+mod kinship;
 mod report;
 mod rows;
 mod settings;
@@ -18,6 +19,7 @@ mod step;
 
 pub(crate) use addition::{Addition, Offered};
 pub use diverged::LostChanges;
+pub use kinship::Kinship;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
 pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
@@ -62,6 +64,8 @@ pub struct Terms {
     pub keys_only: bool,
     /// Keys that the operator brings back although they, or their imported material, count as destroyed.
     pub brought_back: BTreeSet<KeyId>,
+    /// The operator's answers to [`Obstacle::Kinship`].
+    pub kinships: BTreeMap<KeyId, Kinship>,
 }
 
 impl Terms {
@@ -76,6 +80,7 @@ impl Terms {
             landmarks: None,
             keys_only: false,
             brought_back: BTreeSet::new(),
+            kinships: BTreeMap::new(),
         }
     }
 }
@@ -165,6 +170,9 @@ impl Restorer {
         let (saved, mut report) = (self.translated(key, present), KeyReport::new(key.record.key_id));
         let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
+            true if self.must_ask(key, &saved, present) => {
+                return KeyPlan { report: KeyReport { obstacle: Some(Obstacle::Kinship), ..report }, step: None };
+            }
             true if !self.terms.is_certain => {
                 let existing = present.regional.key(&report.key_id).filter(|it| it.created_at == key.record.created_at);
                 let step = existing.and_then(|it| self.plan_rows(offer, &saved, Some(it), present, &mut report));

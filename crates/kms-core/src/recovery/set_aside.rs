@@ -86,6 +86,14 @@ pub(crate) fn deleted_in(region: &RegionName, control: &ControlState) -> impl It
     })
 }
 
+/// Returns whether a caller has deleted the last replica of a key that a Region had before its present one.
+pub(crate) fn follows_deletion(region: &RegionName, control: &ControlState, key_id: &KeyId) -> bool {
+    let ends = control.history(key_id).into_iter().flat_map(|history| history.ends_in(region));
+    let ends = ends.filter(|(_, end)| !matches!(end, HoldingEnd::ImportRemoved | HoldingEnd::Withdrawn));
+    let last = ends.max_by_key(|(mark, _)| *mark);
+    last.is_some_and(|(mark, end)| end == HoldingEnd::ReplicaRemoved && is_request(region, control, mark))
+}
+
 fn is_deletion(region: &RegionName, control: &ControlState, (mark, end): (Mark, HoldingEnd)) -> bool {
     matches!(end, HoldingEnd::ReplicaRemoved | HoldingEnd::KeyDeleted) && is_request(region, control, mark)
 }

@@ -60,6 +60,14 @@ pub(crate) struct RestoreArgs {
     /// repeated.
     #[arg(long, value_name = "KEY-ID", value_parser = key_id)]
     destroyed: Vec<KeyId>,
+    /// For a key that the restore asks about: the backup and the Region have the same replica, so the later change wins.
+    /// May be repeated.
+    #[arg(long, value_name = "KEY-ID", value_parser = key_id, conflicts_with_all = ["verify", "keys_only"])]
+    same_replica: Vec<KeyId>,
+    /// For a key that the restore asks about: it was deleted in this Region and replicated again. The new replica does not
+    /// get the policy, tags, grants and aliases of the deleted one. May be repeated.
+    #[arg(long, value_name = "KEY-ID", value_parser = key_id, conflicts_with_all = ["verify", "keys_only"])]
+    replicated_again: Vec<KeyId>,
     /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and
     /// residency rules are restored too.
     #[arg(long)]
@@ -75,6 +83,7 @@ pub(crate) struct RestoreArgs {
 }
 
 pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
+    let options = options(&args)?;
     let identity = read_identity(&args.identity)?;
     let Some(to) = &args.to else {
         return if args.file.is_dir() {
@@ -100,8 +109,6 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
         })?;
         Input::Folder(Box::new(read_folder(files, &identity, !args.destroyed.is_empty())?), Box::new(status))
     };
-    let brought_back = args.destroyed.iter().copied().collect();
-    let options = Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back };
     let plan = runtime.block_on(restore::plan(&client, &region, input, options))?;
     if plan.findings.has_work() {
         if !args.yes || args.output == Format::Table {
@@ -120,6 +127,20 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
     }
     let FolderFacts { damage, locked, .. } = plan.folder.unwrap_or_default();
     Ok(unreadable("only the readable part of the folder was restored: ", &damage, &locked)?)
+}
+
+fn options(args: &RestoreArgs) -> Result<Options, Failure> {
+    let options = Options {
+        new_cluster: args.new_cluster,
+        keys_only: args.keys_only,
+        brought_back: args.destroyed.iter().copied().collect(),
+        same_replica: args.same_replica.iter().copied().collect(),
+        replicated_again: args.replicated_again.iter().copied().collect(),
+    };
+    if let Some(both) = options.same_replica.intersection(&options.replicated_again).next() {
+        return Err(Failure::usage(format!("name {both} with --same-replica or --replicated-again, not with both")));
+    }
+    Ok(options)
 }
 
 /// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.

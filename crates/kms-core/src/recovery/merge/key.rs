@@ -1,7 +1,7 @@
 //! The cells of one key resource, and the rows that follow from them.
 
 use super::successor::may_give_access;
-use super::{Replica, keep_greater, later_replica};
+use super::{Replica, keep_greater};
 use crate::RotationSchedule;
 use crate::regional::{
     ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,
@@ -134,10 +134,14 @@ impl KeyCells {
 
     /// Takes the stamps from the properties that [may give access](may_give_access) and were set in a period.
     pub(crate) fn drop_access_in(&mut self, period: &Range<Stamp>) {
-        let state = self.state.value;
-        for (property, stamp) in [(Property::State, &mut self.state.stamp), (Property::Policy, &mut self.policy.stamp)]
-        {
-            if period.contains(stamp) && may_give_access(&property, state) {
+        let (state, replica, base) = (self.state.value, self.replica(), self.base);
+        [self.base, self.listed] = [base, self.listed].map(|it| replica.backdated(it, period));
+        for (property, stamp) in [
+            (Property::State, &mut self.state.stamp),
+            (Property::Policy, &mut self.policy.stamp),
+            (Property::Description, &mut self.description.stamp),
+        ] {
+            if *stamp == base || period.contains(stamp) && may_give_access(&property, state) {
                 *stamp = self.base;
             }
         }
@@ -151,7 +155,7 @@ impl KeyCells {
             }
         }
         if self.lineage.or(other.lineage).is_some() {
-            self.lineage = later_replica(Some(self.replica().lineage), Some(other.replica().lineage));
+            self.lineage = self.replica().merged_lineage(other.replica());
         }
         keep(&mut self.resource, other.resource);
         keep(&mut self.base, other.base);

@@ -10,7 +10,6 @@ use crate::control::{
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::copies::{Absence, Availability, Report, availability};
 use crate::recovery::lost_versions;
-use crate::recovery::merge::Replica;
 use crate::regional::{InstallMaterial, KeyRecord, KeyStamps, Lifecycle, Property, RegionalBody, Stamp};
 use kms_types::{KeyMaterialId, KeySpec, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,7 +65,8 @@ impl Restorer {
         if report.obstacle.is_some() {
             return None;
         }
-        let addition = self.addition((saved, offer.consent), set, rows, kept(rows, present).filter(|_| joins), present);
+        let addition =
+            self.addition((saved, offer.consent), set, rows, self.kept(rows, present).filter(|_| joins), present);
         report.others_must_import |= addition.as_ref().is_some_and(|body| self.must_others_import(body, set));
         let wanted: Vec<KeyMaterialId> = match holder {
             _ if set.is_external() => Vec::new(),
@@ -211,7 +211,8 @@ impl Restorer {
             report.fate = Fate::Destroyed;
             return None;
         }
-        let Some(set) = kept(rows, present).and_then(|kept| self.returning_set(saved, record, kept, control)) else {
+        let Some(set) = self.kept(rows, present).and_then(|kept| self.returning_set(saved, record, kept, control))
+        else {
             report.fate = Fate::NoMaterial;
             return None;
         };
@@ -364,6 +365,17 @@ impl Restorer {
             && set.current().is_some_and(is_lost)
     }
 
+    /// Returns the properties with which a key resource returns. One that was being created would have become usable.
+    fn kept(&self, (record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> Option<KeptProperties> {
+        let (mut record, mut stamps) = (record.clone(), self.joining_stamps(record, stamps, present));
+        if record.lifecycle == Lifecycle::Creating {
+            // It has not shown whether it was about to start disabled.
+            record.lifecycle = if record.materials.is_empty() { Lifecycle::Enabled } else { Lifecycle::Disabled };
+            stamps.own.insert(Property::State, Stamp::UNKNOWN);
+        }
+        KeptProperties::of(&record, &stamps, present.control.format_level())
+    }
+
     fn empty_box(&self) -> SealedBox {
         SealedBox { source: self.region.clone(), bytes: Vec::new() }
     }
@@ -391,18 +403,4 @@ fn has_opened_boxes(set: &KeySet, control: &ControlState) -> bool {
 /// Returns the versions whose material the backup has.
 fn offered<'a>(saved: &'a KeySet, record: &'a KeyRecord) -> impl Iterator<Item = &'a MaterialVersion> {
     saved.materials.iter().filter(|version| record.has_material(&version.material_id))
-}
-
-/// Returns the properties with which a key resource returns. One that was being created would have become usable.
-fn kept((record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> Option<KeptProperties> {
-    // The store may have set the successor of the source's replica aside.
-    let stored = present.regional.key(&record.key_id).map(|it| Replica::of(it, &present.regional.stamps(it)));
-    let closed = stored.and_then(|successor| successor.closed_stamps(record, stamps));
-    let (mut record, mut stamps) = (record.clone(), closed.unwrap_or_else(|| stamps.clone()));
-    if record.lifecycle == Lifecycle::Creating {
-        // It has not shown whether it was about to start disabled.
-        record.lifecycle = if record.materials.is_empty() { Lifecycle::Enabled } else { Lifecycle::Disabled };
-        stamps.own.insert(Property::State, Stamp::UNKNOWN);
-    }
-    KeptProperties::of(&record, &stamps, present.control.format_level())
 }

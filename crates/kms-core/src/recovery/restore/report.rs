@@ -41,6 +41,12 @@ pub enum Obstacle {
         "this Region has removed it, and nothing shows that it was destroyed: name it with `--destroyed` to restore it"
     )]
     Unexplained,
+    /// Access depends on whether the source and the store have the same replica, and their stamps do not show that.
+    #[error(
+        "data of an earlier version does not show whether the backup and the Region have the same replica: name the key \
+         with `--replicated-again` if it was deleted in this Region and replicated again, or else with `--same-replica`"
+    )]
+    Kinship,
     /// More would be replaced than the operator agreed to.
     #[error("it has changed since the plan was made: repeat the restore")]
     Changed,

@@ -1,5 +1,6 @@
 //! What a restore changes in the Region's own rows: it offers the source's cells to the merge, and reports the difference.
 
+use super::kinship::{Kinship, obstacle_to_succession};
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
 use crate::control::identity::{IdentityState, Meant};
@@ -45,8 +46,10 @@ impl Restorer {
     /// Returns a key as it is offered to this cluster: with stamps, and with the epochs that its names have here.
     pub(super) fn translated(&self, key: &KeyBackup, present: &Present<'_>) -> (KeyRecord, KeyStamps) {
         let (origin, key_id) = (self.terms.origin, key.record.key_id);
-        let mut stamps =
-            key.stamps.clone().unwrap_or_else(|| unstamped::stamps(&key.record, origin.taken_at, origin.store_since));
+        let mut stamps = match &key.stamps {
+            Some(stamps) => stamps.dated(&key.record).into_owned(),
+            None => unstamped::stamps(&key.record, origin.taken_at, origin.store_since),
+        };
         // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
         let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
         stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
@@ -86,15 +89,13 @@ impl Restorer {
         if is_same && self.terms.stamping == Stamping::Own && !is_named {
             return None;
         }
-        let mut offered = KeyBackup { record: Arc::new(record.clone()), grants: Vec::new(), ..key.clone() };
-        offered.grants = key.grants.iter().filter_map(|grant| self.translated_grant(grant, present)).collect();
-        report.grants_left_out = key.grants.len().saturating_sub(offered.grants.len());
-        let mut cells = Cells::of_key(&offered, stamps);
-        cells.grants.retain(|(key_id, grant_id), _| !(present.is_revoked)(&Removal::Grant(*key_id, *grant_id)));
+        let kinship = self.kinship(record, stamps, regional);
+        let (mut cells, grants_left_out) = self.offered_cells(key, record, stamps, present);
+        (cells.is_stored_replica, report.grants_left_out) = (kinship == Some(Kinship::Same), grants_left_out);
         if let Some(existing) = existing {
             cells.close_former(record.key_id, Replica::of(existing, &regional.stamps(existing)));
         }
-        if let Some(obstacle) = obstacle_to_succession(&cells, offer.consent, present) {
+        if let Some(obstacle) = obstacle_to_succession(&cells, kinship, offer.consent, present) {
             report.obstacle = Some(obstacle);
             return None;
         }
@@ -146,6 +147,21 @@ impl Restorer {
         }
         let merge = Merge { cells, grants, materials: Vec::new() };
         Some(Step(Draft::Rows(Box::new(merge), materials.into_iter().map(|id| (record.key_id, id)).collect())))
+    }
+
+    /// Returns the cells of a [translated](Self::translated) key, and the number of its grants whose grantee is gone.
+    pub(super) fn offered_cells(
+        &self,
+        key: &KeyBackup,
+        record: &KeyRecord,
+        stamps: &KeyStamps,
+        present: &Present<'_>,
+    ) -> (Cells, usize) {
+        let grants = key.grants.iter().filter_map(|grant| self.translated_grant(grant, present)).collect();
+        let offered = KeyBackup { record: Arc::new(record.clone()), grants, ..key.clone() };
+        let mut cells = Cells::of_key(&offered, stamps);
+        cells.grants.retain(|(key_id, grant_id), _| !(present.is_revoked)(&Removal::Grant(*key_id, *grant_id)));
+        (cells, key.grants.len().saturating_sub(offered.grants.len()))
     }
 
     /// Plans the aliases that do not return, such as those of a deleted replica. They become tombstones, because they
@@ -295,17 +311,6 @@ impl Restorer {
         };
         is_same.then(|| Arc::new(GrantRecord { names, ..GrantRecord::clone(grant) }))
     }
-}
-
-/// Returns why a restore cannot replace the stored replica with its successor, if the cells are those of a successor.
-fn obstacle_to_succession(cells: &Cells, consent: Consent, present: &Present<'_>) -> Option<Obstacle> {
-    cells.keys.values().find_map(|key| present.regional.succeeded_by(key))?;
-    if present.control.format_level() < FormatLevel::EVIDENCE {
-        // Without a lineage, the control log's copy of the stored replica's policy would win again.
-        return Some(Obstacle::Upgrade);
-    }
-    // Grants that were only added would be revoked later, as those of the stored replica.
-    (consent == Consent::NotAsked).then_some(Obstacle::Changed)
 }
 
 /// Returns whether a source may add its versions to a single-Region key. A made-up one could otherwise choose the key's next

@@ -2,9 +2,10 @@
 
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
-use crate::recovery::merge::{Cells, KeyCells, is_destroyed, keep_greater};
+use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, RegionName};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ const SHARED_PER_BATCH: usize = 5;
 /// A backup file, or the merge of a folder's files, without the material.
 #[derive(Clone, Debug, Default)]
 pub struct Source {
-    /// The keys, each with all its grants.
+    /// The keys, each with all its grants. If a folder may have different replicas of a key, they follow each other, the
+    /// latest first.
     pub keys: Vec<KeyBackup>,
     /// The tombstones.
     pub removals: BTreeMap<Removal, Stamp>,
@@ -84,7 +86,8 @@ impl Source {
             .collect();
         let removals: Vec<_> = removals.chunks(REMOVALS_PER_BATCH).map(|some| Batch::Removals(some.to_vec())).collect();
         // An older copy may still have a destroyed key, and a caller may keep it. It then needs its last properties.
-        shared.chain(removals).chain(self.keys.chunks(KEYS_PER_BATCH).flat_map(key_batches))
+        let distinct = self.keys.chunk_by(|one, next| one.record.key_id != next.record.key_id);
+        shared.chain(removals).chain(distinct.flat_map(|keys| keys.chunks(KEYS_PER_BATCH)).flat_map(key_batches))
     }
 }
 
@@ -118,6 +121,8 @@ pub fn keep_latest<T>(all: &mut Vec<T>, new: T, state: impl Fn(&T) -> &SharedBac
 #[derive(Clone, Debug, Default)]
 pub struct FolderMerge {
     cells: Cells,
+    /// Keys that may be other replicas than those before them. A restore [asks](super::Kinship) about them.
+    apart: Vec<Cells>,
     sets: ControlState,
     vouchers: BTreeMap<KeyId, Vouchers>,
 }
@@ -176,7 +181,9 @@ impl Replay {
 impl FolderMerge {
     /// Adds what some files know.
     pub fn add(&mut self, cells: Cells) {
-        self.cells.merge_replicas(cells);
+        let left = self.cells.merge_replicas(cells);
+        let left = self.apart.iter_mut().fold(left, |left, known| known.merge_replicas(left));
+        self.apart.extend(Some(left).filter(|left| !left.keys.is_empty()));
     }
 
     /// Adds the vouchers of a key.
@@ -216,10 +223,21 @@ impl FolderMerge {
 
     /// Returns the source.
     #[must_use]
-    pub fn finish(mut self) -> Source {
-        let (mut keys, removals) = self.cells.into_rows(&self.sets);
+    pub fn finish(self) -> Source {
+        let (mut keys, mut removals) = self.cells.into_rows(&self.sets);
+        for mut cells in self.apart {
+            cells.merge(Cells::of_removals(removals));
+            let more;
+            (more, removals) = cells.into_rows(&self.sets);
+            keys.extend(more);
+            let began = |key: &KeyBackup| {
+                let stamps = key.stamps.as_ref().filter(|it| it.base != Stamp::UNKNOWN)?;
+                Some(Replica::of(&key.record, stamps).lineage.began)
+            };
+            keys.sort_by_key(|key| (key.record.key_id, Reverse(began(key))));
+        }
         for key in &mut keys {
-            key.vouchers = self.vouchers.remove(&key.record.key_id).unwrap_or_default();
+            key.vouchers = self.vouchers.get(&key.record.key_id).cloned().unwrap_or_default();
         }
         Source { keys, removals }
     }

@@ -81,8 +81,12 @@ impl Generation {
 
     fn stamps_after(&self, at: Timestamp, record: &KeyRecord, is_correction: bool) -> KeyStamps {
         let Some(old) = self.state.key(&record.key_id).filter(|old| old.created_at == record.created_at) else {
-            let is_unknown = is_recovered(record, self.store_since);
-            return KeyStamps::since(if is_unknown { Stamp::UNKNOWN } else { Stamp::at(record.created_at) });
+            if !is_recovered(record, self.store_since) {
+                return KeyStamps::since(Stamp::at(record.created_at));
+            }
+            let mut stamps = KeyStamps::default();
+            stamps.outrank_deleted_replica(record.created_at);
+            return stamps;
         };
         let mut stamps = self.state.stamps(old).into_owned();
         // No caller has chosen the state in which a replica becomes usable.

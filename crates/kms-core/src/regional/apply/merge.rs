@@ -34,9 +34,13 @@ impl RegionalState {
     /// Returns the rows that a merge changes. Wrapped material is empty in them.
     pub(crate) fn merged_rows(&self, offer: &Cells, range: GrantRange) -> Step {
         let mut offer = offer.clone();
-        let succeeded: Vec<_> = offer.keys.values().filter_map(|key| self.succeeded_by(key)).collect();
+        let others = offer.keys.values().filter(|key| key.key_id().is_multi_region() && !offer.is_stored_replica);
+        let succeeded: Vec<_> = others.filter_map(|key| self.succeeded_by(key)).collect();
         for (record, period) in &succeeded {
-            self.revocations_of(record, period).for_each(|(removal, stamp)| offer.remove(removal, stamp));
+            // Earlier aliases and grants need no tombstones, unless the store has listed them since the successor began.
+            offer.keys.entry(record.key_id).and_modify(|key| key.listed = key.listed.max(key.replica().lineage.began));
+            let start = if period.contains(&self.stamps(record).listed) { Stamp::UNKNOWN } else { period.start };
+            self.revocations_of(record, &(start..period.end)).for_each(|(removal, stamp)| offer.remove(removal, stamp));
         }
         let mut merged = self.cells_beside(&offer, range)?;
         for (record, period) in &succeeded {
@@ -143,7 +147,7 @@ impl RegionalState {
         key.state = merged_state(key.state, own, destroyed);
         if range.until.is_some() {
             // Grants beyond the range are not compared yet.
-            key.listed = stored.map_or(key.listed, |stored| self.stamps(stored).listed);
+            key.listed = stored.map_or(key.listed, |stored| self.stamps(stored).listed.min(key.listed));
         }
         let (mut record, mut stamps) = key.rows(stored);
         removals.extend(stamps.take_oldest_tombstones(&record));

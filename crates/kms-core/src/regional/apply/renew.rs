@@ -13,7 +13,7 @@ use std::ops::Range;
 const TOMBSTONES_PER_COMMAND: usize = 1_000;
 
 impl CreateReplica {
-    fn replica(&self) -> Replica {
+    pub(crate) fn replica(&self) -> Replica {
         Replica::new(self.created_at, self.stamps.base, self.stamps.lineage)
     }
 
@@ -43,7 +43,7 @@ impl RegionalState {
     }
 
     /// Returns the tombstones of the aliases and grants that a resource has got in a period.
-    pub(super) fn revocations_of(
+    pub(crate) fn revocations_of(
         &self,
         record: &KeyRecord,
         period: &Range<Stamp>,

@@ -8,6 +8,7 @@ use super::*;
 use crate::regional::grants;
 use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
+use kms_core::recovery::restore::Kinship;
 use kms_core::recovery::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, ScheduleDeletion, SetAlias};
 use kms_types::{AliasName, DayLength, ImportType, KeyState};
@@ -18,6 +19,8 @@ struct Site {
     log: Log,
     state: RegionalState,
     clocks: [Timestamp; 2],
+    /// What the operator says in every restore.
+    kinship: Option<Kinship>,
 }
 
 impl Site {
@@ -30,7 +33,7 @@ impl Site {
         for region in [a(), b()] {
             log.does(&region, directory::register(&[1], RegionRole::Full));
         }
-        Self { region, log, state: RegionalState::default(), clocks: [at(0); 2] }
+        Self { region, log, state: RegionalState::default(), clocks: [at(0); 2], kinship: None }
     }
 
     /// Takes steps until the key is in line or set aside. Returns whether it is set aside.

@@ -65,7 +65,15 @@ pub(super) fn response(
 ) -> pb::RestoreKeysResponse {
     let (removed, shared) =
         (removed.into_iter().map(|it| key(it, false)).collect(), shared.into_iter().map(item).collect());
-    pb::RestoreKeysResponse { keys, removed, shared, needs_shared, compares_material: true, merges: true }
+    pb::RestoreKeysResponse {
+        keys,
+        removed,
+        shared,
+        needs_shared,
+        compares_material: true,
+        merges: true,
+        compares_replicas: true,
+    }
 }
 
 pub(super) fn key(report: KeyReport, has_steps: bool) -> pb::RestoredKey {

@@ -5,11 +5,12 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::recovery::restore::{Stamping, Terms};
+use kms_core::recovery::restore::{Kinship, Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
 use kms_types::KeyId;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -78,10 +79,13 @@ async fn restore_content(
 /// Returns the parameters of a restore for its record.
 pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     let shown = Elements::new().number(Member::KEYS, u64::try_from(request.keys.len()).unwrap_or(u64::MAX));
-    match request.destroyed_key_ids.as_slice() {
-        [] => shown,
-        keys => shown.texts(Member::DESTROYED_KEY_IDS, keys.iter().take(messages::PARTS_MAX).cloned()),
-    }
+    let named = [
+        (Member::DESTROYED_KEY_IDS, &request.destroyed_key_ids),
+        (Member::SAME_REPLICA_KEY_IDS, &request.same_replica_key_ids),
+        (Member::REPLICATED_AGAIN_KEY_IDS, &request.replicated_again_key_ids),
+    ];
+    let named = named.into_iter().filter(|(_, keys)| !keys.is_empty());
+    named.fold(shown, |shown, (member, keys)| shown.texts(member, keys.iter().take(messages::PARTS_MAX).cloned()))
 }
 
 fn changed_keys(response: &pb::RestoreKeysResponse) -> impl Iterator<Item = &pb::RestoredKey> {
@@ -122,7 +126,6 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         return Err(Status::unavailable("the Region is still comparing its store with the control log"));
     }
     check_signer(handles, request)?;
-    let brought_back = request.destroyed_key_ids.iter().map(|id| KeyId::parse(id)).collect::<Result<_, _>>();
     let landmarks = request.landmarks.as_deref().map(decode_shared).transpose();
     let stamping = match header.signing_key_id {
         Some(_) => Stamping::Recorded,
@@ -139,8 +142,28 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         new_cluster: request.new_cluster,
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,
-        brought_back: brought_back.map_err(|_invalid| Status::invalid_argument("destroyed_key_ids: not a key ID"))?,
+        brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,
+        kinships: kinships(request)?,
     })
+}
+
+fn kinships(request: &pb::RestoreKeysRequest) -> Result<BTreeMap<KeyId, Kinship>, Status> {
+    let same = key_ids("same_replica_key_ids", &request.same_replica_key_ids)?;
+    let again = key_ids("replicated_again_key_ids", &request.replicated_again_key_ids)?;
+    // The call's audit record must name every decision.
+    if request.same_replica_key_ids.len().max(request.replicated_again_key_ids.len()) > messages::PARTS_MAX {
+        return Err(Status::invalid_argument(format!("a call can name at most {} replicas", messages::PARTS_MAX)));
+    }
+    if let Some(both) = same.intersection(&again).next() {
+        return Err(Status::invalid_argument(format!("{both} is named as the same replica and as replicated again")));
+    }
+    let same = same.into_iter().map(|key_id| (key_id, Kinship::Same));
+    Ok(same.chain(again.into_iter().map(|key_id| (key_id, Kinship::ReplicatedAgain))).collect())
+}
+
+fn key_ids(field: &str, ids: &[String]) -> Result<BTreeSet<KeyId>, Status> {
+    let parsed = ids.iter().map(|id| KeyId::parse(id)).collect::<Result<_, _>>();
+    parsed.map_err(|_invalid| Status::invalid_argument(format!("{field}: not a key ID")))
 }
 
 /// Checks that this cluster has signed the backup exactly if the operator does not call it new.

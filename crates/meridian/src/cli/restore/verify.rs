@@ -9,7 +9,8 @@ use serde_json::json;
 
 pub(super) fn print(backup: &Backup, format: Format) -> anyhow::Result<()> {
     let (Signed { header, end, .. }, shared) = (&backup.signed, backup.shared.last().cloned().unwrap_or_default());
-    let keys: Vec<&KeyBackup> = backup.source.keys.iter().filter(|key| !backup.source.has_destroyed(key)).collect();
+    let mut keys: Vec<&KeyBackup> = backup.source.keys.iter().filter(|key| !backup.source.has_destroyed(key)).collect();
+    keys.dedup_by_key(|key| key.record.key_id);
     let sum = |count: fn(&KeyBackup) -> usize| keys.iter().map(|key| count(key)).sum::<usize>();
     let versions = |key: &KeyBackup| key.record.materials.iter().filter(|version| version.is_present()).count();
     let (multi_region_keys, materials) = (sum(|key| key.record.is_multi_region().into()), sum(versions));

@@ -82,19 +82,9 @@ impl Site {
         consent: Consent,
         obstacle: Option<&restore::Obstacle>,
     ) -> Option<Fate> {
-        let terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
-        let (restorer, mut fate) = (Restorer::new(&self.region, terms, &self.log.state), None);
+        let mut fate = None;
         for _ in 0..steps {
-            let (regional, control) = (&self.state, &self.log.state);
-            let present = Present {
-                regional,
-                control,
-                now: at(self.log.now + 1),
-                in_principals_file: &|_| false,
-                is_revoked: &|_| false,
-                has_signed: &|_, _| false,
-            };
-            let KeyPlan { report, step } = restorer.plan(&Offer { key, grants_after: None, consent }, &present);
+            let KeyPlan { report, step } = self.plan(key, consent);
             assert_eq!(report.obstacle.as_ref(), obstacle);
             let fate = *fate.get_or_insert(report.fate);
             let Some(step) = step else { return Some(fate) };
@@ -112,6 +102,20 @@ impl Site {
             }
         }
         None
+    }
+
+    pub(super) fn plan(&self, key: &KeyBackup, consent: Consent) -> KeyPlan {
+        let mut terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
+        terms.kinships.extend(self.kinship.map(|kinship| (key.record.key_id, kinship)));
+        let present = Present {
+            regional: &self.state,
+            control: &self.log.state,
+            now: at(self.log.now + 1),
+            in_principals_file: &|_| false,
+            is_revoked: &|_| false,
+            has_signed: &|_, _| false,
+        };
+        Restorer::new(&self.region, terms, &self.log.state).plan(&Offer { key, grants_after: None, consent }, &present)
     }
 
     /// Carries out a caller's deletion of the replica in `b()`.

@@ -1,5 +1,7 @@
 //! An older copy still has a deleted replica, and acknowledges requests after the key was replicated again.
 
+mod in_doubt;
+
 use super::*;
 use kms_core::recovery::backup::KeyBackup;
 use kms_core::recovery::merge::Cells;
@@ -15,6 +17,8 @@ enum Past {
     RestoredAt(u64),
     /// A caller has created it in a Region whose backup was still to return, so it has no base.
     Awaited,
+    /// A version without stamps has written the source at this time.
+    Unstamped(u64),
 }
 
 /// The former replica begins at 6 and its successor at 15. The former one gives access from 200 on.
@@ -33,6 +37,7 @@ impl Past {
                 record: KeyRecord { created_at: at(time), ..KeyRecord::clone(&backup.record) }.into(),
                 ..backup
             },
+            Self::Unstamped(time) => KeyBackup { stamps: Some(KeyStamps::since(Stamp::at(at(time)))), ..backup },
             Self::Awaited => {
                 let stamps = backup.stamps.map(|it| KeyStamps { base: Stamp::UNKNOWN, listed: Stamp::UNKNOWN, ..it });
                 KeyBackup { stamps, ..backup }
@@ -251,9 +256,8 @@ fn a_source_without_stamps_is_no_successor_because_it_was_restored_once() {
         KeyBackup { stamps: Some(KeyStamps::since(Stamp::at(at(150)))), set: site.back_up_as_holder().set, ..earlier };
     let later = Past::RestoredAt(250).of(site.back_up_as_holder());
     site.state = RegionalState::default();
-    for backup in [later, earlier] {
-        site.restore(&backup);
-    }
+    site.restore(&later);
+    assert!(site.restore_answering(&earlier, Kinship::Same));
     assert_eq!((site.policy(), site.state.grants_of(&key(), None).count()), ("later", 2));
 }
 

@@ -1,0 +1,312 @@
+//! Data from below format level 9 does not show whether two resources are one replica.
+
+use super::*;
+use Past::{Awaited, RestoredAt, Unstamped};
+use kms_core::control::ControlChange;
+use kms_core::recovery::behind::Baseline;
+use kms_core::recovery::restore::Batch;
+use kms_core::regional::{Lifecycle, RegionalChange};
+use std::sync::Arc;
+
+/// What has happened to the replica that gives access from 200 on.
+const GIVERS: [&[Past]; 6] =
+    [&[], &[RestoredAt(10)], &[RestoredAt(250)], &[Awaited], &[Awaited, RestoredAt(250)], &[Unstamped(220)]];
+/// What has happened to a successor that has begun at 15.
+const SUCCESSORS: [&[Past]; 6] = [
+    &[],
+    &[RestoredAt(100)],
+    &[RestoredAt(260)],
+    &[Unstamped(50)],
+    &[Unstamped(50), RestoredAt(100)],
+    &[RestoredAt(100), Unstamped(150)],
+];
+const LEVELS: [FormatLevel; 2] = [FormatLevel::STAMPS, FormatLevel::LATEST];
+
+/// The policy, and the numbers of tags, aliases and grants.
+type Access<'a> = (&'a str, usize, usize, usize);
+const OF_SUCCESSOR: Access<'_> = ("own", 0, 1, 1);
+const OF_GIVER: Access<'_> = ("later", 2, 2, 2);
+
+impl Site {
+    /// Restores a key as an operator who answers only if asked. Returns whether the restore has asked.
+    pub(super) fn restore_answering(&mut self, backup: &KeyBackup, kinship: Kinship) -> bool {
+        let has_ended = (0..20).any(|_| {
+            let plan = self.plan(backup, Consent::Given);
+            if plan.report.obstacle == Some(Obstacle::Kinship) {
+                assert!(plan.step.is_none(), "an open question changes nothing");
+                self.kinship = Some(kinship);
+            }
+            self.restore_for(backup, 1).is_some()
+        });
+        assert!(has_ended && !self.settle());
+        self.kinship.take().is_some()
+    }
+
+    /// Returns an empty Region in a cluster that has the key, and awaits the Region's backup.
+    fn awaited(level: FormatLevel) -> Self {
+        let [mut site, _] = both_set_aside(false);
+        site.state = RegionalState::default();
+        site.set_level(level);
+        site
+    }
+
+    fn set_level(&mut self, level: FormatLevel) {
+        self.log.state.absorb(&ControlChange::PutFormatLevel(level));
+    }
+
+    /// Replaces the store with the one that has made a backup.
+    fn put_back(&mut self, backup: &KeyBackup) {
+        self.state = RegionalState::default();
+        backup.clone().rows().for_each(|row| self.state.absorb(&row));
+    }
+
+    fn access(&self) -> Access<'_> {
+        let (store, tags) = (&self.state, self.state.key(&key()).unwrap().tags.len());
+        (self.policy(), tags, store.aliases_of(&key()).count(), store.grants_of(&key(), None).count())
+    }
+}
+
+fn after(pasts: &[Past], backup: KeyBackup) -> KeyBackup {
+    pasts.iter().fold(backup, |backup, past| past.of(backup))
+}
+
+fn giver(pasts: &[Past]) -> KeyBackup {
+    after(pasts, both_set_aside(false)[0].back_up_as_holder())
+}
+
+/// Returns a backup of the giver from before 200.
+fn earlier(pasts: &[Past]) -> KeyBackup {
+    after(pasts, KeyBackup { set: giver(&[]).set, ..Site::with_former_replica(Origin::External).back_up() })
+}
+
+fn successor(pasts: &[Past]) -> KeyBackup {
+    let [_, mut site] = both_set_aside(false);
+    site.log.now = 30;
+    site.acknowledge(RegionalBody::PutKeyPolicy(key(), "own".to_owned(), Default::default()));
+    site.import_again();
+    site.add_grant_and_alias(3);
+    after(pasts, site.back_up_as_holder())
+}
+
+/// Checks each pair of pasts at each level, and names all cases that fail.
+fn for_all(others: &[&[Past]], check: impl Fn(&[Past], &[Past], FormatLevel) + std::panic::RefUnwindSafe) {
+    let pairs = GIVERS.into_iter().flat_map(|one| others.iter().map(move |other| (one, *other)));
+    let cases = pairs.flat_map(|(one, other)| LEVELS.map(|level| (one, other, level)));
+    let failed: Vec<_> = cases.filter(|it| std::panic::catch_unwind(|| check(it.0, it.1, it.2)).is_err()).collect();
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[test]
+fn a_restored_successor_gets_no_access_from_any_backup_of_the_deleted_replica() {
+    for_all(&SUCCESSORS, |former, later, level| {
+        let mut site = Site::awaited(level);
+        site.restore(&successor(later));
+        for level in [level, FormatLevel::LATEST] {
+            site.set_level(level);
+            assert!(!site.restore_answering(&earlier(&[]), Kinship::Same), "this backup has nothing to ask about");
+            site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+            assert_eq!(site.access(), OF_SUCCESSOR);
+        }
+        site.lose_disk();
+        site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+        assert_eq!(site.access(), ("own", 0, 0, 0));
+        site.restore_answering(&successor(later), Kinship::Same);
+        assert_eq!(site.access(), OF_SUCCESSOR);
+    });
+}
+
+#[test]
+fn a_restored_deleted_replica_loses_its_access_to_a_backup_of_its_successor() {
+    for_all(&SUCCESSORS, |former, later, level| {
+        let mut site = Site::awaited(level);
+        site.restore(&giver(former));
+        site.set_level(FormatLevel::LATEST);
+        // That restore has kept only the time of its source, so it has made the latest replica, which nothing succeeds.
+        let is_latest = matches!(former, [Unstamped(_)]) && level < FormatLevel::EVIDENCE;
+        let expected = if is_latest { OF_GIVER } else { OF_SUCCESSOR };
+        for backup in [successor(later), giver(former)] {
+            site.restore_answering(&backup, Kinship::ReplicatedAgain);
+            assert_eq!((site.access(), site.has_material()), (expected, true));
+        }
+    });
+}
+
+#[test]
+fn an_older_copy_with_the_deleted_replica_gives_no_access_to_a_restored_successor() {
+    for_all(&SUCCESSORS, |former, later, level| {
+        let mut site = Site::awaited(level);
+        site.restore(&successor(later));
+        site.settle();
+        let folder = site.back_up();
+        site.put_back(&giver(former));
+        assert!(!site.settle());
+        assert_eq!(site.access(), ("own", 0, 0, 0));
+        site.restore(&folder);
+        site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+        assert_eq!(site.access(), OF_SUCCESSOR);
+    });
+}
+
+#[test]
+fn a_successor_gets_no_access_if_either_replica_is_set_aside() {
+    for_all(&SUCCESSORS, |former, later, _| {
+        let (former, later) = (giver(former), successor(later));
+        for (stored, restored) in [(&former, &later), (&later, &former)] {
+            let mut site = Site::awaited(FormatLevel::LATEST);
+            site.put_back(stored);
+            for backup in [restored, &former] {
+                site.restore_answering(backup, Kinship::ReplicatedAgain);
+                assert_eq!(site.access(), OF_SUCCESSOR);
+            }
+        }
+    });
+}
+
+/// Returns the keys of a folder with these files, in the order of their restore.
+fn folder(files: [&KeyBackup; 2]) -> Vec<KeyBackup> {
+    let mut folder = FolderMerge::default();
+    for file in files {
+        folder.add(Cells::of_key(file, file.stamps.as_ref().unwrap()));
+        folder.add_key_set(file.set.clone().unwrap());
+    }
+    let source = folder.finish();
+    let key = |batch| {
+        let Batch::Keys(keys) = batch else { return None };
+        let [(key, _)] = <[_; 1]>::try_from(keys).expect("a batch has each key once");
+        Some(key)
+    };
+    source.batches([], true, &Default::default()).filter_map(key).collect()
+}
+
+#[test]
+fn a_folder_with_both_replicas_never_gives_the_access_of_the_deleted_one() {
+    for_all(&SUCCESSORS, |former, later, level| {
+        let (former, later) = (giver(former), successor(later));
+        for files in [[&former, &later], [&later, &former]] {
+            let mut site = Site::awaited(level);
+            for key in folder(files) {
+                site.restore_answering(&key, Kinship::ReplicatedAgain);
+                assert_eq!(site.access(), OF_SUCCESSOR);
+            }
+        }
+    });
+}
+
+#[test]
+fn one_replica_keeps_its_later_requests_in_any_order_and_is_asked_about_once() {
+    let pasts: [&[Past]; 4] = [&[], &[RestoredAt(100)], &[Unstamped(50)], &[Unstamped(50), RestoredAt(100)]];
+    for_all(&pasts, |later, first, level| {
+        let (first, later) = (earlier(first), giver(later));
+        for order in [[&first, &later], [&later, &first]] {
+            let [mut files, mut merged, mut set_aside] = [level; 3].map(Site::awaited);
+            for backup in order {
+                files.restore_answering(backup, Kinship::Same);
+            }
+            for backup in folder(order) {
+                merged.restore_answering(&backup, Kinship::Same);
+            }
+            set_aside.put_back(order[0]);
+            set_aside.restore_answering(order[1], Kinship::Same);
+            for (name, mut site) in [("files", files), ("folder", merged), ("set aside", set_aside)] {
+                assert_eq!(site.access(), OF_GIVER, "{name}");
+                assert_eq!(order.map(|backup| site.restore_answering(backup, Kinship::Same)), [false; 2], "{name}");
+                assert_eq!(site.access(), OF_GIVER, "{name}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_successor_that_lists_nothing_after_a_lost_disk_replaces_a_restored_deleted_replica() {
+    for_all(&[&[], &[RestoredAt(100)]], |former, later, level| {
+        let mut lost = Site::awaited(level);
+        lost.restore(&successor(later));
+        lost.lose_disk();
+        let mut site = Site::awaited(FormatLevel::LATEST);
+        site.log.now = 400;
+        site.restore(&giver(former));
+        site.restore_answering(&lost.back_up(), Kinship::ReplicatedAgain);
+        assert_eq!(site.access(), ("own", 0, 0, 0));
+    });
+}
+
+#[test]
+fn an_older_copy_that_counts_as_deleted_stays_disabled_and_revokes_no_grant_of_the_restored_replica() {
+    let mut site = Site::awaited(FormatLevel::STAMPS);
+    site.restore(&earlier(&[Unstamped(50)]));
+    let (folder, mut copy) = (site.back_up(), earlier(&[Unstamped(100)]));
+    Arc::make_mut(&mut copy.record).lifecycle = Lifecycle::Disabled;
+    site.put_back(&copy);
+    assert!(!site.settle());
+    site.restore(&folder);
+    assert_eq!((site.access(), site.state.key(&key()).unwrap().state()), (("former", 1, 1, 1), KeyState::Disabled));
+}
+
+#[test]
+fn a_later_source_that_looks_like_the_store_still_keeps_a_revoked_grant_out() {
+    let mut site = Site::awaited(FormatLevel::STAMPS);
+    for backup in [earlier(&[Unstamped(50)]), earlier(&[Unstamped(240)]), giver(&[Unstamped(220)])] {
+        site.restore_answering(&backup, Kinship::Same);
+    }
+    assert_eq!(site.access(), ("former", 1, 1, 1));
+}
+
+#[test]
+fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_deleted_replica() {
+    let later = successor(&[]);
+    let stamps = Some(KeyStamps { listed: Stamp::at(later.record.created_at), ..KeyStamps::default() });
+    let recovered = KeyBackup { stamps, ..later };
+    for_all(&[&[], &[RestoredAt(100)]], |former, later, _| {
+        let both = [giver(former), after(later, recovered.clone())];
+        for order in [[0, 1], [1, 0]] {
+            let mut site = Site::awaited(FormatLevel::LATEST);
+            for at in order {
+                site.restore_answering(&both[at], Kinship::ReplicatedAgain);
+            }
+            assert_eq!(site.access(), OF_SUCCESSOR, "{order:?}");
+        }
+    });
+}
+
+#[test]
+fn no_answer_overrules_what_the_stamps_show() {
+    for (first, kinship, access) in
+        [(successor(&[]), Kinship::Same, OF_SUCCESSOR), (earlier(&[]), Kinship::ReplicatedAgain, OF_GIVER)]
+    {
+        let mut site = Site { kinship: Some(kinship), ..Site::awaited(FormatLevel::LATEST) };
+        site.restore(&first);
+        site.restore(&giver(&[]));
+        assert_eq!(site.access(), access);
+    }
+}
+
+#[test]
+fn a_successor_that_is_recovered_without_stamps_takes_only_its_own_backups() {
+    for is_of_earlier_version in [false, true] {
+        let mut site = Site::with_former_replica(Origin::AwsKms);
+        let before = site.back_up_as_holder();
+        site.give_access();
+        let deleted = [before, site.back_up_as_holder()];
+        site.set_level(FormatLevel::COPIES);
+        site.settle();
+        site.acknowledge(RegionalBody::PutKeyPolicy(key(), "own".to_owned(), Default::default()));
+        site.add_grant_and_alias(3);
+        let own = Unstamped(site.log.now).of(site.back_up());
+        site.lose_disk();
+        if is_of_earlier_version {
+            let stamps = KeyStamps { listed: Stamp::at(site.log.added_at(&b())), ..KeyStamps::default() };
+            site.state.absorb(&RegionalChange::PutStamps(key(), stamps.into()));
+            let baseline = Baseline::take(&b(), (&site.state, &site.log.state), at(site.log.now), false);
+            for body in baseline.corrections(&site.state, &site.log.state, false) {
+                edit(&mut site.state, body);
+            }
+            assert!(baseline.corrections(&site.state, &site.log.state, false).is_empty());
+        }
+        for backup in deleted {
+            site.restore(&backup);
+            assert_eq!(site.access(), ("", 0, 0, 0), "{is_of_earlier_version}");
+        }
+        site.restore(&own);
+        assert_eq!(site.access(), OF_SUCCESSOR);
+    }
+}

@@ -1,0 +1,79 @@
+//! The data of a released version does not always tell a deleted replica from its successor. A restore then asks.
+
+use meridian_tests::deleted_replica::DeletedReplica;
+use meridian_tests::installed::Installed;
+use meridian_tests::{EU, REGIONS, binary};
+use std::path::Path;
+
+/// The first format level whose backups have stamps.
+const STAMPS_FROM: u64 = 8;
+
+/// Checks that no data of a released version with this format level gives a successor the access of a deleted replica.
+pub(crate) async fn gets_no_access(released: &Path, level: u64) {
+    let (backups, mut cluster) = DeletedReplica::back_up(released).await;
+    assert!(cluster.stop(EU).0.success());
+    for region in REGIONS {
+        cluster.start_again_with(region, binary::meridian()).await;
+    }
+    assert_eq!(backups.access_to_successor(&cluster).await, 0, "the upgraded copy has caught up");
+    drop(cluster);
+
+    for [first, second] in [["deleted", "successor"], ["successor", "deleted"]] {
+        let mut new = Installed::start(&REGIONS, &[]).await;
+        restore(&backups, &new, first, false).await;
+        restore(&backups, &new, second, level < STAMPS_FROM).await;
+        restart(&mut new).await;
+        assert_eq!(backups.access_to_successor(&new).await, 0, "{first}, then {second}");
+    }
+    after_an_earlier_restore(&backups, released, level >= STAMPS_FROM).await;
+}
+
+/// The released version has restored the successor, and has not recorded its beginning.
+async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, asks: bool) {
+    let mut cluster = Installed::make_with(released, &REGIONS, &[]);
+    cluster.start_all().await;
+    drop(backups.restore(released, &cluster, "successor", &[]).await.done());
+    let key = backups.key.as_str().unwrap();
+    let refused = backups.restore(binary::meridian(), &cluster, "deleted", &["--replicated-again", key]).await;
+    assert!(refused.code == 1 && refused.stderr.contains("runs an earlier version"), "{refused:?}");
+
+    restart(&mut cluster).await;
+    restore(backups, &cluster, "deleted", asks).await;
+    drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
+    restore(backups, &cluster, "deleted", asks).await;
+    cluster.kill(EU);
+    std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
+    cluster.start_again(EU).await;
+    assert_eq!(backups.access_to_successor(&cluster).await, 0, "after a lost disk");
+    restore(backups, &cluster, "deleted", asks).await;
+    restart(&mut cluster).await;
+    assert_eq!(backups.access_to_successor(&cluster).await, 0);
+
+    if asks {
+        drop(backups.restore(binary::meridian(), &cluster, "deleted", &["--same-replica", key]).await.done());
+        restart(&mut cluster).await;
+        assert_eq!(backups.access_to_successor(&cluster).await, 4, "the other answer merges everything");
+        let records = cluster.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await.done();
+        assert!(records.stdout.contains("sameReplicaKeyIds"), "{records:?}");
+    }
+}
+
+/// Restores a backup, and answers the question if the restore `asks`.
+async fn restore(backups: &DeletedReplica, cluster: &Installed, name: &str, asks: bool) {
+    let mut answer = backups.restore(binary::meridian(), cluster, name, &[]).await;
+    if asks {
+        assert!(answer.code == 1 && answer.stderr.contains("--replicated-again"), "{answer:?}");
+        let named = ["--replicated-again", backups.key.as_str().unwrap()];
+        answer = backups.restore(binary::meridian(), cluster, name, &named).await;
+    }
+    drop(answer.done());
+}
+
+/// Restarts every node with the version under test.
+async fn restart(cluster: &mut Installed) {
+    for region in REGIONS {
+        assert!(cluster.stop(region).0.success(), "{region} ends in good order");
+        cluster.start_again_with(region, binary::meridian()).await;
+    }
+    cluster.until_healthy().await;
+}
