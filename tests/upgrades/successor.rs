@@ -45,7 +45,8 @@ async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, ask
     std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
     cluster.start_again(EU).await;
     assert_eq!(backups.access_to_successor(&cluster).await, 0, "after a lost disk");
-    restore(backups, &cluster, "deleted", asks).await;
+    // The store no longer knows which aliases and grants it had.
+    restore(backups, &cluster, "deleted", true).await;
     restart(&mut cluster).await;
     assert_eq!(backups.access_to_successor(&cluster).await, 0);
 

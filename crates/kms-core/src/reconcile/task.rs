@@ -198,9 +198,14 @@ impl Place<'_> {
                 stamps.own.entry(Property::Policy).or_insert(Stamp::at(holder.added_at));
             }
         }
+        let is_recovered = holder.status == HolderStatus::Ready && holder.kept.is_some() && kept.stamps.is_none();
         let stamps = kept.stamps.get_or_insert_default();
         if stamps.base == Stamp::UNKNOWN && follows_deletion(self.region, self.control, &set.key_id) {
             stamps.outrank_deleted_replica(holder.added_at);
+        } else if is_recovered && listed == Stamp::UNKNOWN && self.control.format_level() >= FormatLevel::COPIES {
+            // The key has returned from a backup, so no history shows its earlier replicas. The log's copy counts as any source
+            // without stamps that was written after the creation.
+            stamps.base = Stamp::at(holder.added_at).replaced_at(holder.added_at);
         }
         Task::Submit(creation(set, holder.added_at, kept, listed))
     }

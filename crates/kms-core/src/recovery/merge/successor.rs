@@ -60,7 +60,7 @@ impl Replica {
     pub(crate) fn succeeds(self, former: Self) -> bool {
         let Lineage { began, is_estimate, .. } = self.lineage;
         // A later base is from a source without stamps, whose resource may have been created by a restore.
-        let is_recorded = !(is_estimate || former.lineage.is_estimate && self.base > began);
+        let is_recorded = !is_estimate && self.base <= began;
         is_recorded && former.existed_at() < began && !former.creations().contains(&began)
     }
 

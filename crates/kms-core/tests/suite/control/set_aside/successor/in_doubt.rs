@@ -269,6 +269,17 @@ fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_delete
 }
 
 #[test]
+fn a_restored_replica_that_is_recovered_without_stamps_keeps_its_policy_and_asks_about_earlier_grants() {
+    for (kinship, lists) in [(Kinship::ReplicatedAgain, 0), (Kinship::Same, 2)] {
+        let mut site = Site::awaited(FormatLevel::COPIES);
+        site.restore_answering(&successor(&[Unstamped(50)]), kinship);
+        site.lose_disk();
+        assert!(site.restore_answering(&giver(&[Unstamped(220)]), kinship));
+        assert_eq!(site.access(), ("own", 0, lists, lists));
+    }
+}
+
+#[test]
 fn no_answer_overrules_what_the_stamps_show() {
     for (first, kinship, access) in
         [(successor(&[]), Kinship::Same, OF_SUCCESSOR), (earlier(&[]), Kinship::ReplicatedAgain, OF_GIVER)]
