@@ -172,7 +172,7 @@ fn folder(files: [&KeyBackup; 2]) -> Vec<KeyBackup> {
     let source = folder.finish();
     let key = |batch| {
         let Batch::Keys(keys) = batch else { return None };
-        let [(key, _)] = <[_; 1]>::try_from(keys).expect("a batch has each key once");
+        let [(key, _)] = <[_; 1]>::try_from(keys).unwrap();
         Some(key)
     };
     source.batches([], true, &Default::default()).filter_map(key).collect()
