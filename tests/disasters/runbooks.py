@@ -24,6 +24,18 @@ def restore(run: Run, region: str, source: Path, may_advise: bool = False) -> No
     run.site.insist(*restore_arguments(run, region, source), advice="replicate the key" if may_advise else None)
 
 
+def await_cover(run: Run, region: str, damaged: Path) -> None:
+    """Waits for the full backup that follows a merge. Until then, a restore reports the damaged file."""
+
+    def is_covered() -> bool:
+        result = run.site.command(*restore_arguments(run, region, damaged.parent))
+        if result.code not in (0, 69) and not (result.code == 64 and damaged.name in result.errors):
+            fail(f"meridian restore {damaged.parent}: {result}")
+        return result.code == 0
+
+    run.site.until(f"a full backup covers {damaged.name}", is_covered)
+
+
 def interrupt_restore(run: Run, region: str, source: Path) -> None:
     """Kills the node or the command when the restore has begun to write."""
     site, kills_node, delay = run.site, run.chance(0.7), run.random.uniform(0, 0.05)

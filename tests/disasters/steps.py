@@ -11,7 +11,7 @@ from harness.checks import fail
 from .ledger import SHARED, Gap
 from .reading import NoAnswer, ask, read_keys
 from .run import Run, Snapshot, report
-from .runbooks import accept_loss, recover, restore, restore_all_folders, restore_in_any_order
+from .runbooks import accept_loss, await_cover, recover, restore, restore_all_folders, restore_in_any_order
 from .site import REGIONS, copy
 from .verdict import await_verdict, judge_status, kill_once_known
 
@@ -198,7 +198,7 @@ def partial_folder(run: Run, region: str) -> None:
     else:
         os.truncate(file, int(file.stat().st_size * share))
     delete_disk(run, region)
-    start_with_incomplete_folder(run, region, last)
+    start_with_incomplete_folder(run, region, last, damaged=file)
 
 
 def exchange_folder(run: Run, region: str, other: Path | None = None) -> Path:
@@ -210,7 +210,7 @@ def exchange_folder(run: Run, region: str, other: Path | None = None) -> Path:
     return last
 
 
-def start_with_incomplete_folder(run: Run, region: str, last: Path) -> None:
+def start_with_incomplete_folder(run: Run, region: str, last: Path, damaged: Path | None = None) -> None:
     """Only `status` can tell the operator that the `last` folder is needed."""
     run.say(f"{region}: start")
     run.site.launch(region)
@@ -220,6 +220,8 @@ def start_with_incomplete_folder(run: Run, region: str, last: Path) -> None:
     restore_in_any_order(run, region, [last])
     run.sources[region].append(last)
     if not run.site.self_restore:
+        if damaged:
+            await_cover(run, region, damaged)
         restore(run, region, run.site.folder(region))
 
 
