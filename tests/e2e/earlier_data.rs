@@ -1,5 +1,6 @@
 //! Data directories of earlier versions open, and their ciphertexts decrypt.
 
+use crate::lost_disk::lose_disk;
 use aws_sdk_kms::types::KeyState;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -57,6 +58,26 @@ async fn the_data_directory_of_the_first_version_opens_and_stays_usable() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_backup_and_drill_report_of_format_level_6_stay_usable() {
+    restore_level_6_after(async |_| {}).await;
+}
+
+/// The backup has no stamps, so only the control log shows whether an import was lost or deleted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn imports_of_format_level_6_return_after_a_start_with_the_wrong_root_key() {
+    restore_level_6_after(async |cluster| {
+        let file = cluster.region_dir(US).join("root.key");
+        let root_key = std::fs::read(&file).unwrap();
+        std::fs::write(&file, "5a".repeat(32)).unwrap();
+        let started = cluster.cli_async(&["chaos", "restart", US]).await;
+        assert_ne!(started.code, 0, "the Region waits for an operator");
+        lose_disk(cluster, US).await;
+        std::fs::write(&file, root_key).unwrap();
+    })
+    .await;
+}
+
+/// Uses the data of format level 6, and restores a lost disk from its backup. `mishap` runs while that disk is empty.
+async fn restore_level_6_after(mishap: impl AsyncFnOnce(&Cluster)) {
     let facts: Value = serde_json::from_slice(&std::fs::read(vectors().join("v3.json")).unwrap()).unwrap();
     let archive = Some(vectors().join("v3.tar.xz"));
     let cluster = Cluster::start_with(ClusterOptions { archive, ..Default::default() });
@@ -77,8 +98,8 @@ async fn data_backup_and_drill_report_of_format_level_6_stay_usable() {
     all_decrypt().await;
     drop(cluster.cli_async(&["drill", "verify", &kept("drill")]).await.done());
 
-    cluster.chaos(&["kill", US]).await;
-    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
+    lose_disk(&cluster, US).await;
+    mishap(&cluster).await;
     cluster.chaos(&["restart", US]).await;
     let (backup, identity) = (kept("us-east-1.backup"), kept("backup-keys/identity.key"));
     drop(cluster.cli_async(&["restore", &backup, "--identity", &identity, "--to", US, "--yes"]).await.done());
@@ -104,8 +125,7 @@ async fn data_and_backup_folder_of_format_level_7_stay_usable() {
     };
     is_complete().await;
 
-    cluster.chaos(&["kill", US]).await;
-    std::fs::remove_dir_all(cluster.region_dir(US).join("data")).unwrap();
+    lose_disk(&cluster, US).await;
     cluster.chaos(&["restart", US]).await;
     for (source, keys) in [("backups/us-east-1", "backups"), ("kept/us-east-1.backup", "kept/backup-keys")] {
         let (source, identity) = (path(source), path(&format!("{keys}/identity.key")));

@@ -8,7 +8,7 @@ use std::time::Duration;
 const RECOVERY: Duration = Duration::from_secs(15);
 
 /// Kills a Region and removes its data directory.
-async fn lose_disk(cluster: &Cluster, region: &str) {
+pub(crate) async fn lose_disk(cluster: &Cluster, region: &str) {
     cluster.chaos(&["kill", region]).await;
     std::fs::remove_dir_all(cluster.region_dir(region).join("data")).unwrap();
 }

@@ -120,7 +120,13 @@ impl Place<'_> {
         let step = next_allowed_step(self.region, set.map(AsRef::as_ref), record, &may_hold);
         let rule = step.as_ref().and_then(|step| forbidden_step(self.region, self.control, record, key_id, step));
         let is_held = record.is_some_and(|record| self.regional.is_deletion_held(record));
-        let step = step.filter(|step| !(is_held && matches!(step, Step::StartDeletionClock { .. })));
+        let step = step.filter(|step| match step {
+            Step::StartDeletionClock { .. } => !is_held,
+            // An empty store gets its sealing key after the control log has recorded the loss. A restore would take an
+            // earlier report for a deletion.
+            Step::ReportImport { present: false, .. } => self.has_sealing_key,
+            _ => true,
+        });
         if self.control.format_level() >= FormatLevel::RECOVERY
             // The removal of a tag that forbids the step must reach the control log.
             && (rule.is_some() || matches!(step, None | Some(Step::DriveRotation(_))))

@@ -20,6 +20,7 @@ fn single() -> KeyId {
 struct Site {
     log: Log,
     state: RegionalState,
+    has_sealing_key: bool,
 }
 
 /// A copy of the Region's store.
@@ -33,7 +34,8 @@ impl Site {
 
     /// Creates `key()` and `single()`, both with material 1.
     fn new(origin: Origin, level: FormatLevel) -> Self {
-        let mut site = Self { log: Log { state: ControlState::default(), now: 0 }, state: RegionalState::default() };
+        let log = Log { state: ControlState::default(), now: 0 };
+        let mut site = Self { log, state: RegionalState::default(), has_sealing_key: true };
         site.log.does(&a(), ControlBody::RaiseFormat(level));
         for region in [a(), b()] {
             let body =
@@ -72,9 +74,9 @@ impl Site {
     }
 
     fn task(&self, knowledge: Knowledge) -> Option<Task> {
-        let (region, control, regional) = (&a(), &self.log.state, &self.state);
+        let (region, control, regional, has_sealing_key) = (&a(), &self.log.state, &self.state, self.has_sealing_key);
         let (day, default_policy) = (DayLength::default(), &|_: &_| "default".to_owned());
-        Place { region, control, regional, knowledge, has_sealing_key: true, clocks: [LATE; 2], day, default_policy }
+        Place { region, control, regional, knowledge, has_sealing_key, clocks: [LATE; 2], day, default_policy }
             .next_task(&key())
     }
 
@@ -380,6 +382,26 @@ fn a_lost_disk_does_not_count_as_a_deletion_of_imported_material() {
     assert!(is_deleted(&site), "a caller's request counts although the store lacks the material");
     site.start(&copy, true, Vec::new());
     assert!(!site.record(key()).has_material(&material(1)));
+}
+
+#[test]
+fn an_empty_store_reports_a_missing_import_only_after_its_loss() {
+    for mut site in Site::at_both_levels(Origin::External) {
+        let is_imported = |site: &Site| site.log.state.key_set(&key()).unwrap().materials[0].imported_by.contains(&a());
+        let copy = site.copy();
+        site.has_sealing_key = false;
+        site.start(&Copy::default(), true, Vec::new());
+        assert!(is_imported(&site));
+
+        let loss = RecoveryBody::KeepKeys { sealing_public_key: vec![1], wrapped: vec![1], store_lost: true };
+        site.log.does(&a(), ControlBody::Recovery(loss));
+        site.has_sealing_key = true;
+        site.settle();
+        assert!(!is_imported(&site));
+
+        site.start(&copy, true, Vec::new());
+        assert_eq!(site.record(key()).state(), KeyState::Enabled);
+    }
 }
 
 #[test]

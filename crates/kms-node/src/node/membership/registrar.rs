@@ -187,8 +187,11 @@ impl Registrar {
             self.refused = Some(kept.clone());
             return Ok(false);
         }
-        // Before the keys are used: after a crash, nothing here shows that the store was lost.
+        // The loss goes on record first. With its keys the Region reports its imports as missing, and after a crash
+        // nothing here shows that the store was lost.
         self.report_loss(entry).await;
+        let can_record = self.parts.control.state().format_level() >= FormatLevel::SIGNING_KEYS;
+        anyhow::ensure!(!(can_record && self.loss_to_report), "the control log has not recorded the loss of the store");
         let (keks, signer) = (Arc::clone(&self.parts.hierarchy.keks), Arc::clone(&self.parts.registration.signer));
         spawn_blocking(move || KekRotation::adopt_keys(&keks, keys, &signer)).await??;
         tracing::warn!(
@@ -275,8 +278,7 @@ impl Registrar {
         }
     }
 
-    /// Records in the entry that the store was lost. Without a majority, or below the format level for it, the
-    /// keys are used all the same, and `keep_keys` reports the loss later.
+    /// Records in the entry that the store was lost. Below the format level for it, `keep_keys` reports the loss later.
     async fn report_loss(&mut self, entry: &RegionEntry) {
         let body = RecoveryBody::KeepKeys {
             sealing_public_key: entry.sealing_public_key.clone(),

@@ -103,7 +103,11 @@ fn lines(found: &Findings, done: bool) -> Vec<String> {
         CHECKED_MAX,
         "keys get an imported version that their other Regions must import too",
     );
-    add(&found.imports_left_out, NAMED_MAX, "keys have imported material that was deleted since; it is skipped");
+    add(
+        &found.imports_left_out,
+        NAMED_MAX,
+        "keys have imported material that counts as deleted since; it is skipped unless you name the key with --destroyed",
+    );
     add(
         &found.outdated,
         CHECKED_MAX,
