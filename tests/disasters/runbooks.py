@@ -1,5 +1,6 @@
 """The operator's restores, and the way back after the control log has lost changes."""
 
+import contextlib
 import re
 import time
 from pathlib import Path
@@ -42,7 +43,12 @@ def interrupt_restore(run: Run, region: str, source: Path) -> None:
     run.say(f"{region}: restore {source.name}, and kill the {'node' if kills_node else 'command'}")
 
     def size() -> int:
-        return sum(file.stat().st_size for file in site.folder(region).glob("*.changes"))
+        total = 0
+        for file in site.folder(region).glob("*.changes"):
+            # The running node removes old files.
+            with contextlib.suppress(FileNotFoundError):
+                total += file.stat().st_size
+        return total
 
     # Without the Region's client, only the restore makes the folder grow.
     with run.traffic.keys[region].busy:
