@@ -187,8 +187,8 @@ impl Registrar {
             self.refused = Some(kept.clone());
             return Ok(false);
         }
-        // The loss goes on record first. With its keys the Region reports its imports as missing, and after a crash
-        // nothing here shows that the store was lost.
+        // The control log must record the loss before the node adopts the keys. The node then reports its imports as
+        // missing, and would not notice the loss again after a crash.
         self.report_loss(entry).await;
         let can_record = self.parts.control.state().format_level() >= FormatLevel::SIGNING_KEYS;
         anyhow::ensure!(!(can_record && self.loss_to_report), "the control log has not recorded the loss of the store");
