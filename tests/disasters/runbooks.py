@@ -25,8 +25,8 @@ def restore(run: Run, region: str, source: Path, may_advise: bool = False) -> No
     run.site.insist(*restore_arguments(run, region, source), advice="replicate the key" if may_advise else None)
 
 
-def await_cover(run: Run, region: str, damaged: Path) -> None:
-    """Waits for the full backup that follows a merge. Until then, a restore reports the damaged file."""
+def restore_damaged_folder(run: Run, region: str, damaged: Path) -> None:
+    """Repeats a restore until it ends with 0. It reports the damaged file until the node's next full backup."""
 
     def is_covered() -> bool:
         result = run.site.command(*restore_arguments(run, region, damaged.parent))

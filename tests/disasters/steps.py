@@ -11,7 +11,7 @@ from harness.checks import fail
 from .ledger import SHARED, Gap
 from .reading import NoAnswer, ask, read_keys
 from .run import Run, Snapshot, report
-from .runbooks import accept_loss, await_cover, recover, restore, restore_all_folders, restore_in_any_order
+from .runbooks import accept_loss, recover, restore, restore_all_folders, restore_damaged_folder, restore_in_any_order
 from .site import REGIONS, copy
 from .verdict import await_verdict, judge_status, kill_once_known
 
@@ -221,7 +221,7 @@ def start_with_incomplete_folder(run: Run, region: str, last: Path, damaged: Pat
     run.sources[region].append(last)
     if not run.site.self_restore:
         if damaged:
-            await_cover(run, region, damaged)
+            restore_damaged_folder(run, region, damaged)
         restore(run, region, run.site.folder(region))
 
 
