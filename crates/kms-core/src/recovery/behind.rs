@@ -75,12 +75,10 @@ impl Baseline {
                 later.extend(later_in_log(regional, record, holder));
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
                 let copy = unstamped::OlderCopy { region: &self.region, regional, control, started: self.started };
-                later.extend(
-                    (is_copy && !self.is_stamped)
-                        .then(|| copy.later_in_log(record, then, holder))
-                        .flatten()
-                        .and_then(|it| change(regional, it)),
-                );
+                if is_copy && !self.is_stamped {
+                    let cells = [copy.later_in_log(record, then, holder), copy.expired_imports(record, holder)];
+                    later.extend(cells.into_iter().filter_map(|it| change(regional, it?)));
+                }
             }
         }
         // The holds come first, because the other commands remove the evidence of a copy.

@@ -8,6 +8,7 @@
 
 mod addition;
 mod diverged;
+mod imports;
 mod key_set;
 mod kinship;
 mod report;

@@ -13,8 +13,8 @@ pub use generation::Generation;
 pub use store_history::StoreHistory;
 
 use crate::control::{ControlState, Holder, HoldingEnd};
-use crate::recovery::merge::Cells;
-use crate::regional::{KeyRecord, KeyStamps, Property, RegionalChange, RegionalState, Stamp};
+use crate::recovery::merge::{Cells, KeyCells};
+use crate::regional::{KeyRecord, KeyStamps, LocalMaterial, Property, RegionalChange, RegionalState, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,22 +46,23 @@ fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
     record.is_multi_region() && record.created_at < since
 }
 
-/// Returns the imports of a multi-Region key whose removal a Region has reported after `had`, each with that time. A
-/// Region also reports imports as removed after the loss of its disk, so a report after such a loss does not count.
-pub(crate) fn deleted_imports(
+/// Returns the imports of a multi-Region key that a Region has reported as missing after `had`, each with that time, unless
+/// the last loss of its disk explains the report. A caller may have deleted them. An earlier lost disk or an older copy causes
+/// the same report, so it must never become a tombstone.
+pub(crate) fn missing_imports<'a>(
     (region, control): (&RegionName, &ControlState),
-    record: &KeyRecord,
+    record: &'a KeyRecord,
     had: impl Fn(&KeyMaterialId) -> Stamp,
-) -> Vec<(KeyMaterialId, Stamp)> {
+) -> Vec<(&'a LocalMaterial, Timestamp)> {
     let lost_at = control.region(region).and_then(|entry| entry.recovery.store_lost_at);
-    let deleted = record.materials.iter().filter(|it| it.import.is_some() && it.is_present()).filter_map(|version| {
+    let missing = record.materials.iter().filter(|it| it.import.is_some() && it.is_present()).filter_map(|version| {
         let (id, holdings) = (version.material_id, &control.history(&record.key_id)?.holdings);
         let (mark, end) = holdings.iter().rfind(|it| it.region == *region && it.material_id == id)?.ended?;
         let since = had(&id).time();
         let is_loss = lost_at.is_some_and(|lost_at| (since..=mark.at).contains(&lost_at));
-        (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((id, Stamp::at(mark.at)))
+        (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((version, mark.at))
     });
-    deleted.collect()
+    missing.collect()
 }
 
 /// Returns the properties in which two states of a key resource differ.
@@ -119,9 +120,25 @@ impl OlderCopy<'_> {
             let stamp = own.of(&property);
             stamps.own.extend((is_later && stamp < self.started).then(|| (property, stamp.next_step())));
         }
-        let had = |id: &KeyMaterialId| own.of(&Property::Import(*id));
-        let deleted = deleted_imports((self.region, self.control), record, had);
-        stamps.own.extend(deleted.into_iter().map(|(id, stamp)| (Property::Import(id), stamp)));
         Some(Cells::of_kept(record, kept, &stamps)).filter(|_| !stamps.own.is_empty() && own.base != Stamp::UNKNOWN)
+    }
+
+    /// Returns the cells in which the copy's [missing imports](missing_imports) have expired. The merge holds these dates, so
+    /// the material is neither usable nor destroyed until a backup, the owner or an operator decides.
+    pub(crate) fn expired_imports(&self, record: &KeyRecord, now: &Holder) -> Option<Cells> {
+        now.kept.as_ref().filter(|kept| kept.stamps.is_none())?;
+        let (mut expired, mut stamps) = (record.clone(), self.regional.stamps(record).into_owned());
+        for (version, at) in
+            missing_imports((self.region, self.control), record, |id| stamps.of(&Property::Import(*id)))
+        {
+            if version.expires_at().is_none_or(|expiry| expiry > at) {
+                expired.materials.iter_mut().find(|it| *it == version)?.import.as_mut()?.expires_at = Some(at);
+                let import = Property::Import(version.material_id);
+                stamps.own.insert(import.clone(), stamps.of(&import).next_step());
+            }
+        }
+        let mut cells = Cells::default();
+        cells.merge_key(KeyCells::of(&expired, &stamps));
+        (expired != *record).then_some(cells)
     }
 }

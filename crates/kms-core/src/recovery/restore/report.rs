@@ -2,7 +2,7 @@
 
 use crate::control::{KeySet, RestoreMaterial};
 use crate::regional::{KeyRecord, RegionalChange, RegionalState};
-use kms_types::{AliasName, GrantId, KeyId, KeyState};
+use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
 
 /// Whether a key returns, and if not, why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +41,20 @@ pub enum Obstacle {
         "this Region has removed it, and nothing shows that it was destroyed: name it with `--destroyed` to restore it"
     )]
     Unexplained,
+    /// The Region has reported an import as missing since a source without stamps was written, and has no tombstone of it.
+    #[error(
+        "data of an earlier version does not show whether its imported material {0} was lost or deleted: restore the \
+         Region's backup folder first if it has one; otherwise name the key with `--destroyed` to restore the material, \
+         or call DeleteImportedKeyMaterial for it and repeat the restore"
+    )]
+    UnexplainedImport(KeyMaterialId),
+    /// The same, but the store is an older copy that still has the material.
+    #[error(
+        "data of an earlier version does not show whether its imported material {0} was lost or deleted, so the Region holds \
+         it as expired: run `meridian region held-dates REGION --key KEY-ID` with `--discard` to keep it or `--apply` to \
+         delete it, then repeat the restore"
+    )]
+    PresumedExpiry(KeyMaterialId),
     /// Access depends on whether the source and the store have the same replica, and their stamps do not show that.
     #[error(
         "data of an earlier version does not show whether the backup and the Region have the same replica: name the key \

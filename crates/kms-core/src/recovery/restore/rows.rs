@@ -3,13 +3,13 @@
 use super::kinship::{Kinship, obstacle_to_succession};
 use super::step::Draft;
 use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
+use crate::control::FormatLevel;
 use crate::control::identity::{IdentityState, Meant};
-use crate::control::{ControlState, FormatLevel};
 use crate::recovery::backup::KeyBackup;
-use crate::recovery::merge::{Cell, Cells, KeyCells, Replica, is_destroyed};
+use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed};
 use crate::recovery::unstamped;
 use crate::regional::{
-    ANY_VERSION, AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
+    AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
     RegionalChange, RegionalState, Removal, Stamp,
 };
 use kms_types::{KeyId, KeyMaterialId, KeySpec, Origin};
@@ -95,7 +95,8 @@ impl Restorer {
         if let Some(existing) = existing {
             cells.close_former(record.key_id, Replica::of(existing, &regional.stamps(existing)));
         }
-        if let Some(obstacle) = obstacle_to_succession(&cells, kinship, offer.consent, present) {
+        let question = existing.and_then(|existing| self.unexplained_import(record, existing, present));
+        if let Some(obstacle) = question.or_else(|| obstacle_to_succession(&cells, kinship, offer.consent, present)) {
             report.obstacle = Some(obstacle);
             return None;
         }
@@ -225,67 +226,6 @@ impl Restorer {
             cell.state = own.state;
         }
         state_waits
-    }
-
-    /// Adapts the imports of a source where their stamps alone do not decide.
-    fn settle_imports(
-        &self,
-        offered: &mut KeyCells,
-        own: &KeyCells,
-        (saved, listed): (&KeyRecord, Stamp),
-        existing: &KeyRecord,
-        present: &Present<'_>,
-    ) {
-        let key_id = saved.key_id;
-        let is_named = self.terms.brought_back.contains(&key_id);
-        if self.terms.stamping == Stamping::Missed && !is_named {
-            let had = |_: &_| Stamp::at(self.terms.origin.taken_at);
-            for (id, stamp) in unstamped::deleted_imports((&self.region, present.control), saved, had) {
-                // The store may have imported it again.
-                offered.imports.insert(
-                    id,
-                    Cell {
-                        stamp: if existing.has_material(&id) { Stamp::UNKNOWN } else { stamp },
-                        value: Default::default(),
-                    },
-                );
-            }
-        }
-        let stamps = present.regional.stamps(existing);
-        // An import from before belongs to an earlier replica. A folder can have both replicas.
-        let began = stamps.listed.min(stamps.base).max(listed.min(Stamp::at(saved.created_at)));
-        let any = [own, &*offered].map(|cells| cells.imports.get(&ANY_VERSION).map(|cell| cell.stamp));
-        let any = any.into_iter().flatten().max().unwrap_or_default();
-        for (id, cell) in
-            offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
-        {
-            let withdrawn = present.regional.removal(&Removal::Import(key_id, *id));
-            let absent = own.imports.get(id).map(|absent| absent.stamp).max(withdrawn).unwrap_or_default();
-            let has_own_stamp = withdrawn.is_some() || stamps.own.contains_key(&Property::Import(*id));
-            let is_earlier = saved.is_multi_region() && cell.stamp < began;
-            // Either the earlier replica had the last copy, or the control log has lost it, so no caller has deleted it.
-            let is_inherited = || {
-                let set = present.control.key_set(&key_id);
-                set.is_some_and(|set| {
-                    self.no_other_has(set, id, present.control) || !self.has_given_up(&key_id, id, present.control)
-                })
-            };
-            if is_named && (absent.max(any) > cell.stamp || is_earlier) {
-                cell.stamp = absent.max(any).max(began).replaced_at(present.now);
-            } else if any > cell.stamp {
-                *cell = Cell { stamp: any, value: Default::default() };
-            } else if is_earlier && !has_own_stamp && is_inherited() {
-                cell.stamp = absent.max(began);
-            } else if is_earlier {
-                *cell = Cell { stamp: Stamp::UNKNOWN, value: Default::default() };
-            }
-        }
-    }
-
-    /// Returns whether the control log has on record that this Region ceased to have a version.
-    pub(super) fn has_given_up(&self, key_id: &KeyId, id: &KeyMaterialId, control: &ControlState) -> bool {
-        let mut holdings = control.history(key_id).into_iter().flat_map(|history| &history.holdings);
-        holdings.any(|it| it.material_id == *id && it.region == self.region && it.ended.is_some())
     }
 
     /// Returns the latest destruction of a key that the store or the control log has on record.

@@ -1,5 +1,7 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
+mod missing_imports;
+
 use super::*;
 use kms_core::control::{FormatLevel, KeptProperties, OfferImportedMaterial, RecoveryBody};
 use kms_core::reconcile::{Place, Task};
@@ -276,6 +278,11 @@ fn a_copy_deletes_imported_material_that_a_caller_has_deleted_since() {
         site.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: None });
         site.start(&copy, true, Vec::new());
         assert_eq!(site.record(key()).state_at(LATE), KeyState::PendingImport);
+        if site.log.state.format_level() < FormatLevel::STAMPS {
+            // The control log has no tombstone, so an operator decides.
+            site.resolve(Resolution::Apply);
+            assert!(site.is_done_late(RegionalBody::ExpireMaterial { key_id: key(), material_id: material(1) }));
+        }
         assert!(!site.record(key()).has_material(&material(1)));
     }
 }

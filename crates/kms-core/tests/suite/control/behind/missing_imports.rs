@@ -1,0 +1,143 @@
+//! Below format level 8, the control log shows that a Region lacks an import, but not whether a caller has deleted it.
+
+use super::*;
+use kms_core::recovery::restore::Obstacle;
+
+/// A key in a source, and the terms of its restore.
+type Source = (KeyBackup, Terms);
+
+/// Two ways to lose an import that the last recorded loss of the disk does not explain.
+const LOSSES: [fn(&mut Site); 2] =
+    [|site| (0..2).for_each(|_| site.lose_disk()), |site| site.start(&Copy::default(), true, Vec::new())];
+
+impl Site {
+    fn without_stamps() -> Self {
+        Self::new(Origin::External, FormatLevel::COPIES)
+    }
+
+    fn lose_disk(&mut self) {
+        let loss = RecoveryBody::KeepKeys { sealing_public_key: vec![1], wrapped: vec![1], store_lost: true };
+        self.log.does(&a(), ControlBody::Recovery(loss));
+        self.start(&Copy::default(), true, Vec::new());
+    }
+
+    fn delete_import(&mut self) {
+        self.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: Some(material(1)) });
+    }
+
+    fn file(&self) -> Source {
+        let saved = KeyBackup::all(&a(), &self.state, &self.log.state).into_iter().find(|it| it.record.key_id == key());
+        let origin = BackupOrigin { taken_at: at(self.log.now), store_since: at(0) };
+        (saved.unwrap(), Terms::new(origin, Stamping::Missed))
+    }
+
+    fn folder(&self) -> Source {
+        let (saved, terms) = self.file();
+        let stamps = Some(self.state.stamps(&saved.record).into_owned());
+        (KeyBackup { stamps, ..saved }, Terms { stamping: Stamping::Folder, ..terms })
+    }
+
+    /// Restores a source. Returns its obstacle, and whether the key is usable afterwards.
+    fn restore(&mut self, (saved, terms): &Source) -> (Option<Obstacle>, bool) {
+        for _ in 0..5 {
+            let present = Present {
+                regional: &self.state,
+                control: &self.log.state,
+                now: at(self.log.now),
+                in_principals_file: &|_| false,
+                has_signed: &|_, _| false,
+                is_revoked: &|_| false,
+            };
+            let offer = Offer { key: saved, grants_after: None, consent: Consent::Given };
+            let plan = Restorer::new(&a(), terms.clone(), &self.log.state).plan(&offer, &present);
+            match plan.step.map(|step| step.action(|_, _| Err(()), |_| Ok(wrapped()))) {
+                None => return (plan.report.obstacle, self.record(key()).state_at(LATE) == KeyState::Enabled),
+                Some(Ok(Action::Submit(body))) => self.does(body),
+                other => unreachable!("{other:?}"),
+            }
+        }
+        panic!("the restore does not end")
+    }
+}
+
+fn held() -> (Option<Obstacle>, bool) {
+    (Some(Obstacle::PresumedExpiry(material(1))), false)
+}
+
+fn question() -> (Option<Obstacle>, bool) {
+    (Some(Obstacle::UnexplainedImport(material(1))), false)
+}
+
+#[test]
+fn a_file_asks_about_a_lost_import_and_the_folder_or_the_operator_returns_it() {
+    for (lose, has_folder) in LOSSES.into_iter().flat_map(|lose| [(lose, true), (lose, false)]) {
+        let mut site = Site::without_stamps();
+        let (file, folder) = (site.file(), site.folder());
+        lose(&mut site);
+        let before = site.state.clone();
+        assert_eq!(site.restore(&file), question());
+        assert_eq!(site.state, before);
+        let named = (file.0.clone(), Terms { brought_back: [key()].into(), ..file.1.clone() });
+        assert_eq!(site.restore(if has_folder { &folder } else { &named }), (None, true));
+        assert_eq!(site.restore(&file), (None, true));
+    }
+}
+
+#[test]
+fn a_file_asks_about_a_deleted_import_until_the_folder_or_a_caller_confirms_the_deletion() {
+    for has_folder in [true, false] {
+        let mut site = Site::without_stamps();
+        let (file, stale) = (site.file(), site.folder());
+        site.delete_import();
+        let folder = site.folder();
+        site.lose_disk();
+        assert_eq!(site.restore(&file), question());
+        if has_folder {
+            assert_eq!(site.restore(&folder), (None, false));
+        } else {
+            site.delete_import();
+        }
+        assert_eq!([site.restore(&file), site.restore(&stale)], [(None, false), (None, false)]);
+    }
+}
+
+#[test]
+fn one_lost_disk_and_an_expiry_need_no_answer() {
+    let mut site = Site::without_stamps();
+    let file = site.file();
+    site.lose_disk();
+    assert_eq!(site.restore(&file), (None, true));
+
+    site.does(import(key(), Some(100)));
+    let file = site.file();
+    site.log.now = 100;
+    site.does(RegionalBody::ExpireMaterial { key_id: key(), material_id: material(1) });
+    site.lose_disk();
+    assert_eq!(site.restore(&file), (None, false));
+    assert!(!site.record(key()).has_material(&material(1)));
+}
+
+#[test]
+fn a_disk_that_was_away_keeps_the_import_that_other_stores_have_lacked() {
+    for lose in LOSSES {
+        let mut site = Site::without_stamps();
+        let (disk, folder) = (site.copy(), site.folder());
+        lose(&mut site);
+        site.start(&disk, true, Vec::new());
+        assert_eq!(site.restore(&folder), held());
+        site.resolve(Resolution::Discard);
+        site.start(&site.copy(), true, Vec::new());
+        assert_eq!(site.restore(&folder), (None, true));
+    }
+}
+
+#[test]
+fn no_file_revives_a_deleted_import_in_an_older_copy_and_the_folder_destroys_it() {
+    let mut site = Site::without_stamps();
+    let (copy, file) = (site.copy(), site.file());
+    site.delete_import();
+    let folder = site.folder();
+    site.start(&copy, true, Vec::new());
+    assert_eq!([site.restore(&file), site.restore(&folder)], [held(), (None, false)]);
+    assert_eq!((site.record(key()).has_material(&material(1)), site.state.held_dates(None).count()), (false, 0));
+}
