@@ -10,9 +10,9 @@ from harness.checks import fail
 
 from .reading import ask
 from .run import Run
-from .runbooks import restore
+from .runbooks import restore, restore_arguments
 from .site import REGIONS, Site, copy
-from .steps import put_back
+from .steps import delete_disk, put_back
 from .verdict import await_verdict, judge_status, kill_once_known
 
 VECTORS = Path(__file__).resolve().parents[1] / "vectors" / "data-directory"
@@ -54,20 +54,32 @@ def lose_disk_during_upgrade(run: Run) -> None:
     run.say(f"== lost_disk_during_upgrade in {region}")
     snapshot = run.take_snapshot(region, is_image=True)
     run.work(region)
+    with run.traffic.keys[region].busy:
+        run.traffic.keys[region].create(imported=1, multi_region=1)
+    run.back_up(region)
+    file = run.sources[region][-1]
     if point == "before":
         finish(run)
     run.work(region)
     kill_once_known(run, region)
     with run.traffic.keys[region].busy:
-        if run.chance(0.5):
-            site.delete_disk(region)
-        else:
-            put_back(run, region, snapshot)
-        site.launch(region)
-        site.await_health()
+        for is_repeated in (False, True)[: run.random.randint(1, 2)]:
+            if is_repeated:
+                site.await_kept_keys()
+                site.kill(region)
+            if run.chance(0.5):
+                delete_disk(run, region)
+            else:
+                put_back(run, region, snapshot)
+            site.launch(region)
+            site.await_health()
         if point == "between":
             finish(run, may_refuse=True)
         judge_status(run)
+        if run.chance(0.7):
+            run.say(f"{region}: restore {file.name}")
+            site.insist(*restore_arguments(run, region, file), advice="was lost or deleted")
+            judge_status(run)
         restore(run, region, site.folder(region))
     finish(run)
     run.check(*REGIONS)

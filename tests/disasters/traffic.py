@@ -138,11 +138,12 @@ class KeyClient(Client):
         changes += [self.change_import] * 2 if key.material else [self.rotate, self.rotate, self.change_schedule]
         return self.random.choice(changes)(key)
 
-    def create(self) -> None:
-        is_imported, name, sent = self.random.random() < 0.25, self.unique(), self.site.now()
+    def create(self, imported: float = 0.25, multi_region: float = 0.45) -> None:
+        """Creates a key. The arguments are probabilities."""
+        is_imported, name, sent = self.random.random() < imported, self.unique(), self.site.now()
         kinds = [it for it in KINDS if not is_imported or it.spec in MAC_BYTES]
         kind = KINDS[0] if self.random.random() < 0.7 else self.random.choice(kinds)
-        body = {"MultiRegion": self.random.random() < 0.45, "Policy": policy(name), "Description": name}
+        body = {"MultiRegion": self.random.random() < multi_region, "Policy": policy(name), "Description": name}
         body |= kind.arguments()
         answer = self.send("CreateKey", {**body, "Origin": "EXTERNAL" if is_imported else "AWS_KMS"})
         if answer is None:
