@@ -22,8 +22,11 @@ async fn a_deleted_replica_gives_no_access_to_its_successor() {
         }
         // These backups show their replicas, so the operator's word changes nothing.
         drop(restore("deleted", &["--same-replica", key]).await.done());
-        assert_eq!(restore("deleted", &["--same-replica", key, "--replicated-again", key]).await.code, 2);
-        let unknown = restore("deleted", &["--replicated-again", &format!("mrk-{:032}", 0)]).await;
+        assert_eq!(
+            restore("deleted", &["--same-replica", key, "--replicated-again", &format!("{key}@1")]).await.code,
+            2
+        );
+        let unknown = restore("deleted", &["--replicated-again", &format!("mrk-{:032}@1", 0)]).await;
         assert!(unknown.code == 1 && unknown.stderr.contains("not among the keys"), "{unknown:?}");
         new.kill(EU);
         new.start_again(EU).await;

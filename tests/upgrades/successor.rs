@@ -26,21 +26,37 @@ pub(crate) async fn gets_no_access(released: &Path, level: u64) {
         assert_eq!(backups.access_to_successor(&new).await, 0, "{first}, then {second}");
     }
     after_an_earlier_restore(&backups, released, level >= STAMPS_FROM).await;
+    after_a_restore_of_the_deleted_replica(&backups, released, level < STAMPS_FROM).await;
+}
+
+/// The released version has restored the deleted replica. Without stamps, that one then looks newer than its successor.
+async fn after_a_restore_of_the_deleted_replica(backups: &DeletedReplica, released: &Path, asks: bool) {
+    let mut cluster = Installed::make_with(released, &REGIONS, &[]);
+    cluster.start_all().await;
+    drop(backups.restore(released, &cluster, "deleted", &[]).await.done());
+    restart(&mut cluster).await;
+    drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
+    for name in ["successor", "deleted"] {
+        restore(backups, &cluster, name, asks).await;
+        restart(&mut cluster).await;
+        assert_eq!(backups.access_to_successor(&cluster).await, 0, "after the backup {name}");
+    }
 }
 
 /// The released version has restored the successor, and has not recorded its beginning.
-async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, asks: bool) {
+async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, has_stamps: bool) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
     drop(backups.restore(released, &cluster, "successor", &[]).await.done());
     let key = backups.key.as_str().unwrap();
-    let refused = backups.restore(binary::meridian(), &cluster, "deleted", &["--replicated-again", key]).await;
+    let refused =
+        backups.restore(binary::meridian(), &cluster, "deleted", &["--replicated-again", &format!("{key}@1")]).await;
     assert!(refused.code == 1 && refused.stderr.contains("runs an earlier version"), "{refused:?}");
 
     restart(&mut cluster).await;
-    restore(backups, &cluster, "deleted", asks).await;
+    restore(backups, &cluster, "deleted", true).await;
     drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
-    restore(backups, &cluster, "deleted", asks).await;
+    restore(backups, &cluster, "deleted", true).await;
     cluster.kill(EU);
     std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
     cluster.start_again(EU).await;
@@ -50,7 +66,7 @@ async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, ask
     restart(&mut cluster).await;
     assert_eq!(backups.access_to_successor(&cluster).await, 0);
 
-    if asks {
+    if has_stamps {
         drop(backups.restore(binary::meridian(), &cluster, "deleted", &["--same-replica", key]).await.done());
         restart(&mut cluster).await;
         assert_eq!(backups.access_to_successor(&cluster).await, 4, "the other answer merges everything");
@@ -64,7 +80,9 @@ async fn restore(backups: &DeletedReplica, cluster: &Installed, name: &str, asks
     let mut answer = backups.restore(binary::meridian(), cluster, name, &[]).await;
     if asks {
         assert!(answer.code == 1 && answer.stderr.contains("--replicated-again"), "{answer:?}");
-        let named = ["--replicated-again", backups.key.as_str().unwrap()];
+        // The question names the Region's replica first, and then the backup's.
+        let mut replicas = answer.stderr.split('`').filter_map(|it| it.strip_prefix("--replicated-again "));
+        let named = ["--replicated-again", replicas.nth(usize::from(name == "successor")).unwrap()];
         answer = backups.restore(binary::meridian(), cluster, name, &named).await;
     }
     drop(answer.done());

@@ -218,6 +218,7 @@ impl Member {
     pub const LOSE_KEYS: Self = Self("loseKeys");
     pub const INSTANCE_PROFILE_NAME: Self = Self("instanceProfileName");
     pub const MAX_SESSION_DURATION: Self = Self("maxSessionDuration");
+    pub const NEW_REPLICAS: Self = Self("newReplicas");
     pub const NODE_ID: Self = Self("nodeId");
     pub const PACKED_POLICY_SIZE: Self = Self("packedPolicySize");
     pub const PATH: Self = Self("path");
@@ -227,7 +228,6 @@ impl Member {
     pub const POLICY_ARNS: Self = Self("policyArns");
     pub const POLICY_DOCUMENT: Self = Self("policyDocument");
     pub const PROVIDER: Self = Self("provider");
-    pub const REPLICATED_AGAIN_KEY_IDS: Self = Self("replicatedAgainKeyIds");
     pub const REPORT_SHA256: Self = Self("reportSha256");
     pub const ROLE_ARN: Self = Self("roleArn");
     pub const ROLE_NAME: Self = Self("roleName");

@@ -14,11 +14,12 @@ pub use founding::{found_again, unfounded};
 
 use crate::{Client, ClientError, Result};
 use kms_backup::{Backup, Folder};
+use kms_core::recovery::restore::Answer;
 use kms_crypto::{BackupIdentity, Entropy};
 use kms_proto::cluster::v1::BackupFolderStatus;
 use kms_types::{KeyId, RegionName, Timestamp};
 use sending::{Agreement, Sending};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What to restore from.
 #[derive(Debug)]
@@ -38,10 +39,8 @@ pub struct Options {
     pub keys_only: bool,
     /// Keys that return although they, or their imported material, count as destroyed.
     pub brought_back: BTreeSet<KeyId>,
-    /// Keys of which the backup and the Region have the same replica, where older data leaves that open.
-    pub same_replica: BTreeSet<KeyId>,
-    /// Keys of which one of the two has a deleted replica, where older data leaves that open.
-    pub replicated_again: BTreeSet<KeyId>,
+    /// How the replicas in the backup and the Region relate, where older data leaves that open.
+    pub answers: BTreeMap<KeyId, Answer>,
 }
 
 /// What a restore would do.
@@ -100,7 +99,7 @@ pub async fn plan(client: &Client, region: &RegionName, input: Input, options: O
         later.iter().for_each(|later| source.backup.source.add_removals(&later.backup.source));
         Sending { client, region, source, options: &options, agreed: None }.send(&mut findings).await?;
     }
-    for named in options.brought_back.iter().chain(&options.same_replica).chain(&options.replicated_again) {
+    for named in options.brought_back.iter().chain(options.answers.keys()) {
         let key_id = named.as_str();
         if options.brought_back.contains(named) && findings.destroyed.contains(key_id) {
             findings

@@ -5,14 +5,14 @@ use crate::{Client, ClientError, Event, Result};
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
-use kms_core::recovery::restore::{Batch, SharedItem};
+use kms_core::recovery::restore::{Answer, Batch, ReplicaName, SharedItem};
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
     DescribeSealingKeyRequest, ItemFate, KeyFate, RestoreKeysRequest, RestoreKeysResponse, RestoredKey, SealedKey,
     SealedMaterial,
 };
-use kms_types::{GrantId, KeyId, NameEpoch, RegionName};
+use kms_types::{GrantId, NameEpoch, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -128,10 +128,14 @@ impl Sending<'_> {
                 };
                 bytes += sealed.key.len() + sealed.materials.iter().map(|it| it.sealed.len()).sum::<usize>();
                 request.keys.push(sealed);
-                let named = |keys: &BTreeSet<KeyId>| keys.get(&key_id).map(ToString::to_string);
-                request.destroyed_key_ids.extend(named(&self.options.brought_back));
-                request.same_replica_key_ids.extend(named(&self.options.same_replica));
-                request.replicated_again_key_ids.extend(named(&self.options.replicated_again));
+                request.destroyed_key_ids.extend(self.options.brought_back.get(&key_id).map(ToString::to_string));
+                match self.options.answers.get(&key_id).copied() {
+                    Some(Answer::SameReplica) => request.same_replica_key_ids.push(key_id.to_string()),
+                    Some(Answer::NewReplica(seen_at)) => {
+                        request.new_replicas.push(ReplicaName { key_id, seen_at }.to_string())
+                    }
+                    None => {}
+                }
             }
             request.landmarks = directory.and_then(|(it, _)| landmarks(it, epochs));
             let mut answer = self.ask(request, self.agreed.is_some()).await?;
@@ -167,7 +171,7 @@ impl Sending<'_> {
                 format!("{region} runs an earlier version; upgrade it, or restore with the command of that version");
             return Err(ClientError::failed(text));
         }
-        if !answer.compares_replicas && !self.options.replicated_again.is_empty() {
+        if !answer.compares_replicas && self.options.answers.values().any(|it| *it != Answer::SameReplica) {
             let text = format!("{region} runs an earlier version, which would ignore --replicated-again; upgrade it");
             return Err(ClientError::failed(text));
         }

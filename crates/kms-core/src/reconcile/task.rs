@@ -212,6 +212,9 @@ impl Place<'_> {
             // The key has returned from a backup, so no history shows its earlier replicas. The log's copy counts as any source
             // without stamps that was written after the creation.
             stamps.base = Stamp::at(holder.added_at).replaced_at(holder.added_at);
+        } else if listed == Stamp::UNKNOWN && !is_recovered && holder.kept.as_ref().is_none_or(|it| it.stamps.is_none())
+        {
+            stamps.mark_awaited();
         }
         Task::Submit(creation(set, holder.added_at, kept, listed))
     }

@@ -7,6 +7,7 @@
 //! later settings.
 
 mod addition;
+mod answer;
 mod diverged;
 mod imports;
 mod key_set;
@@ -19,8 +20,8 @@ mod source;
 mod step;
 
 pub(crate) use addition::{Addition, Offered};
+pub use answer::{Answer, ReplicaName};
 pub use diverged::LostChanges;
-pub use kinship::Kinship;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
 pub use source::{Batch, FolderMerge, Replay, Source, keep_latest};
@@ -66,7 +67,7 @@ pub struct Terms {
     /// Keys that the operator brings back although they, or their imported material, count as destroyed.
     pub brought_back: BTreeSet<KeyId>,
     /// The operator's answers to [`Obstacle::Kinship`].
-    pub kinships: BTreeMap<KeyId, Kinship>,
+    pub answers: BTreeMap<KeyId, Answer>,
 }
 
 impl Terms {
@@ -81,7 +82,7 @@ impl Terms {
             landmarks: None,
             keys_only: false,
             brought_back: BTreeSet::new(),
-            kinships: BTreeMap::new(),
+            answers: BTreeMap::new(),
         }
     }
 }
@@ -167,20 +168,29 @@ impl Restorer {
     /// Returns what is left to do for a key.
     #[must_use]
     pub fn plan(&self, offer: &Offer<'_>, present: &Present<'_>) -> KeyPlan {
-        let key = offer.key;
-        let (saved, mut report) = (self.translated(key, present), KeyReport::new(key.record.key_id));
+        let saved = self.translated(offer.key, present);
+        match self.as_answered(offer, &saved, present) {
+            Ok(None) => self.plan_translated(offer, &saved, present),
+            Ok(Some(key)) => {
+                self.plan_translated(&Offer { key: &key, ..*offer }, &self.translated(&key, present), present)
+            }
+            Err(question) => {
+                KeyPlan { report: KeyReport { obstacle: Some(question), ..KeyReport::new(saved.0.key_id) }, step: None }
+            }
+        }
+    }
+
+    fn plan_translated(&self, offer: &Offer<'_>, saved: &(KeyRecord, KeyStamps), present: &Present<'_>) -> KeyPlan {
+        let (key, mut report) = (offer.key, KeyReport::new(saved.0.key_id));
         let step = match key.record.is_multi_region() {
             true if self.terms.keys_only => None,
-            true if self.must_ask(key, &saved, present) => {
-                return KeyPlan { report: KeyReport { obstacle: Some(Obstacle::Kinship), ..report }, step: None };
-            }
             true if !self.terms.is_certain => {
                 let existing = present.regional.key(&report.key_id).filter(|it| it.created_at == key.record.created_at);
-                let step = existing.and_then(|it| self.plan_rows(offer, &saved, Some(it), present, &mut report));
+                let step = existing.and_then(|it| self.plan_rows(offer, saved, Some(it), present, &mut report));
                 step.filter(|step| matches!(step.0, Draft::Rows(..)))
             }
-            true => self.plan_multi_region(offer, &saved, present, &mut report),
-            false => self.plan_single_region(offer, &saved, present, &mut report),
+            true => self.plan_multi_region(offer, saved, present, &mut report),
+            false => self.plan_single_region(offer, saved, present, &mut report),
         };
         let step = step.or_else(|| self.plan_orphaned_aliases(offer, present, &mut report));
         report.settle();

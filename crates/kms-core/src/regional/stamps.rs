@@ -78,6 +78,9 @@ impl Property {
     const MOVED_TAGS: Self = Self::Tag(String::new());
 }
 
+/// The tag whose tombstone [marks](KeyStamps::mark_awaited) a resource. No caller can set a tag with this prefix.
+const AWAITED_TAG: &str = "aws:awaited";
+
 /// The ID in [`Property::ANY_IMPORT`]. No material has it, because IDs are hashes.
 pub(crate) const ANY_VERSION: KeyMaterialId = KeyMaterialId::from_bytes([0; 32]);
 
@@ -121,6 +124,17 @@ impl KeyStamps {
     #[must_use]
     pub fn of(&self, property: &Property) -> Stamp {
         self.own.get(property).copied().unwrap_or(self.base)
+    }
+
+    /// Records that a resource has no base because its source is still to return, and not because its age was lost. The mark is
+    /// a tombstone, so that 0.3 can read it and the first merge with a base drops it.
+    pub fn mark_awaited(&mut self) {
+        self.own.insert(Property::Tag(AWAITED_TAG.to_owned()), Stamp::UNKNOWN.next_step());
+    }
+
+    /// Returns whether the resource continues whichever replica its first source has.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.base == Stamp::UNKNOWN && self.own.contains_key(&Property::Tag(AWAITED_TAG.to_owned()))
     }
 
     /// Returns the stamp of a rotation schedule that has none of its own. The creation of a replica sets no schedule: the

@@ -12,6 +12,7 @@ use clap::Args;
 use kms_backup::{Backup, Folder, FolderReader, ReadError, RegionFiles, with_identity};
 use kms_client::Client;
 use kms_client::restore::{self, FolderFacts, Input, Options};
+use kms_core::recovery::restore::{Answer, ReplicaName};
 use kms_crypto::BackupIdentity;
 use kms_node::config::read_private_text;
 use kms_node::node::system::SystemEntropy;
@@ -64,10 +65,10 @@ pub(crate) struct RestoreArgs {
     /// May be repeated.
     #[arg(long, value_name = "KEY-ID", value_parser = key_id, conflicts_with_all = ["verify", "keys_only"])]
     same_replica: Vec<KeyId>,
-    /// For a key that the restore asks about: it was deleted in this Region and replicated again. The new replica does not
-    /// get the policy, tags, grants and aliases of the deleted one. May be repeated.
-    #[arg(long, value_name = "KEY-ID", value_parser = key_id, conflicts_with_all = ["verify", "keys_only"])]
-    replicated_again: Vec<KeyId>,
+    /// For a key that the restore asks about: it was deleted in this Region, and this is the new replica. Copy the value
+    /// from the question. The policy, tags, grants and aliases of the other replica are dropped. May be repeated.
+    #[arg(long, value_name = "KEY-ID@TIME", conflicts_with_all = ["verify", "keys_only"])]
+    replicated_again: Vec<ReplicaName>,
     /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and
     /// residency rules are restored too.
     #[arg(long)]
@@ -130,17 +131,10 @@ pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
 }
 
 fn options(args: &RestoreArgs) -> Result<Options, Failure> {
-    let options = Options {
-        new_cluster: args.new_cluster,
-        keys_only: args.keys_only,
-        brought_back: args.destroyed.iter().copied().collect(),
-        same_replica: args.same_replica.iter().copied().collect(),
-        replicated_again: args.replicated_again.iter().copied().collect(),
-    };
-    if let Some(both) = options.same_replica.intersection(&options.replicated_again).next() {
-        return Err(Failure::usage(format!("name {both} with --same-replica or --replicated-again, not with both")));
-    }
-    Ok(options)
+    let answers = Answer::by_key(args.same_replica.iter().copied(), &args.replicated_again)
+        .map_err(|key_id| Failure::usage(format!("name {key_id} once, with --same-replica or --replicated-again")))?;
+    let brought_back = args.destroyed.iter().copied().collect();
+    Ok(Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back, answers })
 }
 
 /// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.

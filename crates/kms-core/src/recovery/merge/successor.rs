@@ -2,7 +2,7 @@
 //! requests for the deleted one, under that replica's key policy. Those that could give access do not reach the successor.
 //!
 //! Data from below format level 9 may not show whether two resources are one replica. They count as two, unless an operator
-//! [decides](crate::recovery::restore::Kinship) otherwise.
+//! [decides](crate::recovery::restore::Answer) otherwise.
 
 use super::{Cells, KeyCells};
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Lineage, Property, Removal, Stamp};
@@ -58,10 +58,23 @@ impl Replica {
 
     /// Returns whether the stamps prove that this is a later replica than the `former` one.
     pub(crate) fn succeeds(self, former: Self) -> bool {
-        let Lineage { began, is_estimate, .. } = self.lineage;
+        let began = self.lineage.began;
+        self.is_beginning_recorded() && former.existed_at() < began && !former.creations().contains(&began)
+    }
+
+    fn is_beginning_recorded(self) -> bool {
         // A later base is from a source without stamps, whose resource may have been created by a restore.
-        let is_recorded = !is_estimate && self.base <= began;
-        is_recorded && former.existed_at() < began && !former.creations().contains(&began)
+        !self.lineage.is_estimate && self.base <= self.lineage.began
+    }
+
+    /// Returns the earliest known time at which this replica existed.
+    pub(crate) const fn seen_at(self) -> Timestamp {
+        self.lineage.began.time()
+    }
+
+    /// Returns whether the stamps allow that a caller has created this replica after the other one.
+    pub(crate) fn may_be_later_than(self, other: Self) -> bool {
+        !other.is_beginning_recorded() || other.lineage.began < self.lineage.began
     }
 
     /// Returns whether the stamps leave open if this is the `former` replica or a later one.
@@ -70,7 +83,8 @@ impl Replica {
         self.seems_later_than(former) && !is_same && !self.succeeds(former)
     }
 
-    fn seems_later_than(self, other: Self) -> bool {
+    /// Returns whether a merge takes this replica for the later one.
+    pub(crate) fn seems_later_than(self, other: Self) -> bool {
         // A resource without a base can be of any age.
         self.base != Stamp::UNKNOWN && (other.lineage.began < self.lineage.began || other.base == Stamp::UNKNOWN)
     }

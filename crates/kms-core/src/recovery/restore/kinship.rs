@@ -3,7 +3,7 @@
 //! No guess is safe. One would give a successor the policy of a deleted replica, and the other would drop a replica's own
 //! later policy, which may be stricter. So the restore asks the operator whenever the answer changes the key.
 
-use super::{Consent, Obstacle, Present, Restorer};
+use super::{Answer, Consent, Obstacle, Present, Restorer};
 use crate::control::FormatLevel;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::{Cells, Replica};
@@ -12,7 +12,7 @@ use crate::regional::{GrantRange, KeyRecord, KeyStamps, Property, RegionalChange
 
 /// How the replica in a source relates to the one in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kinship {
+pub(super) enum Kinship {
     /// They are one replica, so the later request wins.
     Same,
     /// The earlier one was deleted, so it gives no access to the later one.
@@ -27,14 +27,15 @@ impl Restorer {
         if own.succeeds(saved) || saved.succeeds(own) {
             Some(Kinship::ReplicatedAgain)
         } else if own.is_in_doubt(saved) {
-            self.terms.kinships.get(&record.key_id).copied()
+            let answer = self.answer(&record.key_id, [own, saved])?;
+            Some(if answer == Answer::SameReplica { Kinship::Same } else { Kinship::ReplicatedAgain })
         } else {
             Some(Kinship::Same)
         }
     }
 
     /// Returns whether the kinship of a multi-Region key is open, and decides the result of the restore.
-    pub(super) fn must_ask(
+    pub(super) fn kinship_matters(
         &self,
         key: &KeyBackup,
         (record, stamps): &(KeyRecord, KeyStamps),

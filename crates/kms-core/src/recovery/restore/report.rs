@@ -1,5 +1,6 @@
 //! What a restore does with a key, for the operator.
 
+use super::ReplicaName;
 use crate::control::{KeySet, RestoreMaterial};
 use crate::regional::{KeyRecord, RegionalChange, RegionalState};
 use kms_types::{AliasName, GrantId, KeyId, KeyMaterialId, KeyState};
@@ -55,12 +56,18 @@ pub enum Obstacle {
          delete it, then repeat the restore"
     )]
     PresumedExpiry(KeyMaterialId),
-    /// Access depends on whether the source and the store have the same replica, and their stamps do not show that.
+    /// Access depends on how the replicas in the source and the store relate, and their stamps do not show that.
     #[error(
-        "data of an earlier version does not show whether the backup and the Region have the same replica: name the key \
-         with `--replicated-again` if it was deleted in this Region and replicated again, or else with `--same-replica`"
+        "data of an earlier version does not show whether the backup and the Region have the same replica: if they do, name \
+         the key with `--same-replica`; if it was deleted in this Region and replicated again, add `--replicated-again \
+         {stored}` if the Region has the new replica, or `--replicated-again {offered}` if the backup has it"
     )]
-    Kinship,
+    Kinship {
+        /// The replica in the store.
+        stored: ReplicaName,
+        /// The replica in the source.
+        offered: ReplicaName,
+    },
     /// More would be replaced than the operator agreed to.
     #[error("it has changed since the plan was made: repeat the restore")]
     Changed,

@@ -38,8 +38,10 @@ impl RegionalState {
         let succeeded: Vec<_> = others.filter_map(|key| self.succeeded_by(key)).collect();
         for (record, period) in &succeeded {
             // Earlier aliases and grants need no tombstones, unless the store has listed them since the successor began.
+            // They also need them if further parts follow, which no longer show the succession.
             offer.keys.entry(record.key_id).and_modify(|key| key.listed = key.listed.max(key.replica().lineage.began));
-            let start = if period.contains(&self.stamps(record).listed) { Stamp::UNKNOWN } else { period.start };
+            let revokes_all = period.contains(&self.stamps(record).listed) || range.until.is_some();
+            let start = if revokes_all { Stamp::UNKNOWN } else { period.start };
             self.revocations_of(record, &(start..period.end)).for_each(|(removal, stamp)| offer.remove(removal, stamp));
         }
         let mut merged = self.cells_beside(&offer, range)?;

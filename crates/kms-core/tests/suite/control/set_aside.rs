@@ -8,7 +8,7 @@ use super::*;
 use crate::regional::grants;
 use kms_core::control::{FormatLevel, MembershipBody, NewMember, OfferImportedMaterial, RecoveryBody, ResealMaterial};
 use kms_core::reconcile::{Place, Task};
-use kms_core::recovery::restore::Kinship;
+use kms_core::recovery::restore::Answer;
 use kms_core::recovery::set_aside::{Obstacle, return_command, returns_automatically};
 use kms_core::regional::{ImportMaterial, KeyRecord, NewGrant, ScheduleDeletion, SetAlias};
 use kms_types::{AliasName, DayLength, ImportType, KeyState};
@@ -20,7 +20,7 @@ struct Site {
     state: RegionalState,
     clocks: [Timestamp; 2],
     /// What the operator says in every restore.
-    kinship: Option<Kinship>,
+    answer: Option<Answer>,
 }
 
 impl Site {
@@ -33,7 +33,7 @@ impl Site {
         for region in [a(), b()] {
             log.does(&region, directory::register(&[1], RegionRole::Full));
         }
-        Self { region, log, state: RegionalState::default(), clocks: [at(0); 2], kinship: None }
+        Self { region, log, state: RegionalState::default(), clocks: [at(0); 2], answer: None }
     }
 
     /// Takes steps until the key is in line or set aside. Returns whether it is set aside.

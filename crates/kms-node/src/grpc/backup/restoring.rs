@@ -5,7 +5,7 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::recovery::restore::{Kinship, Stamping, Terms};
+use kms_core::recovery::restore::{Answer, Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
@@ -82,7 +82,7 @@ pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     let named = [
         (Member::DESTROYED_KEY_IDS, &request.destroyed_key_ids),
         (Member::SAME_REPLICA_KEY_IDS, &request.same_replica_key_ids),
-        (Member::REPLICATED_AGAIN_KEY_IDS, &request.replicated_again_key_ids),
+        (Member::NEW_REPLICAS, &request.new_replicas),
     ];
     let named = named.into_iter().filter(|(_, keys)| !keys.is_empty());
     named.fold(shown, |shown, (member, keys)| shown.texts(member, keys.iter().take(messages::PARTS_MAX).cloned()))
@@ -143,22 +143,19 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,
         brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,
-        kinships: kinships(request)?,
+        answers: answers(request)?,
     })
 }
 
-fn kinships(request: &pb::RestoreKeysRequest) -> Result<BTreeMap<KeyId, Kinship>, Status> {
-    let same = key_ids("same_replica_key_ids", &request.same_replica_key_ids)?;
-    let again = key_ids("replicated_again_key_ids", &request.replicated_again_key_ids)?;
+fn answers(request: &pb::RestoreKeysRequest) -> Result<BTreeMap<KeyId, Answer>, Status> {
     // The call's audit record must name every decision.
-    if request.same_replica_key_ids.len().max(request.replicated_again_key_ids.len()) > messages::PARTS_MAX {
+    if request.same_replica_key_ids.len().max(request.new_replicas.len()) > messages::PARTS_MAX {
         return Err(Status::invalid_argument(format!("a call can name at most {} replicas", messages::PARTS_MAX)));
     }
-    if let Some(both) = same.intersection(&again).next() {
-        return Err(Status::invalid_argument(format!("{both} is named as the same replica and as replicated again")));
-    }
-    let same = same.into_iter().map(|key_id| (key_id, Kinship::Same));
-    Ok(same.chain(again.into_iter().map(|key_id| (key_id, Kinship::ReplicatedAgain))).collect())
+    let same = key_ids("same_replica_key_ids", &request.same_replica_key_ids)?;
+    let new: Result<Vec<_>, _> = request.new_replicas.iter().map(|name| name.parse()).collect();
+    let new = new.map_err(|why| Status::invalid_argument(format!("new_replicas: {why}")))?;
+    Answer::by_key(same, &new).map_err(|key_id| Status::invalid_argument(format!("{key_id} has two different answers")))
 }
 
 fn key_ids(field: &str, ids: &[String]) -> Result<BTreeSet<KeyId>, Status> {

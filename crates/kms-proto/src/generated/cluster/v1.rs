@@ -3520,12 +3520,13 @@ pub struct RestoreKeysRequest {
     /// Destroyed keys that the operator brings back.
     #[prost(string, repeated, tag = "7")]
     pub destroyed_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Multi-Region keys of which the backup and the Region have the same replica, and keys of which one of the two has
-    /// a deleted replica. Both lists count only where data from below format level 9 leaves that open.
+    /// Multi-Region keys of which the backup and the Region have the same replica. Counts only where data from below format
+    /// level 9 leaves that open.
     #[prost(string, repeated, tag = "51")]
     pub same_replica_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The other answer: the replicas that have succeeded a deleted one, each as KEY-ID@TIME from the key's obstacle.
     #[prost(string, repeated, tag = "52")]
-    pub replicated_again_key_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub new_replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The keys; at most one part of each.
     #[prost(message, repeated, tag = "8")]
     pub keys: ::prost::alloc::vec::Vec<SealedKey>,
@@ -3597,7 +3598,7 @@ pub struct RestoreKeysResponse {
     /// The keys that the tombstones change.
     #[prost(message, repeated, tag = "42")]
     pub removed: ::prost::alloc::vec::Vec<RestoredKey>,
-    /// False in versions before 0.4, which ignore `replicated_again_key_ids`.
+    /// False in versions before 0.4, which ignore `new_replicas`.
     #[prost(bool, tag = "50")]
     pub compares_replicas: bool,
 }

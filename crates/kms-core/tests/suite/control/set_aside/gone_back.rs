@@ -106,7 +106,7 @@ impl Site {
 
     pub(super) fn plan(&self, key: &KeyBackup, consent: Consent) -> KeyPlan {
         let mut terms = Terms::new(BackupOrigin { taken_at: at(0), store_since: at(0) }, Stamping::Recorded);
-        terms.kinships.extend(self.kinship.map(|kinship| (key.record.key_id, kinship)));
+        terms.answers.extend(self.answer.map(|answer| (key.record.key_id, answer)));
         let present = Present {
             regional: &self.state,
             control: &self.log.state,

@@ -17,6 +17,8 @@ enum Past {
     RestoredAt(u64),
     /// A caller has created it in a Region whose backup was still to return, so it has no base.
     Awaited,
+    /// 0.3 has recovered it without stamps after its restore, or has created it as awaited. It has no base and no mark.
+    Ageless,
     /// A version without stamps has written the source at this time.
     Unstamped(u64),
 }
@@ -39,6 +41,11 @@ impl Past {
             },
             Self::Unstamped(time) => KeyBackup { stamps: Some(KeyStamps::since(Stamp::at(at(time)))), ..backup },
             Self::Awaited => {
+                let mut backup = Self::Ageless.of(backup);
+                backup.stamps.as_mut().unwrap().mark_awaited();
+                backup
+            }
+            Self::Ageless => {
                 let stamps = backup.stamps.map(|it| KeyStamps { base: Stamp::UNKNOWN, listed: Stamp::UNKNOWN, ..it });
                 KeyBackup { stamps, ..backup }
             }
@@ -257,7 +264,7 @@ fn a_source_without_stamps_is_no_successor_because_it_was_restored_once() {
     let later = Past::RestoredAt(250).of(site.back_up_as_holder());
     site.state = RegionalState::default();
     site.restore(&later);
-    assert!(site.restore_answering(&earlier, Kinship::Same));
+    assert!(site.restore_answering(&earlier, in_doubt::Has::Same));
     assert_eq!((site.policy(), site.state.grants_of(&key(), None).count()), ("later", 2));
 }
 

@@ -1,7 +1,7 @@
 //! Data from below format level 9 does not show whether two resources are one replica.
 
 use super::*;
-use Past::{Awaited, RestoredAt, Unstamped};
+use Past::{Ageless, Awaited, RestoredAt, Unstamped};
 use kms_core::control::ControlChange;
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::restore::Batch;
@@ -9,8 +9,16 @@ use kms_core::regional::{Lifecycle, RegionalChange};
 use std::sync::Arc;
 
 /// What has happened to the replica that gives access from 200 on.
-const GIVERS: [&[Past]; 6] =
-    [&[], &[RestoredAt(10)], &[RestoredAt(250)], &[Awaited], &[Awaited, RestoredAt(250)], &[Unstamped(220)]];
+const GIVERS: [&[Past]; 8] = [
+    &[],
+    &[RestoredAt(10)],
+    &[RestoredAt(250)],
+    &[Awaited],
+    &[Awaited, RestoredAt(250)],
+    &[Ageless],
+    &[Ageless, RestoredAt(250)],
+    &[Unstamped(220)],
+];
 /// What has happened to a successor that has begun at 15.
 const SUCCESSORS: [&[Past]; 6] = [
     &[],
@@ -27,19 +35,32 @@ type Access<'a> = (&'a str, usize, usize, usize);
 const OF_SUCCESSOR: Access<'_> = ("own", 0, 1, 1);
 const OF_GIVER: Access<'_> = ("later", 2, 2, 2);
 
+/// Which replica a source has, as the operator knows.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Has {
+    Same,
+    Deleted,
+    Successor,
+}
+
 impl Site {
     /// Restores a key as an operator who answers only if asked. Returns whether the restore has asked.
-    pub(super) fn restore_answering(&mut self, backup: &KeyBackup, kinship: Kinship) -> bool {
+    pub(super) fn restore_answering(&mut self, backup: &KeyBackup, source: Has) -> bool {
         let has_ended = (0..20).any(|_| {
             let plan = self.plan(backup, Consent::Given);
-            if plan.report.obstacle == Some(Obstacle::Kinship) {
+            if let Some(Obstacle::Kinship { stored, offered }) = plan.report.obstacle {
                 assert!(plan.step.is_none(), "an open question changes nothing");
-                self.kinship = Some(kinship);
+                assert!(self.answer.is_none(), "one answer is enough");
+                self.answer = Some(match source {
+                    Has::Same => Answer::SameReplica,
+                    Has::Deleted => Answer::NewReplica(stored.seen_at),
+                    Has::Successor => Answer::NewReplica(offered.seen_at),
+                });
             }
             self.restore_for(backup, 1).is_some()
         });
         assert!(has_ended && !self.settle());
-        self.kinship.take().is_some()
+        self.answer.take().is_some()
     }
 
     /// Returns an empty Region in a cluster that has the key, and awaits the Region's backup.
@@ -103,14 +124,14 @@ fn a_restored_successor_gets_no_access_from_any_backup_of_the_deleted_replica() 
         site.restore(&successor(later));
         for level in [level, FormatLevel::LATEST] {
             site.set_level(level);
-            assert!(!site.restore_answering(&earlier(&[]), Kinship::Same), "this backup has nothing to ask about");
-            site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+            site.restore_answering(&earlier(&[]), Has::Deleted);
+            site.restore_answering(&giver(former), Has::Deleted);
             assert_eq!(site.access(), OF_SUCCESSOR);
         }
         site.lose_disk();
-        site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+        site.restore_answering(&giver(former), Has::Deleted);
         assert_eq!(site.access(), ("own", 0, 0, 0));
-        site.restore_answering(&successor(later), Kinship::Same);
+        site.restore_answering(&successor(later), Has::Same);
         assert_eq!(site.access(), OF_SUCCESSOR);
     });
 }
@@ -121,12 +142,9 @@ fn a_restored_deleted_replica_loses_its_access_to_a_backup_of_its_successor() {
         let mut site = Site::awaited(level);
         site.restore(&giver(former));
         site.set_level(FormatLevel::LATEST);
-        // That restore has kept only the time of its source, so it has made the latest replica, which nothing succeeds.
-        let is_latest = matches!(former, [Unstamped(_)]) && level < FormatLevel::EVIDENCE;
-        let expected = if is_latest { OF_GIVER } else { OF_SUCCESSOR };
-        for backup in [successor(later), giver(former)] {
-            site.restore_answering(&backup, Kinship::ReplicatedAgain);
-            assert_eq!((site.access(), site.has_material()), (expected, true));
+        for (backup, has) in [(successor(later), Has::Successor), (giver(former), Has::Deleted)] {
+            site.restore_answering(&backup, has);
+            assert_eq!((site.access(), site.has_material()), (OF_SUCCESSOR, true));
         }
     });
 }
@@ -142,7 +160,7 @@ fn an_older_copy_with_the_deleted_replica_gives_no_access_to_a_restored_successo
         assert!(!site.settle());
         assert_eq!(site.access(), ("own", 0, 0, 0));
         site.restore(&folder);
-        site.restore_answering(&giver(former), Kinship::ReplicatedAgain);
+        site.restore_answering(&giver(former), Has::Deleted);
         assert_eq!(site.access(), OF_SUCCESSOR);
     });
 }
@@ -155,7 +173,7 @@ fn a_successor_gets_no_access_if_either_replica_is_set_aside() {
             let mut site = Site::awaited(FormatLevel::LATEST);
             site.put_back(stored);
             for backup in [restored, &former] {
-                site.restore_answering(backup, Kinship::ReplicatedAgain);
+                site.restore_answering(backup, if *backup == later { Has::Successor } else { Has::Deleted });
                 assert_eq!(site.access(), OF_SUCCESSOR);
             }
         }
@@ -185,7 +203,7 @@ fn a_folder_with_both_replicas_never_gives_the_access_of_the_deleted_one() {
         for files in [[&former, &later], [&later, &former]] {
             let mut site = Site::awaited(level);
             for key in folder(files) {
-                site.restore_answering(&key, Kinship::ReplicatedAgain);
+                site.restore_answering(&key, Has::Deleted);
                 assert_eq!(site.access(), OF_SUCCESSOR);
             }
         }
@@ -193,23 +211,28 @@ fn a_folder_with_both_replicas_never_gives_the_access_of_the_deleted_one() {
 }
 
 #[test]
-fn one_replica_keeps_its_later_requests_in_any_order_and_is_asked_about_once() {
+fn one_replica_keeps_its_later_requests_in_any_order() {
     let pasts: [&[Past]; 4] = [&[], &[RestoredAt(100)], &[Unstamped(50)], &[Unstamped(50), RestoredAt(100)]];
     for_all(&pasts, |later, first, level| {
+        // Such a restore records no beginning, so an earlier source can always be of a successor.
+        let stays_open = matches!(later, [Unstamped(_)]) && level < FormatLevel::EVIDENCE;
         let (first, later) = (earlier(first), giver(later));
         for order in [[&first, &later], [&later, &first]] {
             let [mut files, mut merged, mut set_aside] = [level; 3].map(Site::awaited);
             for backup in order {
-                files.restore_answering(backup, Kinship::Same);
+                files.restore_answering(backup, Has::Same);
             }
             for backup in folder(order) {
-                merged.restore_answering(&backup, Kinship::Same);
+                merged.restore_answering(&backup, Has::Same);
             }
             set_aside.put_back(order[0]);
-            set_aside.restore_answering(order[1], Kinship::Same);
+            set_aside.restore_answering(order[1], Has::Same);
             for (name, mut site) in [("files", files), ("folder", merged), ("set aside", set_aside)] {
                 assert_eq!(site.access(), OF_GIVER, "{name}");
-                assert_eq!(order.map(|backup| site.restore_answering(backup, Kinship::Same)), [false; 2], "{name}");
+                for backup in order {
+                    let asks_again = site.restore_answering(backup, Has::Same);
+                    assert!(!asks_again || stays_open && *backup == first, "{name}");
+                }
                 assert_eq!(site.access(), OF_GIVER, "{name}");
             }
         }
@@ -225,9 +248,22 @@ fn a_successor_that_lists_nothing_after_a_lost_disk_replaces_a_restored_deleted_
         let mut site = Site::awaited(FormatLevel::LATEST);
         site.log.now = 400;
         site.restore(&giver(former));
-        site.restore_answering(&lost.back_up(), Kinship::ReplicatedAgain);
+        site.restore_answering(&lost.back_up(), Has::Successor);
         assert_eq!(site.access(), ("own", 0, 0, 0));
     });
+}
+
+#[test]
+fn the_first_part_of_such_a_successor_revokes_all_grants_of_the_deleted_replica() {
+    let [mut lost, mut site] = [FormatLevel::LATEST; 2].map(Site::awaited);
+    lost.restore(&successor(&[]));
+    lost.lose_disk();
+    lost.import_again();
+    lost.add_grant_and_alias(0);
+    site.log.now = 400;
+    site.restore(&giver(&[]));
+    site.restore(&KeyBackup { more: true, ..lost.back_up() });
+    assert_eq!(site.access(), OF_SUCCESSOR);
 }
 
 #[test]
@@ -246,7 +282,7 @@ fn an_older_copy_that_counts_as_deleted_stays_disabled_and_revokes_no_grant_of_t
 fn a_later_source_that_looks_like_the_store_still_keeps_a_revoked_grant_out() {
     let mut site = Site::awaited(FormatLevel::STAMPS);
     for backup in [earlier(&[Unstamped(50)]), earlier(&[Unstamped(240)]), giver(&[Unstamped(220)])] {
-        site.restore_answering(&backup, Kinship::Same);
+        site.restore_answering(&backup, Has::Same);
     }
     assert_eq!(site.access(), ("former", 1, 1, 1));
 }
@@ -261,7 +297,7 @@ fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_delete
         for order in [[0, 1], [1, 0]] {
             let mut site = Site::awaited(FormatLevel::LATEST);
             for at in order {
-                site.restore_answering(&both[at], Kinship::ReplicatedAgain);
+                site.restore_answering(&both[at], [Has::Deleted, Has::Successor][at]);
             }
             assert_eq!(site.access(), OF_SUCCESSOR, "{order:?}");
         }
@@ -270,21 +306,24 @@ fn a_backup_of_a_successor_that_was_recovered_without_stamps_outranks_the_delete
 
 #[test]
 fn a_restored_replica_that_is_recovered_without_stamps_keeps_its_policy_and_asks_about_earlier_grants() {
-    for (kinship, lists) in [(Kinship::ReplicatedAgain, 0), (Kinship::Same, 2)] {
+    for (has, lists) in [(Has::Deleted, 0), (Has::Same, 2)] {
         let mut site = Site::awaited(FormatLevel::COPIES);
-        site.restore_answering(&successor(&[Unstamped(50)]), kinship);
+        site.restore_answering(&successor(&[Unstamped(50)]), has);
         site.lose_disk();
-        assert!(site.restore_answering(&giver(&[Unstamped(220)]), kinship));
+        assert!(site.restore_answering(&giver(&[Unstamped(220)]), has));
         assert_eq!(site.access(), ("own", 0, lists, lists));
     }
 }
 
 #[test]
 fn no_answer_overrules_what_the_stamps_show() {
-    for (first, kinship, access) in
-        [(successor(&[]), Kinship::Same, OF_SUCCESSOR), (earlier(&[]), Kinship::ReplicatedAgain, OF_GIVER)]
-    {
-        let mut site = Site { kinship: Some(kinship), ..Site::awaited(FormatLevel::LATEST) };
+    let deleted = Answer::NewReplica(giver(&[]).record.created_at);
+    for (first, answer, access) in [
+        (successor(&[]), Answer::SameReplica, OF_SUCCESSOR),
+        (successor(&[]), deleted, OF_SUCCESSOR),
+        (earlier(&[]), deleted, OF_GIVER),
+    ] {
+        let mut site = Site { answer: Some(answer), ..Site::awaited(FormatLevel::LATEST) };
         site.restore(&first);
         site.restore(&giver(&[]));
         assert_eq!(site.access(), access);
@@ -320,4 +359,85 @@ fn a_successor_that_is_recovered_without_stamps_takes_only_its_own_backups() {
         site.restore(&own);
         assert_eq!(site.access(), OF_SUCCESSOR);
     }
+}
+
+/// Returns the deleted replica as 0.2 and 0.3 have restored it from a source without stamps. It looks newer than its successor.
+fn restored_givers() -> [KeyBackup; 3] {
+    let pasts: [&[Past]; 3] = [
+        &[Unstamped(220), RestoredAt(270)],
+        &[RestoredAt(270), Unstamped(280)],
+        &[Unstamped(220), Ageless, RestoredAt(270)],
+    ];
+    pasts.map(giver)
+}
+
+/// Returns a restored successor that 0.3 has recovered without stamps. It looks older than any other replica.
+fn ageless_successor() -> KeyBackup {
+    successor(&[Unstamped(50), Ageless, RestoredAt(260)])
+}
+
+#[test]
+fn the_operator_decides_which_replica_is_the_new_one_if_the_deleted_one_looks_newer() {
+    let mut pairs: Vec<_> =
+        GIVERS.map(giver).into_iter().chain(restored_givers()).map(|it| (it, ageless_successor())).collect();
+    pairs.extend(SUCCESSORS.into_iter().flat_map(|later| restored_givers().map(|it| (it, successor(later)))));
+    let check = |[first, second]: [(&KeyBackup, Has); 2], level: Option<FormatLevel>| {
+        let mut site = Site::awaited(level.unwrap_or(FormatLevel::LATEST));
+        match level {
+            // The sources of that level have no stamps.
+            Some(FormatLevel::COPIES) => drop(site.restore(&Unstamped(290).of(first.0.clone()))),
+            Some(_) => drop(site.restore(first.0)),
+            None => site.put_back(first.0),
+        }
+        site.set_level(FormatLevel::LATEST);
+        for (backup, has) in [second, first, second] {
+            site.restore_answering(backup, has);
+            assert_eq!((site.access(), site.has_material()), (OF_SUCCESSOR, true));
+        }
+        let own = site.back_up();
+        site.lose_disk();
+        assert_eq!(site.access(), ("own", 0, 0, 0));
+        assert!(!site.restore_answering(&own, Has::Same));
+        assert_eq!(site.access(), OF_SUCCESSOR);
+    };
+    let mut failed = Vec::new();
+    for (n, (former, later)) in pairs.iter().enumerate() {
+        let (former, later) = ((former, Has::Deleted), (later, Has::Successor));
+        for level in [None, Some(FormatLevel::COPIES), Some(FormatLevel::STAMPS), Some(FormatLevel::LATEST)] {
+            let orders = [[former, later], [later, former]].into_iter();
+            let fails = orders.filter(|order| std::panic::catch_unwind(|| check(*order, level)).is_err());
+            failed.extend(fails.map(|[first, _]| (n, level, first.1)));
+        }
+    }
+    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[test]
+fn a_replacement_waits_for_the_upgrade_outlasts_earlier_backups_and_undoes_no_later_request() {
+    let (mut site, later) = (Site::awaited(FormatLevel::COPIES), successor(&[Unstamped(50)]));
+    site.restore(&giver(&[Unstamped(220)]));
+    site.answer = Some(Answer::NewReplica(later.record.created_at));
+    assert_eq!(site.plan(&later, Consent::Given).report.obstacle, Some(Obstacle::Upgrade));
+    site.log.now += 100;
+    let before = Unstamped(site.log.now).of(site.back_up());
+    site.acknowledge(RegionalBody::DisableKey(key()));
+    site.set_level(FormatLevel::LATEST);
+    for backup in [&later, &before] {
+        site.restore(backup);
+        assert_eq!((site.access(), site.state.key(&key()).unwrap().state()), (OF_SUCCESSOR, KeyState::Disabled));
+    }
+    site.log.now += 100;
+    site.acknowledge(RegionalBody::PutKeyPolicy(key(), "strict".to_owned(), Default::default()));
+    site.restore(&later);
+    assert_eq!(site.access(), ("strict", 0, 1, 1));
+}
+
+#[test]
+fn an_answer_that_names_neither_replica_leaves_the_question_open() {
+    let mut site = Site { answer: Some(Answer::NewReplica(at(1))), ..Site::awaited(FormatLevel::LATEST) };
+    site.restore(&ageless_successor());
+    let Some(Obstacle::Kinship { stored, .. }) = site.plan(&giver(&[]), Consent::Given).report.obstacle else {
+        panic!("the restore asks")
+    };
+    assert_eq!(stored.to_string().parse(), Ok(stored));
 }
