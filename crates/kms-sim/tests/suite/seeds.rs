@@ -14,6 +14,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Seeds of an ordinary run, from 1.
 const SEEDS: u64 = 1_000;
+/// Seeds between two reports of progress, which tell a slow run from one that hangs.
+const PROGRESS: usize = 1_000;
 /// Lines before a failure that are shown at once.
 const LINES: usize = 40;
 
@@ -37,6 +39,11 @@ fn seeds_in(text: &str) -> Vec<u64> {
 #[expect(clippy::print_stderr, reason = "the test runner shows it with --nocapture, and when a test fails")]
 fn say(line: &str) {
     eprintln!("{line}");
+}
+
+/// Prints at once. The test runner hides what the macros print in a test that passes.
+fn show(text: &str) {
+    std::io::stderr().write_all(text.as_bytes()).expect("standard error is open");
 }
 
 #[test]
@@ -67,6 +74,10 @@ fn clusters_keep_their_promises_through_all_faults() {
                     failures.insert(seed, broken);
                 }
             }
+            let done = excuses.len() + failures.len();
+            if done % PROGRESS == 0 {
+                show(&format!("{done} of {} seeds have run, and {} have failed\n", seeds.len(), failures.len()));
+            }
         }
     };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -94,8 +105,7 @@ fn report_excuses(runs: &[Excused]) -> Vec<Excuse> {
         table += &format!("{:<24} {:>7} {ceiling:>7} {times:>9}\n", format!("{excuse:?}"), counts.len());
         too_wide.extend((counts.len() > ceiling).then_some(excuse));
     }
-    // The test runner hides what the macros print in a test that passes.
-    std::io::stderr().write_all(table.as_bytes()).expect("standard error is open");
+    show(&table);
     too_wide
 }
 
