@@ -1,12 +1,13 @@
 //! Data directories of earlier versions open, and their ciphertexts decrypt.
 
 use crate::lost_disk::lose_disk;
-use aws_sdk_kms::types::KeyState;
+use aws_sdk_kms::types::{KeyState, OriginType};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, keys};
+use meridian_tests::{AP, Cluster, ClusterOptions, EU, US, eventually, keys};
 use serde_json::Value;
 use std::path::PathBuf;
+use std::process::Command;
 
 pub(crate) fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("vectors/data-directory")
@@ -74,6 +75,47 @@ async fn imports_of_format_level_6_return_after_a_start_with_the_wrong_root_key(
         std::fs::write(&file, root_key).unwrap();
     })
     .await;
+}
+
+/// The steady clocks are as old as the archive, so the refusal must not depend on them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_an_import_of_format_level_6_that_an_older_copy_holds_as_expired() {
+    let archive = Some(vectors().join("v3.tar.xz"));
+    let cluster = Cluster::start_with(ClusterOptions { archive, ..Default::default() });
+    let us = cluster.direct(US);
+    let mut imported = None;
+    for key in us.list_keys().send().await.unwrap().keys() {
+        let key = us.describe_key().key_id(key.key_id().unwrap()).send().await.unwrap().key_metadata.unwrap();
+        imported = imported.or((key.origin == Some(OriginType::External)).then_some(key.key_id));
+    }
+    let (key_id, [data, copy]) = (imported.unwrap(), ["data", "copy"].map(|name| cluster.region_dir(US).join(name)));
+    let ciphertext = keys::encrypt(&us, &key_id, b"imported").await;
+    cluster.chaos(&["kill", US]).await;
+    assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    cluster.chaos(&["restart", US]).await;
+    us.delete_imported_key_material().key_id(&key_id).send().await.unwrap();
+    eventually("the control log knows that the import is missing", || async {
+        let status = Some(cluster.cli_async(&["status", "--output", "json"]).await).filter(|it| it.code == 0)?.json();
+        status["regions"].as_array()?.iter().all(|region| region["pending_steps"] == 0).then_some(())
+    })
+    .await;
+
+    lose_disk(&cluster, US).await;
+    std::fs::rename(&copy, &data).unwrap();
+    cluster.chaos(&["restart", US]).await;
+    keys::state_becomes(&us, &key_id, &KeyState::PendingImport).await;
+    let status = cluster.cli_async(&["status"]).await;
+    assert!(status.code == 69 && status.stderr.contains("presumed-expiry"), "{status:?}");
+    assert!(status.stdout.contains(&key_id), "{status:?}");
+
+    let discard = ["region", "held-dates", US, "--key", &key_id, "--discard", "--yes"];
+    eventually("the Region takes the decision", || async {
+        (cluster.cli_async(&discard).await.code != 69).then_some(())
+    })
+    .await;
+    assert_eq!(keys::decrypt(&us, &ciphertext).await, b"imported");
+    let status = cluster.cli_async(&["status"]).await;
+    assert!(!status.stderr.contains("presumed-expiry"), "{status:?}");
 }
 
 /// Uses the data of format level 6, and restores a lost disk from its backup. `mishap` runs while that disk is empty.

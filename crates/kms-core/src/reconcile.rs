@@ -10,6 +10,7 @@ use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
     MaterialVersion, RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
+use crate::recovery::unstamped::PRESUMED_EXPIRY;
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -258,7 +259,9 @@ fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {
 fn report_step(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<Step> {
     let differs =
         |version: &&MaterialVersion| record.has_material(&version.material_id) != version.imported_by.contains(region);
-    let version = set.materials.iter().filter(|_| set.is_external()).find(differs)?;
+    // To report material that a caller may have deleted would hide that deletion from the next copy or restore.
+    let is_in_doubt = |id| record.material(id).is_some_and(|local| local.expires_at() == Some(PRESUMED_EXPIRY));
+    let version = set.materials.iter().filter(|it| set.is_external() && !is_in_doubt(&it.material_id)).find(differs)?;
     let present = record.has_material(&version.material_id);
     Some(Step::ReportImport { material_id: version.material_id, present })
 }

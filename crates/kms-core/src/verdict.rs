@@ -59,6 +59,8 @@ impl Finding {
 
 /// The next step of what passes without an operator.
 const WAIT: &str = "If this lasts, read the node's log.";
+/// Most keys that a finding names.
+const KEYS_NAMED: usize = 5;
 
 /// Returns everything that is wrong with a Region, worst first.
 #[must_use]
@@ -181,6 +183,20 @@ fn of_requests(it: &Condition) -> Vec<Finding> {
         let impact = if it.has_too_little_material { Impact::Unready } else { Impact::Unhealthy };
         Finding::new("missing-material", impact, cause, WAIT)
     });
+    let expiry = (!it.presumed_expiries.is_empty()).then(|| {
+        let keys: Vec<String> = it.presumed_expiries.iter().take(KEYS_NAMED).map(ToString::to_string).collect();
+        let more = if it.presumed_expiries.len() > KEYS_NAMED { " and further keys" } else { "" };
+        let cause = format!(
+            "{region} holds imported material of {}{more} as expired. Data of an earlier version does not show whether a \
+             caller has deleted it.",
+            keys.join(", ")
+        );
+        let step = format!(
+            "Restore the Region's backup folder. If that does not decide, run `meridian region held-dates {region} --key \
+             KEY-ID` with `--discard` to keep the material or `--apply` to delete it."
+        );
+        Finding::new("presumed-expiry", Impact::Unhealthy, cause, step)
+    });
     let clock = it.wrong_clock.as_ref().map(|(why, is_outvoted)| {
         let impact = if *is_outvoted { Impact::Unready } else { Impact::Unhealthy };
         Finding::new("clock", impact, format!("In {region}, {why}."), "Check the time synchronisation of the machines.")
@@ -195,7 +211,7 @@ fn of_requests(it: &Condition) -> Vec<Finding> {
         let step = "Start or reconnect a majority of Regions, or see `meridian region extend-lease --help`.";
         Finding::new(Finding::LEASE_EXPIRED, impact, cause, step).of_start()
     });
-    [audit, material, clock, lease].into_iter().flatten().collect()
+    [audit, material, expiry, clock, lease].into_iter().flatten().collect()
 }
 
 fn of_files(it: &Condition) -> Vec<Finding> {

@@ -14,10 +14,14 @@ pub use store_history::StoreHistory;
 
 use crate::control::{ControlState, Holder, HoldingEnd};
 use crate::recovery::merge::{Cells, KeyCells};
-use crate::regional::{KeyRecord, KeyStamps, LocalMaterial, Property, RegionalChange, RegionalState, Stamp};
+use crate::regional::{KeyDate, KeyRecord, KeyStamps, LocalMaterial, Property, RegionalChange, RegionalState, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The expiry of material that a caller may have deleted. It has passed on every clock, even on a steady clock that is days
+/// behind because all machines were off.
+pub(crate) const PRESUMED_EXPIRY: Timestamp = Timestamp::from_millis(0);
 
 /// Returns the stamps of a key resource in a source that was last written at `written`, by a store that exists `since`.
 #[must_use]
@@ -63,6 +67,19 @@ pub(crate) fn missing_imports<'a>(
         (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((version, mark.at))
     });
     missing.collect()
+}
+
+/// Returns whether a held expiry stands for a [missing import](OlderCopy::expired_imports), and is not the owner's date.
+pub(crate) fn is_presumed(region: &RegionName, control: &ControlState, expiry: &KeyDate) -> bool {
+    // 0.2 has set the time of the report instead.
+    let mut ends = control.history(&expiry.key_id).into_iter().flat_map(|history| history.ends_in(region));
+    expiry.at.is_some_and(|at| at == PRESUMED_EXPIRY || ends.any(|(mark, _)| mark.at == at))
+}
+
+/// Returns the keys with imported material that an older copy holds as expired, because a caller may have deleted it.
+#[must_use]
+pub fn presumed_expiries(region: &RegionName, regional: &RegionalState, control: &ControlState) -> BTreeSet<KeyId> {
+    regional.held_expiries().filter(|expiry| is_presumed(region, control, expiry)).map(|expiry| expiry.key_id).collect()
 }
 
 /// Returns the properties in which two states of a key resource differ.
@@ -132,7 +149,8 @@ impl OlderCopy<'_> {
             missing_imports((self.region, self.control), record, |id| stamps.of(&Property::Import(*id)))
         {
             if version.expires_at().is_none_or(|expiry| expiry > at) {
-                expired.materials.iter_mut().find(|it| *it == version)?.import.as_mut()?.expires_at = Some(at);
+                expired.materials.iter_mut().find(|it| *it == version)?.import.as_mut()?.expires_at =
+                    Some(PRESUMED_EXPIRY);
                 let import = Property::Import(version.material_id);
                 stamps.own.insert(import.clone(), stamps.of(&import).next_step());
             }

@@ -255,6 +255,11 @@ impl RegionalState {
         held.filter(|date| self.has_date(date))
     }
 
+    /// Returns the held expiries by key. It does not look up the keys of held deletions, of which there can be many.
+    pub(crate) fn held_expiries(&self) -> impl Iterator<Item = &KeyDate> {
+        self.held.iter().filter(|date| date.material_id.is_some() && self.has_date(date))
+    }
+
     /// Returns whether a date is held.
     #[must_use]
     pub fn is_held(&self, date: &KeyDate) -> bool {

@@ -1,5 +1,8 @@
 //! The facts about a Region from which its findings follow. The default is a healthy Region.
 
+use kms_types::KeyId;
+use std::collections::BTreeSet;
+
 /// What a Region knows about itself at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
@@ -25,6 +28,8 @@ pub struct Condition {
     pub keys_without_material: u64,
     /// Whether it has not tried to install them yet, or has no usable multi-Region key at all.
     pub has_too_little_material: bool,
+    /// See [`crate::recovery::unstamped::presumed_expiries`].
+    pub presumed_expiries: BTreeSet<KeyId>,
     /// How its wall clock differs from others by more than a signature allows, and whether a majority contradicts it.
     pub wrong_clock: Option<(String, bool)>,
     /// Whether its lease on the directory of principals has expired.

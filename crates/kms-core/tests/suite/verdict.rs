@@ -2,6 +2,7 @@
 
 use kms_core::recovery::backup_folder::{Evidence, FolderEvidence};
 use kms_core::verdict::{Condition, Distrust, Folder, Impact, Missing, Start, Trust, findings};
+use kms_types::KeyId;
 
 type Fault = fn(&mut Condition);
 
@@ -14,7 +15,7 @@ fn why() -> String {
 }
 
 /// Each fault, with the finding that it causes.
-const FAULTS: [(Fault, &str, Impact); 24] = [
+const FAULTS: [(Fault, &str, Impact); 25] = [
     (|it| it.is_stopping = true, "stopping", Impact::Unready),
     (|it| it.is_log_stopped = true, "log-stopped", Impact::Unready),
     (|it| it.partition_fault = Some(why()), "other-partition", Impact::Unready),
@@ -26,6 +27,7 @@ const FAULTS: [(Fault, &str, Impact); 24] = [
     (|it| it.start = Some(Start::CatchingUp(None)), "starting", Impact::Unready),
     (|it| it.audit_refusal = Some(why()), "audit-log", Impact::Unready),
     (|it| it.keys_without_material = 1, "missing-material", Impact::Unhealthy),
+    (|it| it.presumed_expiries = [KeyId::multi_region([1; 16])].into(), "presumed-expiry", Impact::Unhealthy),
     (|it| it.wrong_clock = Some((why(), true)), "clock", Impact::Unready),
     (|it| it.is_lease_over = true, "lease-expired", Impact::Degraded),
     (|it| (it.is_lease_over, it.needs_directory) = (true, true), "lease-expired", Impact::Unready),

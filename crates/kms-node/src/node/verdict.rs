@@ -3,6 +3,7 @@
 use super::handles::Handles;
 use super::process::clock_watch;
 use kms_control::{ControlRole, ControlStatus, Doubt};
+use kms_core::recovery::unstamped::presumed_expiries;
 use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Missing, Start, Trust};
 use kms_types::Timestamp;
 use std::time::Duration;
@@ -54,8 +55,9 @@ impl Handles {
         let folder = self.backups.folder.as_ref().map(|folder| folder.condition(status.is_unfounded));
         let (folder, is_folder_read) = folder.unzip();
         let (principals, state) = (&self.identity.known, self.control.state());
+        let (region, published) = (self.service.region(), self.service.published());
         Condition {
-            region: self.service.region().to_string(),
+            region: region.to_string(),
             is_stopping: self.requests.stopping.is_announced(),
             is_log_stopped: status.role == ControlRole::Stopped,
             partition_fault: self.peers.partitions.disagreement(),
@@ -66,6 +68,7 @@ impl Handles {
             audit_refusal: self.audit.refusal().map(str::to_owned),
             keys_without_material: u64::try_from(self.keys.missing.count().not_installed).unwrap_or(u64::MAX),
             has_too_little_material: self.keys.missing.serves_too_few(),
+            presumed_expiries: published.read(|regional, control| presumed_expiries(region, regional, control)),
             wrong_clock: clock_watch::doubt(&status).map(|doubt| match doubt {
                 clock_watch::Doubt::Outvoted(why) => (why, true),
                 clock_watch::Doubt::Unclear(why) => (why, false),

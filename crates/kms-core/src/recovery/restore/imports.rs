@@ -3,7 +3,7 @@
 use super::{Obstacle, Present, Restorer, Stamping};
 use crate::control::ControlState;
 use crate::recovery::merge::{Cell, KeyCells};
-use crate::recovery::unstamped;
+use crate::recovery::unstamped::{self, PRESUMED_EXPIRY};
 use crate::regional::{ANY_VERSION, KeyRecord, LocalMaterial, Property, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 
@@ -23,7 +23,7 @@ impl Restorer {
             let id = existing.material(&version.material_id).filter(|it| !it.is_present())?.material_id;
             let is_deleted =
                 [Property::Import(id), Property::ANY_IMPORT].iter().any(|it| stamps.own.get(it).copied() > had);
-            let has_expired = version.expires_at().is_some_and(|expiry| expiry <= reported_at);
+            let has_expired = version.expires_at().is_some_and(|at| at != PRESUMED_EXPIRY && at <= reported_at);
             (!is_deleted && !has_expired).then_some(Obstacle::UnexplainedImport(id))
         })
     }
@@ -31,9 +31,11 @@ impl Restorer {
     /// Returns an import of a source without stamps that an older copy [holds as expired](unstamped::OlderCopy::expired_imports).
     /// The source must neither lift that date, nor count as merged while its material is unusable.
     fn presumed_expiry(&self, saved: &KeyRecord, existing: &KeyRecord, present: &Present<'_>) -> Option<KeyMaterialId> {
-        let history = present.control.history(&saved.key_id).filter(|_| self.terms.stamping != Stamping::Recorded)?;
+        if self.terms.stamping == Stamping::Recorded {
+            return None;
+        }
         let held = existing.dates().filter(|date| present.regional.is_held(date));
-        let presumed = held.filter(|date| history.ends_in(&self.region).any(|(mark, _)| Some(mark.at) == date.at));
+        let presumed = held.filter(|date| unstamped::is_presumed(&self.region, present.control, date));
         presumed.filter_map(|date| date.material_id).find(|id| saved.has_material(id))
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use kms_core::recovery::restore::Obstacle;
+use kms_core::recovery::unstamped::presumed_expiries;
 
 /// A key in a source, and the terms of its restore.
 type Source = (KeyBackup, Terms);
@@ -23,6 +24,10 @@ impl Site {
 
     fn delete_import(&mut self) {
         self.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: Some(material(1)) });
+    }
+
+    fn presumed_expiries(&self) -> Vec<KeyId> {
+        presumed_expiries(&a(), &self.state, &self.log.state).into_iter().collect()
     }
 
     fn file(&self) -> Source {
@@ -140,4 +145,67 @@ fn no_file_revives_a_deleted_import_in_an_older_copy_and_the_folder_destroys_it(
     site.start(&copy, true, Vec::new());
     assert_eq!([site.restore(&file), site.restore(&folder)], [held(), (None, false)]);
     assert_eq!((site.record(key()).has_material(&material(1)), site.state.held_dates(None).count()), (false, 0));
+}
+
+#[test]
+fn the_verdict_has_a_presumed_expiry_until_an_operator_or_the_owner_decides() {
+    let decisions: [fn(&mut Site); 4] = [
+        |site| {
+            site.resolve(Resolution::Apply);
+            site.does(RegionalBody::ExpireMaterial { key_id: key(), material_id: material(1) });
+        },
+        |site| site.resolve(Resolution::Discard),
+        |site| site.does(import(key(), None)),
+        Site::delete_import,
+    ];
+    for decide in decisions {
+        let mut site = Site::without_stamps();
+        let copy = site.copy();
+        site.delete_import();
+        site.start(&copy, true, Vec::new());
+        site.start(&site.copy(), false, Vec::new());
+        assert_eq!(site.presumed_expiries(), [key()]);
+        assert_eq!(site.record(key()).state_at(at(0)), KeyState::PendingImport, "also on a clock that is behind");
+        decide(&mut site);
+        site.start(&site.copy(), true, Vec::new());
+        assert_eq!(site.presumed_expiries(), []);
+    }
+}
+
+#[test]
+fn a_file_with_a_presumed_expiry_still_asks_after_further_losses() {
+    let mut site = Site::without_stamps();
+    let disk = site.copy();
+    LOSSES[0](&mut site);
+    site.start(&disk, true, Vec::new());
+    let file = site.file();
+    site.lose_disk();
+    assert_eq!(site.restore(&file), held());
+    site.resolve(Resolution::Discard);
+    LOSSES[0](&mut site);
+    assert_eq!(site.restore(&file), question());
+}
+
+#[test]
+fn an_older_copy_does_not_hide_the_deletion_from_the_next_copy_or_restore() {
+    let mut site = Site::without_stamps();
+    let (copy, file) = (site.copy(), site.file());
+    site.delete_import();
+    for _ in 0..2 {
+        site.start(&copy, true, Vec::new());
+        assert_eq!(site.presumed_expiries(), [key()]);
+    }
+    site.lose_disk();
+    assert_eq!(site.restore(&file), question());
+}
+
+#[test]
+fn the_owners_expiry_is_held_but_not_presumed() {
+    let mut site = Site::without_stamps();
+    site.does(import(key(), Some(100)));
+    let copy = site.copy();
+    site.log.now = 100;
+    site.does(RegionalBody::ExpireMaterial { key_id: key(), material_id: material(1) });
+    site.start(&copy, true, Vec::new());
+    assert_eq!((site.state.held_dates(None).count(), site.presumed_expiries()), (1, Vec::new()));
 }
