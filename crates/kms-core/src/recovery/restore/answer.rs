@@ -111,7 +111,8 @@ impl Restorer {
                 // It joins with a new creation time, which must follow its beginning.
                 Some(key) if is_set_aside(&self.region, present.control, stored) => Ok(Some(key)),
                 // A backup of the stored resource without stamps counts as set when it was written, which can be just now.
-                Some(_) => Ok(Some(replacement(present.now))),
+                // The first part counts as the whole list, so that an interruption leaves no grant of the deleted replica.
+                Some(key) => Ok(Some(KeyBackup { more: key.more && key.part > 0, ..replacement(present.now) })),
             },
             None => {
                 let deleted = deleted.filter(|_| own.may_be_later_than(its));

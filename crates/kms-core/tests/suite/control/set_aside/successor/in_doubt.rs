@@ -267,6 +267,25 @@ fn the_first_part_of_such_a_successor_revokes_all_grants_of_the_deleted_replica(
 }
 
 #[test]
+fn a_restore_that_stops_after_the_first_part_of_a_successor_leaves_no_grant_of_the_deleted_replica() {
+    for_all(&SUCCESSORS, |former, later, level| {
+        let mut first = KeyBackup { more: true, ..successor(later) };
+        Arc::make_mut(&mut first.grants[0]).grant_id = kms_types::GrantId::from_bytes([0; 32]);
+        let second = KeyBackup { part: 1, ..successor(later) };
+        let [mut restored, mut set_aside] = [level; 2].map(Site::awaited);
+        restored.restore(&giver(former));
+        set_aside.put_back(&giver(former));
+        for mut site in [restored, set_aside] {
+            site.set_level(FormatLevel::LATEST);
+            for (part, grants) in [(&first, 1), (&first, 1), (&second, 2), (&first, 2)] {
+                site.restore_answering(part, Has::Successor);
+                assert_eq!(site.access(), ("own", 0, 1, grants));
+            }
+        }
+    });
+}
+
+#[test]
 fn an_older_copy_that_counts_as_deleted_stays_disabled_and_revokes_no_grant_of_the_restored_replica() {
     let mut site = Site::awaited(FormatLevel::STAMPS);
     site.restore(&earlier(&[Unstamped(50)]));
