@@ -257,11 +257,10 @@ fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {
 
 /// Reports the first version of an EXTERNAL key for which the key set and this Region's record differ.
 fn report_step(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<Step> {
-    let differs =
-        |version: &&MaterialVersion| record.has_material(&version.material_id) != version.imported_by.contains(region);
     // To report material that a caller may have deleted would hide that deletion from the next copy or restore.
-    let is_in_doubt = |id| record.material(id).is_some_and(|local| local.expires_at() == Some(PRESUMED_EXPIRY));
-    let version = set.materials.iter().filter(|it| set.is_external() && !is_in_doubt(&it.material_id)).find(differs)?;
-    let present = record.has_material(&version.material_id);
-    Some(Step::ReportImport { material_id: version.material_id, present })
+    let has =
+        |id: &_| record.material(id).is_some_and(|it| it.is_present() && it.expires_at() != Some(PRESUMED_EXPIRY));
+    let differs = |version: &&MaterialVersion| has(&version.material_id) != version.imported_by.contains(region);
+    let material_id = set.materials.iter().filter(|_| set.is_external()).find(differs)?.material_id;
+    Some(Step::ReportImport { material_id, present: has(&material_id) })
 }

@@ -10,6 +10,7 @@ use crate::recovery::lost_versions;
 use crate::recovery::merge::{Cells, Replica, is_destroyed, later_replica};
 use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::{follows_deletion, is_set_aside};
+use crate::recovery::unstamped::migrated_expiries;
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Removal, Stamp,
 };
@@ -113,6 +114,10 @@ impl Place<'_> {
 
     fn task_when_current(&self, key_id: &KeyId) -> Option<Task> {
         let (set, record) = (self.control.key_set(key_id), self.regional.key(key_id).map(AsRef::as_ref));
+        let migrated = record.and_then(|record| migrated_expiries((self.region, self.control), self.regional, record));
+        if let Some(body) = migrated.and_then(|cells| change(self.regional, cells)) {
+            return Some(Task::Submit(body));
+        }
         let may_hold = |holder: &RegionName| {
             (holder != self.region || self.has_sealing_key)
                 && set.is_none_or(|set| forbidding(self.control, set, record, holder).is_none())

@@ -35,8 +35,9 @@ pub struct Baseline {
     dates: BTreeSet<KeyDate>,
     /// The key sets below [`FormatLevel::STAMPS`], whose copies of properties show no age.
     unstamped: BTreeMap<KeyId, Arc<KeySet>>,
-    /// Whether the store had reached that level. Properties without stamps are then no later than its own.
-    is_stamped: bool,
+    /// The latest stamp of those keys, if there are any. What the store has missed may then have no stamp, even after
+    /// `upgrade finish`. The caller must keep the value of the first start until the corrections are done.
+    pub unstamped_until: Option<Stamp>,
 }
 
 impl Baseline {
@@ -50,11 +51,21 @@ impl Baseline {
         started: Timestamp,
         interrupted: bool,
     ) -> Self {
-        let keys =
-            regional.multi_region_keys().filter(|_| !interrupted && control.format_level() < FormatLevel::STAMPS);
-        let unstamped = keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
-        let is_stamped = !interrupted && control.format_level() >= FormatLevel::STAMPS;
-        Self { region: region.clone(), started: Stamp::at(started), dates: regional.dates(), unstamped, is_stamped }
+        let keys = regional.multi_region_keys().filter(|_| control.format_level() < FormatLevel::STAMPS);
+        let mut unstamped: BTreeMap<_, _> =
+            keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
+        let stamps = unstamped.keys().filter_map(|key_id| Some(regional.stamps(regional.key(key_id)?)));
+        let unstamped_until = stamps.map(|it| it.own.values().copied().fold(it.base, Stamp::max)).max();
+        if interrupted {
+            unstamped.clear();
+        }
+        Self {
+            region: region.clone(),
+            started: Stamp::at(started),
+            dates: regional.dates(),
+            unstamped,
+            unstamped_until,
+        }
     }
 
     /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
@@ -63,6 +74,8 @@ impl Baseline {
     pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
         let mut later: Vec<RegionalBody> = self.destroyed(regional, control).collect();
         let (is_copy, mut gone, mut bases) = (is_copy || !later.is_empty(), Vec::new(), Vec::new());
+        let until =
+            if control.format_level() < FormatLevel::STAMPS { Some(Stamp::NEVER) } else { self.unstamped_until };
         for record in regional.multi_region_keys().filter_map(|key_id| regional.key(key_id)) {
             let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
             if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {
@@ -74,9 +87,12 @@ impl Baseline {
                 bases.extend(self.base_of_successor(regional, control, record));
                 later.extend(later_in_log(regional, record, holder));
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
-                let copy = unstamped::OlderCopy { region: &self.region, regional, control, started: self.started };
-                if is_copy && !self.is_stamped {
-                    let cells = [copy.later_in_log(record, then, holder), copy.expired_imports(record, holder)];
+                if let Some(until) = until {
+                    let copy =
+                        unstamped::OlderCopy { region: &self.region, regional, control, started: self.started, until };
+                    // Different properties may be requests that the log has not seen. A missing import is evidence of a copy.
+                    let properties = is_copy.then(|| copy.later_in_log(record, then, holder)).flatten();
+                    let cells = [properties, copy.expired_imports(record)];
                     later.extend(cells.into_iter().filter_map(|it| change(regional, it?)));
                 }
             }

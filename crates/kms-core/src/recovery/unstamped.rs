@@ -61,9 +61,10 @@ pub(crate) fn missing_imports<'a>(
     let lost_at = control.region(region).and_then(|entry| entry.recovery.store_lost_at);
     let missing = record.materials.iter().filter(|it| it.import.is_some() && it.is_present()).filter_map(|version| {
         let (id, holdings) = (version.material_id, &control.history(&record.key_id)?.holdings);
-        let (mark, end) = holdings.iter().rfind(|it| it.region == *region && it.material_id == id)?.ended?;
-        let since = had(&id).time();
-        let is_loss = lost_at.is_some_and(|lost_at| (since..=mark.at).contains(&lost_at));
+        let last = holdings.iter().rfind(|it| it.region == *region && it.material_id == id)?;
+        let ((mark, end), since) = (last.ended?, had(&id).time());
+        // A loss explains nothing if the Region has had the material again since.
+        let is_loss = lost_at.is_some_and(|lost_at| (since.max(last.from.at)..=mark.at).contains(&lost_at));
         (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((version, mark.at))
     });
     missing.collect()
@@ -107,7 +108,8 @@ fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
         .collect()
 }
 
-/// A store that is an older copy, in a cluster whose control log keeps properties without stamps.
+/// An older copy from below [`crate::control::FormatLevel::STAMPS`]. Stamps that the control log has got since do not
+/// decide against it alone, because a lost disk or another copy may have supplied them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OlderCopy<'a> {
     pub(crate) region: &'a RegionName,
@@ -115,13 +117,15 @@ pub(crate) struct OlderCopy<'a> {
     pub(crate) control: &'a ControlState,
     /// Requests from this stamp on have reached the copy.
     pub(crate) started: Stamp,
+    /// A later stamp is not the copy's own. It has come from a source with stamps, such as the backup folder.
+    pub(crate) until: Stamp,
 }
 
 impl OlderCopy<'_> {
     /// Returns what the control log has kept since the copy was made. `then` is the holder that the copy knew. Each value
     /// gets the step after the copy's own stamp, so that a backup folder still wins against it.
     pub(crate) fn later_in_log(&self, record: &KeyRecord, then: Option<&Holder>, now: &Holder) -> Option<Cells> {
-        let kept = now.kept.as_ref().filter(|kept| kept.stamps.is_none())?;
+        let kept = now.kept.as_ref()?;
         let (own, later) = (self.regional.stamps(record), kept.applied_to(record));
         let known = then.and_then(|holder| holder.kept.as_ref()).map(|known| known.applied_to(record));
         let changed = known.map(|known| differences(&known, &later));
@@ -129,34 +133,57 @@ impl OlderCopy<'_> {
         for property in differences(record, &later) {
             let is_later = match property {
                 Property::Import(_) => false,
+                Property::State if kept.stamps.as_ref().is_some_and(|it| it.waits_disabled) => false,
                 // The control log keeps a scheduled deletion as disabled. The key may have been enabled in between.
                 Property::State if !kept.enabled => record.deletion().is_none() && !own.waits_disabled,
                 // Any other property may have been changed without a majority.
                 _ => changed.as_ref().is_none_or(|changed| changed.contains(&property)),
             };
             let stamp = own.of(&property);
-            stamps.own.extend((is_later && stamp < self.started).then(|| (property, stamp.next_step())));
+            let is_copied = stamp < self.started && stamp <= self.until;
+            stamps.own.extend((is_later && is_copied).then(|| (property, stamp.next_step())));
         }
-        Some(Cells::of_kept(record, kept, &stamps)).filter(|_| !stamps.own.is_empty() && own.base != Stamp::UNKNOWN)
+        (!stamps.own.is_empty()).then(|| Cells::of_kept(record, kept, &stamps))
     }
 
     /// Returns the cells in which the copy's [missing imports](missing_imports) have expired. The merge holds these dates, so
     /// the material is neither usable nor destroyed until a backup, the owner or an operator decides.
-    pub(crate) fn expired_imports(&self, record: &KeyRecord, now: &Holder) -> Option<Cells> {
-        now.kept.as_ref().filter(|kept| kept.stamps.is_none())?;
-        let (mut expired, mut stamps) = (record.clone(), self.regional.stamps(record).into_owned());
-        for (version, at) in
-            missing_imports((self.region, self.control), record, |id| stamps.of(&Property::Import(*id)))
-        {
-            if version.expires_at().is_none_or(|expiry| expiry > at) {
-                expired.materials.iter_mut().find(|it| *it == version)?.import.as_mut()?.expires_at =
-                    Some(PRESUMED_EXPIRY);
-                let import = Property::Import(version.material_id);
-                stamps.own.insert(import.clone(), stamps.of(&import).next_step());
-            }
-        }
-        let mut cells = Cells::default();
-        cells.merge_key(KeyCells::of(&expired, &stamps));
-        (expired != *record).then_some(cells)
+    pub(crate) fn expired_imports(&self, record: &KeyRecord) -> Option<Cells> {
+        let stamps = self.regional.stamps(record);
+        let missing = missing_imports((self.region, self.control), record, |id| stamps.of(&Property::Import(*id)));
+        let unexpired = missing.into_iter().filter(|(version, at)| version.expires_at().is_none_or(|it| it > *at));
+        let ids = unexpired.map(|(version, _)| version.material_id);
+        presume_expiry(record, &stamps, ids.filter(|id| stamps.of(&Property::Import(*id)) <= self.until))
     }
+}
+
+/// Returns the cells that replace the presumed expiries of 0.2 with [`PRESUMED_EXPIRY`].
+pub(crate) fn migrated_expiries(
+    (region, control): (&RegionName, &ControlState),
+    regional: &RegionalState,
+    record: &KeyRecord,
+) -> Option<Cells> {
+    let stamps = regional.stamps(record);
+    let held = record.dates().filter(|date| regional.is_held(date) && is_presumed(region, control, date));
+    // An owner's date can equal the time of the report too, but it follows the stamp of the import.
+    let is_of_0_2 = |(id, at): &(_, _)| *at != PRESUMED_EXPIRY && *at <= stamps.of(&Property::Import(*id)).time();
+    presume_expiry(
+        record,
+        &stamps,
+        held.filter_map(|date| date.material_id.zip(date.at)).filter(is_of_0_2).map(|(id, _)| id),
+    )
+}
+
+/// Returns the cells in which these imports have the [`PRESUMED_EXPIRY`], or `None` if there are none.
+fn presume_expiry(record: &KeyRecord, stamps: &KeyStamps, ids: impl Iterator<Item = KeyMaterialId>) -> Option<Cells> {
+    let mut ids = ids.peekable();
+    ids.peek()?;
+    let (mut expired, mut stamps, mut cells) = (record.clone(), stamps.clone(), Cells::default());
+    for id in ids {
+        expired.materials.iter_mut().find(|it| it.material_id == id)?.import.as_mut()?.expires_at =
+            Some(PRESUMED_EXPIRY);
+        stamps.own.insert(Property::Import(id), stamps.of(&Property::Import(id)).next_step());
+    }
+    cells.merge_key(KeyCells::of(&expired, &stamps));
+    Some(cells)
 }

@@ -42,6 +42,7 @@ use kms_core::{LogPosition, RotationSchedule};
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[derive(Clone)]
 struct Log {
     state: ControlState,
     now: u64,

@@ -1,5 +1,6 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
+mod around_finish;
 mod missing_imports;
 
 use super::*;
@@ -19,10 +20,13 @@ fn single() -> KeyId {
 }
 
 /// The Region `a()`, which is the primary of `key()`, and the control log.
+#[derive(Clone)]
 struct Site {
     log: Log,
     state: RegionalState,
     has_sealing_key: bool,
+    /// Whether each start follows a run that has caught up, and has ended before its corrections.
+    is_interrupted: bool,
 }
 
 /// A copy of the Region's store.
@@ -37,7 +41,7 @@ impl Site {
     /// Creates `key()` and `single()`, both with material 1.
     fn new(origin: Origin, level: FormatLevel) -> Self {
         let log = Log { state: ControlState::default(), now: 0 };
-        let mut site = Self { log, state: RegionalState::default(), has_sealing_key: true };
+        let mut site = Self { log, state: RegionalState::default(), has_sealing_key: true, is_interrupted: false };
         site.log.does(&a(), ControlBody::RaiseFormat(level));
         for region in [a(), b()] {
             let body =
@@ -116,7 +120,7 @@ impl Site {
     /// Starts from a copy, answers requests without a majority, and then catches up.
     fn start(&mut self, (regional, control): &Copy, is_copy: bool, requests: Vec<RegionalBody>) {
         self.log.now += 1;
-        let baseline = Baseline::take(&a(), (regional, control), at(self.log.now), false);
+        let baseline = Baseline::take(&a(), (regional, control), at(self.log.now), self.is_interrupted);
         self.state = regional.clone();
         requests.into_iter().for_each(|body| self.edit(body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);

@@ -10,6 +10,7 @@ use kms_control::{ControlNode, Doubt, Hold};
 use kms_core::control::AuditHead;
 use kms_core::control::identity::Revision;
 use kms_core::recovery::behind::{Baseline, Knowledge};
+use kms_core::regional::Stamp;
 use kms_service::{Clock, ControlLog as _, PublishedState, Service};
 use kms_store::{Keyspace, Store, WriteBatch};
 use kms_types::Timestamp;
@@ -22,6 +23,8 @@ use tokio::task::spawn_blocking;
 const UNREVIEWED: &[u8] = b"review/pending";
 /// Row beside it with the time of that start, in milliseconds.
 const UNREVIEWED_SINCE: &[u8] = b"review/pending-since";
+/// Row beside it with the [`Baseline::unstamped_until`] of that start, if it had one.
+const UNREVIEWED_UNSTAMPED: &[u8] = b"review/pending-unstamped";
 /// Pause before a Region without a majority tries again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Time between two checks for evidence from a member that could not be reached at the start.
@@ -78,6 +81,8 @@ impl Review {
         let (index, now) = (index.to_be_bytes(), self.clock.now());
         let Some(row) = self.store.get(Keyspace::Node, UNREVIEWED)? else {
             let mut batch = WriteBatch::new();
+            // An earlier version leaves this row behind when it completes a review.
+            batch.remove(UNREVIEWED_UNSTAMPED);
             batch.put(UNREVIEWED, index);
             batch.put(UNREVIEWED_SINCE, now.millis().to_be_bytes());
             self.store.write_durably(Keyspace::Node, batch)?;
@@ -90,9 +95,22 @@ impl Review {
     fn begin(&self, since: Timestamp, interrupted: bool) {
         self.published.set_knowledge(Knowledge::MayBeBehind);
         let region = self.published.region();
-        let baseline =
+        let mut baseline =
             self.published.read(|regional, control| Baseline::take(region, (regional, control), since, interrupted));
+        // After an error of its store the node ends.
+        baseline.unstamped_until = self.first_unstamped(baseline.unstamped_until).unwrap_or(baseline.unstamped_until);
         *self.baseline.lock() = Some(Arc::new(baseline));
+    }
+
+    /// Returns the first [`Baseline::unstamped_until`] since the last review, which is the `present` one if none is on record.
+    fn first_unstamped(&self, present: Option<Stamp>) -> anyhow::Result<Option<Stamp>> {
+        if let Some(row) = self.store.get(Keyspace::Node, UNREVIEWED_UNSTAMPED)? {
+            return Ok(Some(Stamp(u64::from_be_bytes(row.as_slice().try_into()?))));
+        }
+        if let Some(stamp) = present {
+            self.store.put_durably(Keyspace::Node, UNREVIEWED_UNSTAMPED, &stamp.0.to_be_bytes())?;
+        }
+        Ok(present)
     }
 
     /// Notes that an operator has let the cluster continue from this revision of the directory. The hold must have
@@ -150,6 +168,7 @@ impl Review {
         let (store, mut batch) = (Arc::clone(&self.store), WriteBatch::new());
         batch.remove(UNREVIEWED);
         batch.remove(UNREVIEWED_SINCE);
+        batch.remove(UNREVIEWED_UNSTAMPED);
         Ok(spawn_blocking(move || store.write_durably(Keyspace::Node, batch)).await??)
     }
 

@@ -3,6 +3,7 @@
 use super::*;
 use kms_core::recovery::restore::Obstacle;
 use kms_core::recovery::unstamped::presumed_expiries;
+use kms_core::regional::{KeyStamps, RegionalChange, Stamp};
 
 /// A key in a source, and the terms of its restore.
 type Source = (KeyBackup, Terms);
@@ -16,21 +17,21 @@ impl Site {
         Self::new(Origin::External, FormatLevel::COPIES)
     }
 
-    fn lose_disk(&mut self) {
+    pub(super) fn lose_disk(&mut self) {
         let loss = RecoveryBody::KeepKeys { sealing_public_key: vec![1], wrapped: vec![1], store_lost: true };
         self.log.does(&a(), ControlBody::Recovery(loss));
         self.start(&Copy::default(), true, Vec::new());
     }
 
-    fn delete_import(&mut self) {
+    pub(super) fn delete_import(&mut self) {
         self.does(RegionalBody::DeleteImportedMaterial { key_id: key(), material_id: Some(material(1)) });
     }
 
-    fn presumed_expiries(&self) -> Vec<KeyId> {
+    pub(super) fn presumed_expiries(&self) -> Vec<KeyId> {
         presumed_expiries(&a(), &self.state, &self.log.state).into_iter().collect()
     }
 
-    fn file(&self) -> Source {
+    pub(super) fn file(&self) -> Source {
         let saved = KeyBackup::all(&a(), &self.state, &self.log.state).into_iter().find(|it| it.record.key_id == key());
         let origin = BackupOrigin { taken_at: at(self.log.now), store_since: at(0) };
         (saved.unwrap(), Terms::new(origin, Stamping::Missed))
@@ -43,7 +44,7 @@ impl Site {
     }
 
     /// Restores a source. Returns its obstacle, and whether the key is usable afterwards.
-    fn restore(&mut self, (saved, terms): &Source) -> (Option<Obstacle>, bool) {
+    pub(super) fn restore(&mut self, (saved, terms): &Source) -> (Option<Obstacle>, bool) {
         for _ in 0..5 {
             let present = Present {
                 regional: &self.state,
@@ -208,4 +209,38 @@ fn the_owners_expiry_is_held_but_not_presumed() {
     site.does(RegionalBody::ExpireMaterial { key_id: key(), material_id: material(1) });
     site.start(&copy, true, Vec::new());
     assert_eq!((site.state.held_dates(None).count(), site.presumed_expiries()), (1, Vec::new()));
+}
+
+#[test]
+fn a_missing_import_reveals_a_copy_that_nothing_else_does() {
+    let mut site = Site::without_stamps();
+    let image = site.copy();
+    site.delete_import();
+    site.start(&image, false, Vec::new());
+    assert_eq!(site.presumed_expiries(), [key()]);
+}
+
+#[test]
+fn an_expiry_that_0_2_has_presumed_holds_on_every_clock_and_for_the_next_copy() {
+    let mut site = Site::without_stamps();
+    let copy = site.copy();
+    site.delete_import();
+    let (mark, _) = site.log.state.history(&key()).unwrap().ends_in(&a()).next().unwrap();
+    // 0.2 gives the copy the time of the report as its expiry, and reports the material as present.
+    site.state = copy.0.clone();
+    site.settle();
+    let mut record = site.record(key()).clone();
+    record.materials[0].import.as_mut().unwrap().expires_at = Some(mark.at);
+    for row in [
+        RegionalChange::PutKey(record.clone().into()),
+        RegionalChange::PutHeldDate(record.dates().next().unwrap()),
+        RegionalChange::PutStamps(key(), KeyStamps::since(Stamp::at(at(site.log.now))).into()),
+    ] {
+        site.state.absorb(&row);
+    }
+    for (store, is_copy) in [(site.copy(), false), (copy, true)] {
+        site.start(&store, is_copy, Vec::new());
+        assert_eq!(site.presumed_expiries(), [key()]);
+        assert_eq!(site.record(key()).state_at(at(0)), KeyState::PendingImport);
+    }
 }
