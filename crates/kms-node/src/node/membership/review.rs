@@ -70,26 +70,11 @@ impl Review {
     /// Takes the baseline from the first control state that is published, which is the stored one.
     pub(crate) fn control_state_loaded(&self, index: u64) {
         self.started.call_once(|| {
+            let now = self.clock.now();
             // After an error of its store the node ends.
-            let (since, interrupted) = self.first_start(index).unwrap_or((self.clock.now(), true));
+            let (since, interrupted) = first_start(&*self.store, index, now).unwrap_or((now, true));
             self.begin(since, interrupted);
         });
-    }
-
-    /// Returns the time of the first start since the last review, and whether an earlier run has applied entries.
-    fn first_start(&self, index: u64) -> anyhow::Result<(Timestamp, bool)> {
-        let (index, now) = (index.to_be_bytes(), self.clock.now());
-        let Some(row) = self.store.get(Keyspace::Node, UNREVIEWED)? else {
-            let mut batch = WriteBatch::new();
-            // An earlier version leaves this row behind when it completes a review.
-            batch.remove(UNREVIEWED_UNSTAMPED);
-            batch.put(UNREVIEWED, index);
-            batch.put(UNREVIEWED_SINCE, now.millis().to_be_bytes());
-            self.store.write_durably(Keyspace::Node, batch)?;
-            return Ok((now, false));
-        };
-        let since = self.store.get(Keyspace::Node, UNREVIEWED_SINCE)?.and_then(|since| since.try_into().ok());
-        Ok((since.map_or(now, |since| Timestamp::from_millis(u64::from_be_bytes(since))), row != index))
     }
 
     fn begin(&self, since: Timestamp, interrupted: bool) {
@@ -98,19 +83,9 @@ impl Review {
         let mut baseline =
             self.published.read(|regional, control| Baseline::take(region, (regional, control), since, interrupted));
         // After an error of its store the node ends.
-        baseline.unstamped_until = self.first_unstamped(baseline.unstamped_until).unwrap_or(baseline.unstamped_until);
+        baseline.unstamped_until =
+            first_unstamped(&*self.store, baseline.unstamped_until).unwrap_or(baseline.unstamped_until);
         *self.baseline.lock() = Some(Arc::new(baseline));
-    }
-
-    /// Returns the first [`Baseline::unstamped_until`] since the last review, which is the `present` one if none is on record.
-    fn first_unstamped(&self, present: Option<Stamp>) -> anyhow::Result<Option<Stamp>> {
-        if let Some(row) = self.store.get(Keyspace::Node, UNREVIEWED_UNSTAMPED)? {
-            return Ok(Some(Stamp(u64::from_be_bytes(row.as_slice().try_into()?))));
-        }
-        if let Some(stamp) = present {
-            self.store.put_durably(Keyspace::Node, UNREVIEWED_UNSTAMPED, &stamp.0.to_be_bytes())?;
-        }
-        Ok(present)
     }
 
     /// Notes that an operator has let the cluster continue from this revision of the directory. The hold must have
@@ -189,5 +164,54 @@ impl Review {
             }
             self.begin(started, true);
         }
+    }
+}
+
+/// Returns the time of the first start since the last review, and whether an earlier run has applied entries.
+fn first_start(store: &dyn Store, index: u64, now: Timestamp) -> anyhow::Result<(Timestamp, bool)> {
+    let index = index.to_be_bytes();
+    let Some(row) = store.get(Keyspace::Node, UNREVIEWED)? else {
+        let mut batch = WriteBatch::new();
+        // An earlier version leaves this row behind when it completes a review.
+        batch.remove(UNREVIEWED_UNSTAMPED);
+        batch.put(UNREVIEWED, index);
+        batch.put(UNREVIEWED_SINCE, now.millis().to_be_bytes());
+        store.write_durably(Keyspace::Node, batch)?;
+        return Ok((now, false));
+    };
+    let since = store.get(Keyspace::Node, UNREVIEWED_SINCE)?.and_then(|since| since.try_into().ok());
+    Ok((since.map_or(now, |since| Timestamp::from_millis(u64::from_be_bytes(since))), row != index))
+}
+
+/// Returns the first [`Baseline::unstamped_until`] since the last review, which is the `present` one if none is on record.
+fn first_unstamped(store: &dyn Store, present: Option<Stamp>) -> anyhow::Result<Option<Stamp>> {
+    if let Some(row) = store.get(Keyspace::Node, UNREVIEWED_UNSTAMPED)? {
+        return Ok(Some(Stamp(u64::from_be_bytes(row.as_slice().try_into()?))));
+    }
+    if let Some(stamp) = present {
+        store.put_durably(Keyspace::Node, UNREVIEWED_UNSTAMPED, &stamp.0.to_be_bytes())?;
+    }
+    Ok(present)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kms_store::MemoryStore;
+
+    #[test]
+    fn a_store_counts_as_unstamped_until_any_version_completes_its_review() {
+        let store = MemoryStore::default();
+        let start = |index, present: Option<u64>| {
+            first_start(&store, index, Timestamp::from_millis(1)).unwrap();
+            first_unstamped(&store, present.map(Stamp)).unwrap()
+        };
+        // The first run merges its folder, and the second one applies `upgrade finish`.
+        assert_eq!([start(1, Some(5)), start(1, Some(9)), start(2, None)], [Some(Stamp(5)); 3]);
+
+        let mut batch = WriteBatch::new();
+        batch.remove(UNREVIEWED);
+        store.write_durably(Keyspace::Node, batch).unwrap();
+        assert_eq!(start(2, None), None);
     }
 }
