@@ -35,9 +35,9 @@ pub struct Baseline {
     dates: BTreeSet<KeyDate>,
     /// The key sets below [`FormatLevel::STAMPS`], whose copies of properties show no age.
     unstamped: BTreeMap<KeyId, Arc<KeySet>>,
-    /// The latest stamp of those keys, if there are any. What the store has missed may then have no stamp, even after
-    /// `upgrade finish`. The caller must keep the value of the first start until the corrections are done.
-    pub unstamped_until: Option<Stamp>,
+    /// The latest stamp of the store's multi-Region keys, if the store was below [`FormatLevel::STAMPS`]. Catching up can
+    /// raise its level, so the caller must keep the value of the first start until the corrections are done.
+    pub copied_until: Option<Stamp>,
 }
 
 impl Baseline {
@@ -55,17 +55,11 @@ impl Baseline {
         let mut unstamped: BTreeMap<_, _> =
             keys.filter_map(|key_id| Some((*key_id, Arc::clone(control.key_set(key_id)?)))).collect();
         let stamps = unstamped.keys().filter_map(|key_id| Some(regional.stamps(regional.key(key_id)?)));
-        let unstamped_until = stamps.map(|it| it.own.values().copied().fold(it.base, Stamp::max)).max();
+        let copied_until = stamps.map(|it| it.own.values().copied().fold(it.base, Stamp::max)).max();
         if interrupted {
             unstamped.clear();
         }
-        Self {
-            region: region.clone(),
-            started: Stamp::at(started),
-            dates: regional.dates(),
-            unstamped,
-            unstamped_until,
-        }
+        Self { region: region.clone(), started: Stamp::at(started), dates: regional.dates(), unstamped, copied_until }
     }
 
     /// Returns the commands that correct the store. `control` must include everything that was committed at the start.
@@ -74,8 +68,7 @@ impl Baseline {
     pub fn corrections(&self, regional: &RegionalState, control: &ControlState, is_copy: bool) -> Vec<RegionalBody> {
         let mut later: Vec<RegionalBody> = self.destroyed(regional, control).collect();
         let (is_copy, mut gone, mut bases) = (is_copy || !later.is_empty(), Vec::new(), Vec::new());
-        let until =
-            if control.format_level() < FormatLevel::STAMPS { Some(Stamp::NEVER) } else { self.unstamped_until };
+        let until = if control.format_level() < FormatLevel::STAMPS { Some(Stamp::NEVER) } else { self.copied_until };
         for record in regional.multi_region_keys().filter_map(|key_id| regional.key(key_id)) {
             let (key_id, set) = (record.key_id, control.key_set(&record.key_id));
             if next_step(&self.region, set.map(AsRef::as_ref), Some(record)) == Some(Step::Destroy) {

@@ -108,8 +108,8 @@ fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
         .collect()
 }
 
-/// An older copy from below [`crate::control::FormatLevel::STAMPS`]. Stamps that the control log has got since do not
-/// decide against it alone, because a lost disk or another copy may have supplied them.
+/// An older copy from below [`crate::control::FormatLevel::STAMPS`]. It compares values with the control log even after
+/// `upgrade finish`. The log's stamps can be too early, because a recovered store or another copy may have supplied them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OlderCopy<'a> {
     pub(crate) region: &'a RegionName,

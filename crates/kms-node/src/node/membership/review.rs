@@ -23,7 +23,7 @@ use tokio::task::spawn_blocking;
 const UNREVIEWED: &[u8] = b"review/pending";
 /// Row beside it with the time of that start, in milliseconds.
 const UNREVIEWED_SINCE: &[u8] = b"review/pending-since";
-/// Row beside it with the [`Baseline::unstamped_until`] of that start, if it had one.
+/// Row beside it with the [`Baseline::copied_until`] of that start, if it had one.
 const UNREVIEWED_UNSTAMPED: &[u8] = b"review/pending-unstamped";
 /// Pause before a Region without a majority tries again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -83,8 +83,8 @@ impl Review {
         let mut baseline =
             self.published.read(|regional, control| Baseline::take(region, (regional, control), since, interrupted));
         // After an error of its store the node ends.
-        baseline.unstamped_until =
-            first_unstamped(&*self.store, baseline.unstamped_until).unwrap_or(baseline.unstamped_until);
+        baseline.copied_until =
+            first_copied_until(&*self.store, baseline.copied_until).unwrap_or(baseline.copied_until);
         *self.baseline.lock() = Some(Arc::new(baseline));
     }
 
@@ -183,8 +183,8 @@ fn first_start(store: &dyn Store, index: u64, now: Timestamp) -> anyhow::Result<
     Ok((since.map_or(now, |since| Timestamp::from_millis(u64::from_be_bytes(since))), row != index))
 }
 
-/// Returns the first [`Baseline::unstamped_until`] since the last review, which is the `present` one if none is on record.
-fn first_unstamped(store: &dyn Store, present: Option<Stamp>) -> anyhow::Result<Option<Stamp>> {
+/// Returns the first [`Baseline::copied_until`] since the last review, which is the `present` one if none is on record.
+fn first_copied_until(store: &dyn Store, present: Option<Stamp>) -> anyhow::Result<Option<Stamp>> {
     if let Some(row) = store.get(Keyspace::Node, UNREVIEWED_UNSTAMPED)? {
         return Ok(Some(Stamp(u64::from_be_bytes(row.as_slice().try_into()?))));
     }
@@ -204,7 +204,7 @@ mod tests {
         let store = MemoryStore::default();
         let start = |index, present: Option<u64>| {
             first_start(&store, index, Timestamp::from_millis(1)).unwrap();
-            first_unstamped(&store, present.map(Stamp)).unwrap()
+            first_copied_until(&store, present.map(Stamp)).unwrap()
         };
         // The first run merges its folder, and the second one applies `upgrade finish`.
         assert_eq!([start(1, Some(5)), start(1, Some(9)), start(2, None)], [Some(Stamp(5)); 3]);
