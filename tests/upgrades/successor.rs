@@ -6,7 +6,7 @@ use meridian_tests::{EU, REGIONS, binary};
 use std::path::Path;
 
 /// The first format level whose backups have stamps.
-const STAMPS_FROM: u64 = 8;
+pub(crate) const STAMPS_FROM: u64 = 8;
 
 /// Checks that no data of a released version with this format level gives a successor the access of a deleted replica.
 pub(crate) async fn gets_no_access(released: &Path, level: u64) {

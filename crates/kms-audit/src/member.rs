@@ -227,6 +227,7 @@ impl Member {
     pub const POLICY_ARN: Self = Self("policyArn");
     pub const POLICY_ARNS: Self = Self("policyArns");
     pub const POLICY_DOCUMENT: Self = Self("policyDocument");
+    pub const PREFERS_BACKUP: Self = Self("prefersBackup");
     pub const PROVIDER: Self = Self("provider");
     pub const REPORT_SHA256: Self = Self("reportSha256");
     pub const ROLE_ARN: Self = Self("roleArn");

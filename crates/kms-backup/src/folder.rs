@@ -10,7 +10,7 @@ use crate::{Backup, FolderFile, Generation, Kind, Opening, Reach, ReadError, Reg
 use kms_crypto::KeyMaterial;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::Timestamp;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use sum::Sum;
@@ -115,6 +115,7 @@ impl FolderReader<'_> {
             }
         }
         let mut sums: Vec<Sum> = Vec::new();
+        let stamped: BTreeSet<_> = opened.iter().filter_map(|it| it.signed.header.signing_key_id).collect();
         for read in opened.into_iter().rev() {
             let (file, key) = (read.file, read.signed.end.signing_key_id);
             let is_restored = listed.iter().any(|it| it.generation == file.generation && it.kind == Kind::Restored);
@@ -122,12 +123,14 @@ impl FolderReader<'_> {
                 .signatures
                 .iter()
                 .any(|(it, signed)| it.generation < file.generation && signed.end.signing_key_id == key);
+            // A file with stamps may cover the earlier generations, which are then unread or removed.
+            let may_have_earlier = has_earlier || file.generation.number > 1 && stamped.contains(&key);
             folder.signatures.push((file, read.signed.clone()));
             let place = sums.iter().position(|sum| sum.takes(&read.signed)).unwrap_or_else(|| {
                 sums.push(Sum::new(read.signed.clone()));
                 sums.len() - 1
             });
-            sums[place].add(read, is_restored || !has_earlier)?;
+            sums[place].add(read, is_restored || !may_have_earlier)?;
             (self.progress)();
         }
         folder.backups = sums.into_iter().map(Sum::finish).collect::<Result<_, _>>()?;

@@ -14,7 +14,7 @@ pub use founding::{found_again, unfounded};
 
 use crate::{Client, ClientError, Result};
 use kms_backup::{Backup, Folder};
-use kms_core::recovery::restore::Answer;
+use kms_core::recovery::restore::{Answer, Preference};
 use kms_crypto::{BackupIdentity, Entropy};
 use kms_proto::cluster::v1::BackupFolderStatus;
 use kms_types::{KeyId, RegionName, Timestamp};
@@ -41,6 +41,8 @@ pub struct Options {
     pub brought_back: BTreeSet<KeyId>,
     /// How the replicas in the backup and the Region relate, where older data leaves that open.
     pub answers: BTreeMap<KeyId, Answer>,
+    /// What wins where older data contradicts the control log.
+    pub preference: Option<Preference>,
 }
 
 /// What a restore would do.

@@ -29,7 +29,7 @@ mod wire;
 
 pub use config::{ControlConfig, Member};
 pub use error::ControlError;
-pub use log_store::LogStore;
+pub use log_store::{LogStore, time_of_entry};
 pub use marker::is_new_copy;
 pub use node::inventory::NoAnswer;
 pub use node::{

@@ -12,10 +12,12 @@ use crate::ControlError;
 use crate::error::storage;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use crate::wire;
+use kms_proto::control_codec::decode_committed;
 use kms_proto::{FormatError, peer::v1 as pb};
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
+use kms_types::Timestamp;
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
-use openraft::{LogState, OptionalSend};
+use openraft::{EntryPayload, LogState, OptionalSend};
 use prost::Message;
 use std::fmt::Debug;
 use std::io;
@@ -228,6 +230,22 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         Ok(self.purge_up_to(log_id)?)
     }
+}
+
+/// Returns the time of the last command up to an index, unless the stored log has none near it.
+///
+/// # Errors
+/// [`ControlError`] when the store fails or its rows cannot be read.
+pub fn time_of_entry(store: &dyn Store, index: u64) -> Result<Option<Timestamp>, ControlError> {
+    for index in (0..=index).rev().take(PAGE_ENTRIES) {
+        let Some(row) = store.get(Keyspace::RaftLog, &index.to_be_bytes())? else { break };
+        if let EntryPayload::Normal(bytes) = decode_entry(&row)?.payload {
+            let command =
+                decode_committed(&bytes.0).map_err(|source| ControlError::UnknownCommand { index, source })?;
+            return Ok(Some(command.at));
+        }
+    }
+    Ok(None)
 }
 
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {

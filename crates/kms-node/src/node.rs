@@ -457,7 +457,7 @@ fn start_regional(
     failed: &CancellationToken,
 ) -> anyhow::Result<RegionalParts> {
     let SystemParts { store, clock, entropy } = system;
-    unstamped_store::migrate(config, store.as_ref(), clock.as_ref())?;
+    unstamped_store::migrate(config, store.as_ref(), backup_folder.as_ref(), clock.as_ref())?;
     let regional = RegionalWriter::start(
         Arc::clone(&store),
         Arc::clone(published),

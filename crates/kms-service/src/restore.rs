@@ -69,6 +69,11 @@ impl Service {
     /// # Errors
     /// Returns a [`KmsError`] if the regional log fails, or the change does not fit the key.
     pub async fn amend(&self, amendment: &Amendment) -> Result<(), KmsError> {
+        if self.published().read(|regional, control| amendment.is_disputed(self.region(), regional, control)) {
+            let text =
+                "The folder and the control log disagree about a key. Restore with the command of the node's version.";
+            return Err(KmsError::UnsupportedOperation(Some(text.to_owned())));
+        }
         let cells = self.published().read(|regional, _| amendment.cells(regional, self.now()));
         let refused = |refusal| KmsError::UnsupportedOperation(Some(format!("The key cannot be amended: {refusal}.")));
         self.submit(cells.into()).await?.map_err(refused)

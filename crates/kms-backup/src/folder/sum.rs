@@ -151,7 +151,7 @@ impl Sum {
     fn end_rows(&mut self) {
         match self.open.take() {
             Some((_, Rows::Stamped(replay, has_full))) => self.merge.add(replay.cells(has_full)),
-            Some((_, Rows::Unstamped(generation))) => self.merge.add(generation.cells()),
+            Some((_, Rows::Unstamped(generation))) => self.merge.add_generation(&generation),
             None => {}
         }
     }

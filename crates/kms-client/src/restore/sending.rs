@@ -5,12 +5,12 @@ use crate::{Client, ClientError, Event, Result};
 use kms_core::control::ControlChange;
 use kms_core::control::identity::{IdentityChange, NameId};
 use kms_core::recovery::backup::{KeyBackup, SharedBackup};
-use kms_core::recovery::restore::{Answer, Batch, ReplicaName, SharedItem};
+use kms_core::recovery::restore::{Answer, Batch, Preference, ReplicaName, SharedItem};
 use kms_crypto::{BackupIdentity, Entropy, SealInfo, SealingPublicKey, SecretInfo, seal};
 use kms_proto::backup_codec::{encode_header, encode_key, encode_removals, encode_shared};
 use kms_proto::cluster::v1::{
-    DescribeSealingKeyRequest, ItemFate, KeyFate, RestoreKeysRequest, RestoreKeysResponse, RestoredKey, SealedKey,
-    SealedMaterial,
+    DescribeSealingKeyRequest, ItemFate, KeyFate, LostImport, RestoreKeysRequest, RestoreKeysResponse, RestoredKey,
+    SealedKey, SealedMaterial,
 };
 use kms_types::{GrantId, NameEpoch, RegionName};
 use std::collections::BTreeSet;
@@ -128,6 +128,7 @@ impl Sending<'_> {
                 };
                 bytes += sealed.key.len() + sealed.materials.iter().map(|it| it.sealed.len()).sum::<usize>();
                 request.keys.push(sealed);
+                request.lost_imports.extend(self.lost_imports(&key));
                 request.destroyed_key_ids.extend(self.options.brought_back.get(&key_id).map(ToString::to_string));
                 match self.options.answers.get(&key_id).copied() {
                     Some(Answer::SameReplica) => request.same_replica_key_ids.push(key_id.to_string()),
@@ -158,6 +159,7 @@ impl Sending<'_> {
             keys_only: self.options.keys_only,
             is_current: self.source.is_current,
             is_folder: self.source.is_folder,
+            prefers_backup: self.options.preference.map(|it| it == Preference::Backup),
             ..content
         };
         let mut service = self.client.backup(region)?;
@@ -171,11 +173,19 @@ impl Sending<'_> {
                 format!("{region} runs an earlier version; upgrade it, or restore with the command of that version");
             return Err(ClientError::failed(text));
         }
-        if !answer.compares_replicas && self.options.answers.values().any(|it| *it != Answer::SameReplica) {
-            let text = format!("{region} runs an earlier version, which would ignore --replicated-again; upgrade it");
+        let names_successor = self.options.answers.values().any(|it| *it != Answer::SameReplica);
+        let option = names_successor.then_some("--replicated-again").or(self.options.preference.map(|_| "--prefer"));
+        if let Some(option) = option.filter(|_| !answer.compares_replicas) {
+            let text = format!("{region} runs an earlier version, which would ignore {option}; upgrade it");
             return Err(ClientError::failed(text));
         }
         Ok(answer)
+    }
+
+    fn lost_imports(&self, key: &KeyBackup) -> impl Iterator<Item = LostImport> {
+        let all = &self.source.backup.source.lost_imports;
+        let lost = key.record.materials.iter().filter_map(|version| all.get_key_value(&version.material_id));
+        lost.map(|(id, at)| LostImport { material_id: id.as_bytes().to_vec(), at_ms: at.millis() })
     }
 
     /// Returns the material of a key, sealed to the Region. A plan needs none.

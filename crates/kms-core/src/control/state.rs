@@ -2,10 +2,10 @@
 
 use super::identity::{IdentityState, RecipientBox};
 use super::{
-    AuditBreak, AuditCheckpoint, ControlChange, DestroyedKey, FormatLevel, JournalEntry, KeyHistory, KeySet,
+    AuditBreak, AuditCheckpoint, ControlChange, DestroyedKey, FormatLevel, Holding, JournalEntry, KeyHistory, KeySet,
     MemberEntry, RecentProposals, RegionRecovery, ResidencyRules,
 };
-use kms_types::{KeyId, RegionName, Timestamp};
+use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
@@ -137,6 +137,11 @@ impl ControlState {
     #[must_use]
     pub fn history(&self, key_id: &KeyId) -> Option<&Arc<KeyHistory>> {
         self.histories.get(key_id)
+    }
+
+    /// Returns the last period in which a Region has had a material version.
+    pub(crate) fn last_holding(&self, region: &RegionName, key_id: &KeyId, id: &KeyMaterialId) -> Option<&Holding> {
+        self.history(key_id)?.holdings.iter().rfind(|it| it.region == *region && it.material_id == *id)
     }
 
     /// Returns the histories of all keys, deleted ones included.

@@ -1,9 +1,9 @@
 //! The rules of the backup folder: which commands need it, whether a store is complete, and which keys have no other
 //! copy without it.
 
-use crate::control::{ControlBody, ControlState};
-use crate::regional::{KeyRecord, RegionalBody, RegionalState};
-use kms_types::Timestamp;
+use crate::control::{ControlBody, ControlState, KeySet};
+use crate::regional::{KeyRecord, Property, RegionalBody, RegionalState, Stamp};
+use kms_types::{KeyMaterialId, RegionName, Timestamp};
 
 impl RegionalBody {
     /// Returns whether the command creates a key or key material that the loss of this Region's disk would destroy.
@@ -77,6 +77,8 @@ pub struct Evidence {
     /// Whether the store was found to be new or a copy, or to lack files. The control log may not have the position of the
     /// last changes, so only the folder or an operator ends this.
     pub is_suspect: bool,
+    /// Whether a suspect store [lacks an import](lacks_import).
+    pub lacks_import: bool,
     /// What the folder shows; `None` until it has been read since the start.
     pub folder: Option<FolderEvidence>,
 }
@@ -95,7 +97,8 @@ impl Evidence {
     /// Returns whether the store stays suspect.
     #[must_use]
     pub fn stays_suspect(self) -> bool {
-        self.is_suspect && self.folder.is_none_or(|folder| folder.has_unmerged_files || !folder.has_earlier_files)
+        let lacks_files = self.folder.is_none_or(|folder| folder.has_unmerged_files || !folder.has_earlier_files);
+        self.is_suspect && (lacks_files || self.lacks_import)
     }
 
     /// Returns whether the store may lack changes. A Region that restores itself then waits: it does not say that a key,
@@ -104,6 +107,31 @@ impl Evidence {
     pub fn lacks_changes(self) -> bool {
         self.lacks_position || self.stays_suspect()
     }
+}
+
+/// Returns whether a store that is suspect `since` a time lacks both an import that the control log has on record, and its
+/// deletion. Until a Region has reported a position, nothing else shows that its folder is stale.
+#[must_use]
+pub fn lacks_import(
+    region: &RegionName,
+    (regional, control): (&RegionalState, &ControlState),
+    since: Timestamp,
+) -> bool {
+    if control.positions(region).0.iter().any(|position| position.began < since) {
+        return false;
+    }
+    let lacks = |set: &KeySet, id: KeyMaterialId| {
+        let (added_at, last) = (set.holders.get(region)?.added_at, control.last_holding(region, &set.key_id, &id));
+        let last = last.filter(|it| (added_at..since).contains(&it.from.at))?;
+        let Some(record) = regional.key(&set.key_id) else { return Some(true) };
+        let stamps = regional.stamps(record);
+        let deleted = stamps.own.get(&Property::Import(id)).copied().unwrap_or_default();
+        // An expiry has the step after the stamp of its import, and not its own time.
+        let has_expired = deleted != Stamp::at(deleted.time()) && last.ended.is_some_and(|(mark, _)| mark.at < since);
+        Some(!record.has_material(&id) && !has_expired && deleted.max(stamps.listed).time() < last.from.at)
+    };
+    let mut sets = control.key_sets().filter(|set| set.is_external());
+    sets.any(|set| set.materials.iter().any(|version| lacks(set, version.material_id) == Some(true)))
 }
 
 impl ControlBody {

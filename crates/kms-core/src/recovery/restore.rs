@@ -8,6 +8,7 @@
 
 mod addition;
 mod answer;
+mod dispute;
 mod diverged;
 mod imports;
 mod key_set;
@@ -21,6 +22,7 @@ mod step;
 
 pub(crate) use addition::{Addition, Offered};
 pub use answer::{Answer, ReplicaName};
+pub use dispute::Preference;
 pub use diverged::LostChanges;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
@@ -31,7 +33,7 @@ use crate::control::{ControlBody, ControlState, FormatLevel, RecoveryBody};
 use crate::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use crate::recovery::merge::is_destroyed;
 use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal};
-use kms_types::{GrantId, KeyId, NameEpoch, RegionName, Timestamp};
+use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use step::Draft;
 
@@ -68,6 +70,10 @@ pub struct Terms {
     pub brought_back: BTreeSet<KeyId>,
     /// The operator's answers to [`Obstacle::Kinship`].
     pub answers: BTreeMap<KeyId, Answer>,
+    /// The operator's answer to [`Obstacle::Dispute`].
+    pub preference: Option<Preference>,
+    /// See [`Source::lost_imports`].
+    pub lost_imports: BTreeMap<KeyMaterialId, Timestamp>,
 }
 
 impl Terms {
@@ -83,6 +89,8 @@ impl Terms {
             keys_only: false,
             brought_back: BTreeSet::new(),
             answers: BTreeMap::new(),
+            preference: None,
+            lost_imports: BTreeMap::new(),
         }
     }
 }

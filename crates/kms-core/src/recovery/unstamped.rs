@@ -10,13 +10,16 @@ mod store_history;
 
 pub use amendment::Amendment;
 pub use generation::Generation;
+pub(crate) use generation::LostImports;
 pub use store_history::StoreHistory;
 
-use crate::control::{ControlState, Holder, HoldingEnd};
+use crate::control::{ControlState, Holder, HoldingEnd, Positions};
 use crate::recovery::merge::{Cells, KeyCells};
-use crate::regional::{KeyDate, KeyRecord, KeyStamps, LocalMaterial, Property, RegionalChange, RegionalState, Stamp};
+use crate::regional::{
+    KeyDate, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState, Stamp,
+};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The expiry of material that a caller may have deleted. It has passed on every clock, even on a steady clock that is days
@@ -28,6 +31,14 @@ pub(crate) const PRESUMED_EXPIRY: Timestamp = Timestamp::from_millis(0);
 pub fn stamps(record: &KeyRecord, written: Timestamp, since: Timestamp) -> KeyStamps {
     let base = Stamp::at(written);
     KeyStamps { listed: if is_recovered(record, since) { Stamp::UNKNOWN } else { base }, ..KeyStamps::since(base) }
+}
+
+/// Takes its time from a source that was written after its Region began to report `positions`. Only an older copy still writes
+/// without stamps then.
+pub(crate) fn backdate_copy(stamps: &mut KeyStamps, record: &KeyRecord, positions: &Positions) {
+    if positions.0.iter().any(|position| position.began < stamps.base.time()) {
+        [stamps.base, stamps.listed] = [stamps.base, stamps.listed].map(|it| it.min(Stamp::at(record.created_at)));
+    }
 }
 
 /// Returns the rows that stamp a store which an earlier version has last written at `written`. `is_restored` says
@@ -50,22 +61,22 @@ fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
     record.is_multi_region() && record.created_at < since
 }
 
-/// Returns the imports of a multi-Region key that a Region has reported as missing after `had`, each with that time, unless
-/// the last loss of its disk explains the report. A caller may have deleted them. An earlier lost disk or an older copy causes
-/// the same report, so it must never become a tombstone.
+/// Returns the imports of a multi-Region key that a Region has reported as missing, each with that time, unless the last
+/// loss of its disk or one of the known `losses` explains the report. A caller may have deleted them. Any other lost disk or
+/// older copy causes the same report, so it must never become a tombstone.
 pub(crate) fn missing_imports<'a>(
     (region, control): (&RegionName, &ControlState),
-    record: &'a KeyRecord,
-    had: impl Fn(&KeyMaterialId) -> Stamp,
+    (record, stamps): (&'a KeyRecord, &KeyStamps),
+    losses: &BTreeMap<KeyMaterialId, Timestamp>,
 ) -> Vec<(&'a LocalMaterial, Timestamp)> {
     let lost_at = control.region(region).and_then(|entry| entry.recovery.store_lost_at);
     let missing = record.materials.iter().filter(|it| it.import.is_some() && it.is_present()).filter_map(|version| {
-        let (id, holdings) = (version.material_id, &control.history(&record.key_id)?.holdings);
-        let last = holdings.iter().rfind(|it| it.region == *region && it.material_id == id)?;
-        let ((mark, end), since) = (last.ended?, had(&id).time());
+        let (id, last) = (version.material_id, control.last_holding(region, &record.key_id, &version.material_id)?);
+        let ((mark, end), had) = (last.ended?, stamps.of(&Property::Import(id)).time());
         // A loss explains nothing if the Region has had the material again since.
-        let is_loss = lost_at.is_some_and(|lost_at| (since.max(last.from.at)..=mark.at).contains(&lost_at));
-        (end == HoldingEnd::ImportRemoved && mark.at > since && !is_loss).then_some((version, mark.at))
+        let since = if had < mark.at { had.max(last.from.at) } else { last.from.at };
+        let is_loss = lost_at.iter().chain(losses.get(&id)).any(|lost_at| (since..=mark.at).contains(lost_at));
+        (end == HoldingEnd::ImportRemoved && !is_loss).then_some((version, mark.at))
     });
     missing.collect()
 }
@@ -81,6 +92,32 @@ pub(crate) fn is_presumed(region: &RegionName, control: &ControlState, expiry: &
 #[must_use]
 pub fn presumed_expiries(region: &RegionName, regional: &RegionalState, control: &ControlState) -> BTreeSet<KeyId> {
     regional.held_expiries().filter(|expiry| is_presumed(region, control, expiry)).map(|expiry| expiry.key_id).collect()
+}
+
+/// Returns the properties of a stored key that the control log keeps, and that the `offered` cells would replace.
+pub(crate) fn disputed(
+    (region, control): (&RegionName, &ControlState),
+    (record, stamps): (&KeyRecord, &KeyStamps),
+    offered: &KeyCells,
+) -> Vec<Property> {
+    let kept = control.key_set(&record.key_id).and_then(|set| set.holders.get(region)?.kept.as_ref());
+    let Some(kept) = kept.filter(|_| !stamps.is_awaited()) else { return Vec::new() };
+    let mut cells = KeyCells::of(record, stamps);
+    let sets_state = offered.state > cells.state;
+    cells.merge(offered.clone());
+    let (merged, merged_stamps) = cells.rows(Some(record));
+    let mut properties = differences(record, &merged);
+    properties.retain(|property| match property {
+        // The control log keeps a scheduled deletion as disabled.
+        Property::State => sets_state && kept.enabled != (merged.lifecycle == Lifecycle::Enabled),
+        Property::Policy | Property::Description | Property::Tag(_) => true,
+        // The material has returned after this deletion, either by a request or from an outdated source.
+        Property::Import(id) if !merged.has_material(id) => control
+            .last_holding(region, &record.key_id, id)
+            .is_some_and(|last| last.ended.is_none() && last.from.at > merged_stamps.of(property).time()),
+        Property::Rotation | Property::Import(_) => false,
+    });
+    properties
 }
 
 /// Returns the properties in which two states of a key resource differ.
@@ -150,10 +187,13 @@ impl OlderCopy<'_> {
     /// the material is neither usable nor destroyed until a backup, the owner or an operator decides.
     pub(crate) fn expired_imports(&self, record: &KeyRecord) -> Option<Cells> {
         let stamps = self.regional.stamps(record);
-        let missing = missing_imports((self.region, self.control), record, |id| stamps.of(&Property::Import(*id)));
+        let missing = missing_imports((self.region, self.control), (record, &stamps), &BTreeMap::new());
         let unexpired = missing.into_iter().filter(|(version, at)| version.expires_at().is_none_or(|it| it > *at));
-        let ids = unexpired.map(|(version, _)| version.material_id);
-        presume_expiry(record, &stamps, ids.filter(|id| stamps.of(&Property::Import(*id)) <= self.until))
+        let copied = unexpired.filter(|(version, reported_at)| {
+            let stamp = stamps.of(&Property::Import(version.material_id));
+            stamp.time() < *reported_at && stamp <= self.until
+        });
+        presume_expiry(record, &stamps, copied.map(|(version, _)| version.material_id))
     }
 }
 
@@ -165,8 +205,10 @@ pub(crate) fn migrated_expiries(
 ) -> Option<Cells> {
     let stamps = regional.stamps(record);
     let held = record.dates().filter(|date| regional.is_held(date) && is_presumed(region, control, date));
-    // An owner's date can equal the time of the report too, but it follows the stamp of the import.
-    let is_of_0_2 = |(id, at): &(_, _)| *at != PRESUMED_EXPIRY && *at <= stamps.of(&Property::Import(*id)).time();
+    // An owner's date can equal the time of the report too, but it follows the import's own stamp.
+    let is_of_0_2 = |(id, at): &(_, _)| {
+        *at != PRESUMED_EXPIRY && stamps.own.get(&Property::Import(*id)).is_none_or(|it| *at <= it.time())
+    };
     presume_expiry(
         record,
         &stamps,

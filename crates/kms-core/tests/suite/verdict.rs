@@ -77,7 +77,10 @@ fn nothing_is_given_up_that_only_needs_other_permissions() {
 fn a_store_is_complete_only_with_its_positions_and_a_suspect_one_needs_its_folder_too() {
     let seen = |has_unmerged_files, has_earlier_files| Some(FolderEvidence { has_unmerged_files, has_earlier_files });
     for folder in [None, seen(false, false), seen(true, false), seen(true, true), seen(false, true)] {
-        let lacks = |lacks_position, is_suspect| Evidence { lacks_position, is_suspect, folder }.lacks_changes();
+        let lacks = |lacks_position, is_suspect| {
+            Evidence { lacks_position, is_suspect, lacks_import: false, folder }.lacks_changes()
+        };
+        assert!(Evidence { is_suspect: true, lacks_import: true, folder, ..Evidence::default() }.lacks_changes());
         assert!(lacks(true, false) && lacks(true, true) && !lacks(false, false), "{folder:?}");
         assert_eq!(lacks(false, true), folder != seen(false, true), "{folder:?}");
     }

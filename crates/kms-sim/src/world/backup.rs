@@ -88,7 +88,7 @@ impl World {
         let keys: Result<_, _> = parts.map(|part| decode_key(&encode_key(&part))).collect();
         let removals: Vec<_> = regional.removals().map(|(removal, stamp)| (removal.clone(), stamp)).collect();
         match (keys, decode_removals(&encode_removals(&removals))) {
-            (Ok(keys), Ok(removals)) => Source { keys, removals: removals.into_iter().collect() },
+            (Ok(keys), Ok(removals)) => Source { keys, removals: removals.into_iter().collect(), ..Source::default() },
             (Err(error), _) | (_, Err(error)) => {
                 self.fail(format!("codec: a backup cannot be read: {error}"));
                 Source::default()

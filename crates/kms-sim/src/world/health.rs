@@ -58,6 +58,7 @@ impl World {
         Evidence {
             lacks_position: !site.view.state.positions(&site.region).0.iter().all(|it| self.has_reached(at, it)),
             is_suspect: has_unmerged_files,
+            lacks_import: false,
             folder: Some(FolderEvidence { has_unmerged_files, has_earlier_files: true }),
         }
     }

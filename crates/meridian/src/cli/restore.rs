@@ -8,11 +8,11 @@ use super::confirm::confirm;
 use crate::exit::Failure;
 use crate::output::{self, Format};
 use anyhow::Context as _;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use kms_backup::{Backup, Folder, FolderReader, ReadError, RegionFiles, with_identity};
 use kms_client::Client;
 use kms_client::restore::{self, FolderFacts, Input, Options};
-use kms_core::recovery::restore::{Answer, ReplicaName};
+use kms_core::recovery::restore::{Answer, Preference, ReplicaName};
 use kms_crypto::BackupIdentity;
 use kms_node::config::read_private_text;
 use kms_node::node::system::SystemEntropy;
@@ -69,6 +69,9 @@ pub(crate) struct RestoreArgs {
     /// from the question. The policy, tags, grants and aliases of the other replica are dropped. May be repeated.
     #[arg(long, value_name = "KEY-ID@TIME", conflicts_with_all = ["verify", "keys_only"])]
     replicated_again: Vec<ReplicaName>,
+    /// If the restore asks: what wins where a backup of an earlier version contradicts the control log.
+    #[arg(long, value_enum, value_name = "SIDE", conflicts_with_all = ["verify", "keys_only", "new_cluster"])]
+    prefer: Option<Side>,
     /// The whole cluster was lost and created again under its old name. Multi-Region keys, users, roles and
     /// residency rules are restored too.
     #[arg(long)]
@@ -81,6 +84,14 @@ pub(crate) struct RestoreArgs {
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     output: Format,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Side {
+    /// The backup has changes that were made without a majority.
+    Backup,
+    /// The backup is stale.
+    Region,
 }
 
 pub(crate) fn run(args: RestoreArgs) -> anyhow::Result<()> {
@@ -134,7 +145,11 @@ fn options(args: &RestoreArgs) -> Result<Options, Failure> {
     let answers = Answer::by_key(args.same_replica.iter().copied(), &args.replicated_again)
         .map_err(|key_id| Failure::usage(format!("name {key_id} once, with --same-replica or --replicated-again")))?;
     let brought_back = args.destroyed.iter().copied().collect();
-    Ok(Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back, answers })
+    let preference = args.prefer.map(|side| match side {
+        Side::Backup => Preference::Backup,
+        Side::Region => Preference::Region,
+    });
+    Ok(Options { new_cluster: args.new_cluster, keys_only: args.keys_only, brought_back, answers, preference })
 }
 
 /// Asks the operator, and lets empty nodes found a cluster although they have the folders of a lost one.

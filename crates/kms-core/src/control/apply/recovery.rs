@@ -183,6 +183,11 @@ impl ControlState {
     fn keep_properties(&self, region: &RegionName, key_id: &KeyId, added_at: Timestamp, kept: &KeptProperties) -> Step {
         let mut set = self.set(key_id)?;
         let holder = set.holders.get_mut(region).filter(|h| h.added_at == added_at).ok_or(Refusal::NoReplica)?;
+        // Version 0.1 proposes the properties of an older copy before it stops at the format level.
+        let drops_stamps = kept.stamps.is_none() && holder.kept.as_ref().is_some_and(|it| it.stamps.is_some());
+        if drops_stamps && self.format_level >= FormatLevel::EVIDENCE {
+            return Ok(Default::default());
+        }
         holder.kept = Some(kept.clone());
         put(set)
     }

@@ -211,6 +211,28 @@ impl KeyCells {
         *self = Self { resource, listed, versions, imports, on_demand_rotations, ..other.clone() };
     }
 
+    /// Takes one value of other cells, with the step after its present stamp. The replaced value then loses every merge.
+    pub(crate) fn yield_to(&mut self, other: &Self, property: &Property) {
+        fn take<T>(cell: &mut Cell<T>, value: T) {
+            *cell = Cell { stamp: cell.stamp.next_step(), value };
+        }
+        match property {
+            Property::State => take(&mut self.state, other.state.value),
+            Property::Policy => take(&mut self.policy, other.policy.value.clone()),
+            Property::Description => take(&mut self.description, other.description.value.clone()),
+            Property::Tag(name) => {
+                let cell = self.tags.entry(name.clone()).or_insert(Cell { stamp: self.base, value: None });
+                take(cell, other.tags.get(name).and_then(|it| it.value.clone()));
+            }
+            Property::Import(id) => {
+                if let Some((cell, other)) = self.imports.get_mut(id).zip(other.imports.get(id)) {
+                    take(cell, other.value.clone());
+                }
+            }
+            Property::Rotation => take(&mut self.rotation, other.rotation.value),
+        }
+    }
+
     /// Returns whether other cells can be of the same key.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         (self.resource.account, self.resource.kind) == (other.resource.account, other.resource.kind)

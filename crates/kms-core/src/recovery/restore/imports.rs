@@ -4,23 +4,24 @@ use super::{Obstacle, Present, Restorer, Stamping};
 use crate::control::ControlState;
 use crate::recovery::merge::{Cell, KeyCells};
 use crate::recovery::unstamped::{self, PRESUMED_EXPIRY};
-use crate::regional::{ANY_VERSION, KeyRecord, LocalMaterial, Property, Removal, Stamp};
+use crate::regional::{ANY_VERSION, KeyRecord, KeyStamps, LocalMaterial, Property, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 
 impl Restorer {
     /// Returns the question about an import that the Region cannot use, if nothing shows whether it was lost or deleted.
     pub(super) fn unexplained_import(
         &self,
-        saved: &KeyRecord,
+        (saved, saved_stamps): (&KeyRecord, &KeyStamps),
         existing: &KeyRecord,
         present: &Present<'_>,
     ) -> Option<Obstacle> {
         if let Some(id) = self.presumed_expiry(saved, existing, present) {
             return Some(Obstacle::PresumedExpiry(id));
         }
-        let (stamps, had) = (present.regional.stamps(existing), Some(Stamp::at(self.terms.origin.taken_at)));
-        self.missing_imports(saved, present.control).into_iter().find_map(|(version, reported_at)| {
+        let stamps = present.regional.stamps(existing);
+        self.missing_imports((saved, saved_stamps), present.control).into_iter().find_map(|(version, reported_at)| {
             let id = existing.material(&version.material_id).filter(|it| !it.is_present())?.material_id;
+            let had = Some(saved_stamps.of(&Property::Import(id)));
             let is_deleted =
                 [Property::Import(id), Property::ANY_IMPORT].iter().any(|it| stamps.own.get(it).copied() > had);
             let has_expired = version.expires_at().is_some_and(|at| at != PRESUMED_EXPIRY && at <= reported_at);
@@ -40,11 +41,18 @@ impl Restorer {
     }
 
     /// Returns the imports of a source without stamps that a caller may have deleted since, unless the operator wants them.
-    fn missing_imports<'a>(&self, saved: &'a KeyRecord, control: &ControlState) -> Vec<(&'a LocalMaterial, Timestamp)> {
-        if self.terms.stamping != Stamping::Missed || self.terms.brought_back.contains(&saved.key_id) {
+    fn missing_imports<'a>(
+        &self,
+        (saved, stamps): (&'a KeyRecord, &KeyStamps),
+        control: &ControlState,
+    ) -> Vec<(&'a LocalMaterial, Timestamp)> {
+        let terms = &self.terms;
+        let may_be_stale =
+            terms.stamping == Stamping::Missed || terms.stamping == Stamping::Folder && !terms.new_cluster;
+        if !may_be_stale || terms.brought_back.contains(&saved.key_id) {
             return Vec::new();
         }
-        unstamped::missing_imports((&self.region, control), saved, |_| Stamp::at(self.terms.origin.taken_at))
+        unstamped::missing_imports((&self.region, control), (saved, stamps), &terms.lost_imports)
     }
 
     /// Adapts the imports of a source where their stamps alone do not decide.
@@ -52,18 +60,18 @@ impl Restorer {
         &self,
         offered: &mut KeyCells,
         own: &KeyCells,
-        (saved, listed): (&KeyRecord, Stamp),
+        (saved, saved_stamps): (&KeyRecord, &KeyStamps),
         existing: &KeyRecord,
         present: &Present<'_>,
     ) {
         let key_id = saved.key_id;
         let is_named = self.terms.brought_back.contains(&key_id);
-        for (version, _) in self.missing_imports(saved, present.control) {
+        for (version, _) in self.missing_imports((saved, saved_stamps), present.control) {
             offered.imports.insert(version.material_id, Cell { stamp: Stamp::UNKNOWN, value: Default::default() });
         }
         let stamps = present.regional.stamps(existing);
         // An import from before belongs to an earlier replica. A folder can have both replicas.
-        let began = stamps.listed.min(stamps.base).max(listed.min(Stamp::at(saved.created_at)));
+        let began = stamps.listed.min(stamps.base).max(saved_stamps.listed.min(Stamp::at(saved.created_at)));
         let any = [own, &*offered].map(|cells| cells.imports.get(&ANY_VERSION).map(|cell| cell.stamp));
         let any = any.into_iter().flatten().max().unwrap_or_default();
         for (id, cell) in

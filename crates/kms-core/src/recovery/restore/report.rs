@@ -45,7 +45,7 @@ pub enum Obstacle {
     /// The Region has reported an import as missing since a source without stamps was written, and has no tombstone of it.
     #[error(
         "data of an earlier version does not show whether its imported material {0} was lost or deleted: restore the \
-         Region's backup folder first if it has one; otherwise name the key with `--destroyed` to restore the material, \
+         Region's latest backup folder first if it has one; otherwise name the key with `--destroyed` to restore the material, \
          or call DeleteImportedKeyMaterial for it and repeat the restore"
     )]
     UnexplainedImport(KeyMaterialId),
@@ -56,6 +56,13 @@ pub enum Obstacle {
          delete it, then repeat the restore"
     )]
     PresumedExpiry(KeyMaterialId),
+    /// A folder without stamps would replace properties that the control log has kept.
+    #[error(
+        "the folder and the control log disagree about its key state, policy, description, tags or imports, and data of an \
+         earlier version does not show which is later: restore the latest folder if this is a copy; otherwise add \
+         `--prefer region` if the folder is stale, or `--prefer backup` if it has changes that were made without a majority"
+    )]
+    Dispute,
     /// Access depends on how the replicas in the source and the store relate, and their stamps do not show that.
     #[error(
         "data of an earlier version does not show whether the backup and the Region have the same replica: if they do, name \

@@ -50,6 +50,9 @@ impl Restorer {
             Some(stamps) => stamps.dated(&key.record).into_owned(),
             None => unstamped::stamps(&key.record, origin.taken_at, origin.store_since),
         };
+        if self.terms.stamping != Stamping::Recorded && !self.terms.new_cluster {
+            unstamped::backdate_copy(&mut stamps, &key.record, &present.control.positions(&self.region));
+        }
         // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
         let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
         stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
@@ -95,7 +98,7 @@ impl Restorer {
         if let Some(existing) = existing {
             cells.close_former(record.key_id, Replica::of(existing, &regional.stamps(existing)));
         }
-        let question = existing.and_then(|existing| self.unexplained_import(record, existing, present));
+        let question = existing.and_then(|existing| self.unexplained_import((record, stamps), existing, present));
         if let Some(obstacle) = question.or_else(|| obstacle_to_succession(&cells, kinship, offer.consent, present)) {
             report.obstacle = Some(obstacle);
             return None;
@@ -111,6 +114,10 @@ impl Restorer {
             cell.listed = Stamp::UNKNOWN;
         }
         let state_waits = existing.is_some_and(|it| self.settle(cell, (offer, record, stamps), it, present, report));
+        if let Some(question) = existing.and_then(|existing| self.settle_dispute(cell, (record, existing), present)) {
+            report.obstacle = Some(question);
+            return None;
+        }
         if present.control.format_level() < FormatLevel::STAMPS {
             // Earlier versions refuse a store in which two imports of a key wait.
             cell.keep_one_pending(existing.map(AsRef::as_ref));
@@ -203,11 +210,7 @@ impl Restorer {
     ) -> bool {
         let regional = present.regional;
         let own = KeyCells::of(existing, &regional.stamps(existing));
-        // Without stamps, the control log has later properties of a multi-Region key than any file of its cluster.
-        let is_kept = existing.created_at == record.created_at
-            && record.is_multi_region()
-            && self.terms.stamping == Stamping::Missed;
-        if is_kept && !self.terms.new_cluster || offer.consent == Consent::NotAsked {
+        if offer.consent == Consent::NotAsked {
             cell.take_properties(&own);
         }
         if report.is_outdated {
@@ -218,7 +221,7 @@ impl Restorer {
             report.obstacle = Some(Obstacle::OtherKey);
             cell.keep_versions_of(&own);
         }
-        self.settle_imports(cell, &own, (record, stamps.listed), existing, present);
+        self.settle_imports(cell, &own, (record, stamps), existing, present);
         let is_later = cell.state.stamp > regional.stamps(existing).of(&Property::State);
         // A resource becomes usable only after its material. The other cells do not wait for that.
         let state_waits = existing.lifecycle == Lifecycle::Creating && is_later && !cell.state.value.is_deletion();

@@ -3,8 +3,9 @@
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
+use crate::recovery::unstamped::{Generation, LostImports};
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
-use kms_types::{GrantId, KeyId, RegionName};
+use kms_types::{GrantId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +23,9 @@ pub struct Source {
     pub keys: Vec<KeyBackup>,
     /// The tombstones.
     pub removals: BTreeMap<Removal, Stamp>,
+    /// In a folder without stamps: when a store last began without an import that the store before it had. That explains
+    /// why the Region has reported the import as missing.
+    pub lost_imports: BTreeMap<KeyMaterialId, Timestamp>,
 }
 
 /// What returns together. A batch may begin once the one before it is complete.
@@ -125,6 +129,7 @@ pub struct FolderMerge {
     apart: Vec<Cells>,
     sets: ControlState,
     vouchers: BTreeMap<KeyId, Vouchers>,
+    lost_imports: LostImports,
 }
 
 /// A full backup with the changes after it, as the store has applied them.
@@ -186,6 +191,12 @@ impl FolderMerge {
         self.apart.extend(Some(left).filter(|left| !left.keys.is_empty()));
     }
 
+    /// Adds the next generation without stamps.
+    pub fn add_generation(&mut self, generation: &Generation) {
+        self.lost_imports.add(generation);
+        self.add(generation.cells());
+    }
+
     /// Adds the vouchers of a key.
     pub fn add_vouchers(&mut self, key_id: KeyId, vouchers: &Vouchers) {
         if !vouchers.is_empty() {
@@ -239,6 +250,6 @@ impl FolderMerge {
         for key in &mut keys {
             key.vouchers = self.vouchers.get(&key.record.key_id).cloned().unwrap_or_default();
         }
-        Source { keys, removals }
+        Source { keys, removals, lost_imports: self.lost_imports.times }
     }
 }

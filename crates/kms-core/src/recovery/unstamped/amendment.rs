@@ -1,11 +1,12 @@
 //! The changes that the command line of 0.2 sends when it restores a folder, as cells.
 
-use super::differences;
+use super::{differences, disputed};
+use crate::control::ControlState;
 use crate::recovery::merge::{Cells, KeyCells};
 use crate::regional::{
     AliasRecord, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Property, RegionalState, Removal, Stamp,
 };
-use kms_types::{KeyId, Timestamp};
+use kms_types::{KeyId, RegionName, Timestamp};
 use std::sync::Arc;
 
 /// A row as the sender has read it, and as it is to be.
@@ -28,6 +29,18 @@ impl Amendment {
             Self::Alias(from, to) => [from].into_iter().chain(to).map(|alias| alias.target).collect(),
             Self::Grant(grant) => vec![grant.key_id],
         }
+    }
+
+    /// Returns whether it would replace what the control log keeps. The sender cannot ask whether its folder is stale.
+    #[must_use]
+    pub fn is_disputed(&self, region: &RegionName, regional: &RegionalState, control: &ControlState) -> bool {
+        let Self::Key(from, to) = self else { return false };
+        let Some(present) = regional.key(&to.key_id) else { return false };
+        let (cells, stamps) = (key(regional, present, from.as_deref(), to), regional.stamps(present));
+        cells.keys.values().any(|offered| {
+            // The stamp of a deleted import does not show its time here.
+            disputed((region, control), (present, &stamps), offered).iter().any(|it| !matches!(it, Property::Import(_)))
+        })
     }
 
     /// Returns cells that replace what no caller has changed since the sender has read the row.

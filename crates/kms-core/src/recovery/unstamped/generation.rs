@@ -1,10 +1,11 @@
 //! Reads the files that one store has written to a backup folder without stamps. Each record has its time, which becomes
 //! the stamp of what the record changes.
 
-use super::{differences, is_recovered};
+use super::{PRESUMED_EXPIRY, differences, is_recovered};
 use crate::recovery::merge::Cells;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, RegionalChange, RegionalState, Removal, Stamp};
-use kms_types::{KeyId, Timestamp};
+use kms_types::{KeyId, KeyMaterialId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The files of one store so far.
@@ -14,19 +15,21 @@ pub struct Generation {
     store_since: Timestamp,
     /// Whether no earlier store has written to the folder. Any later one may have begun with outdated rows.
     is_first: bool,
-    has_full: bool,
+    /// The time of the first full backup, and its imports.
+    start: Option<(Timestamp, BTreeSet<KeyMaterialId>)>,
 }
 
 impl Generation {
     /// Begins the generation of a store that exists since a time.
     #[must_use]
     pub fn new(store_since: Timestamp, is_first: bool) -> Self {
-        Self { state: RegionalState::default(), store_since, is_first, has_full: false }
+        Self { state: RegionalState::default(), store_since, is_first, start: None }
     }
 
     /// Adds a full backup. Its differences from the rows so far were made while the folder was away.
     pub fn full(&mut self, at: Timestamp, full: &RegionalState) {
-        let is_start = !std::mem::replace(&mut self.has_full, true);
+        let is_start = self.start.is_none();
+        self.start.get_or_insert_with(|| (at, imports(full)));
         // A missing key may be one whose creation the store has missed in a crash, so it leaves no tombstone.
         let exists = |key_id| full.key(key_id).is_some();
         let aliases =
@@ -114,4 +117,34 @@ impl Generation {
     fn put_stamps(&mut self, key_id: KeyId, stamps: KeyStamps) {
         self.state.absorb(&RegionalChange::PutStamps(key_id, Arc::new(stamps)));
     }
+}
+
+/// The imports of multi-Region keys that a folder shows as lost: one store had them, and the next one began without them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LostImports {
+    /// When a store last began without each of them.
+    pub(crate) times: BTreeMap<KeyMaterialId, Timestamp>,
+    held: BTreeSet<KeyMaterialId>,
+    newest_store: Timestamp,
+}
+
+impl LostImports {
+    /// Adds the next generation.
+    pub(crate) fn add(&mut self, generation: &Generation) {
+        let Some((opened_at, first)) = &generation.start else { return };
+        // A new store can report a missing import before it opens the folder.
+        let began = if generation.store_since > self.newest_store { generation.store_since } else { *opened_at };
+        self.times.extend(self.held.difference(first).map(|id| (*id, began)));
+        self.held = imports(&generation.state);
+        self.newest_store = self.newest_store.max(generation.store_since);
+    }
+}
+
+/// Returns the imports that a store reports to the control log.
+fn imports(state: &RegionalState) -> BTreeSet<KeyMaterialId> {
+    let versions = state.multi_region_keys().filter_map(|key_id| state.key(key_id)).flat_map(|it| &it.materials);
+    versions
+        .filter(|it| it.import.is_some() && it.is_present() && it.expires_at() != Some(PRESUMED_EXPIRY))
+        .map(|it| it.material_id)
+        .collect()
 }

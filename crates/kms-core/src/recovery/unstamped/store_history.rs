@@ -50,6 +50,12 @@ impl StoreHistory {
         }
     }
 
+    /// Returns the gap that ends with the first start after a time, or `None` if the node has not started since.
+    #[must_use]
+    pub fn gap_after(&self, time: Timestamp) -> Option<(Timestamp, Timestamp)> {
+        self.gaps.iter().find(|(_, started)| *started > time).copied()
+    }
+
     /// Returns when this store took over from the state of a backup, or `None` if the backup was made from it.
     #[must_use]
     pub fn missed_until(&self, origin: &BackupOrigin) -> Option<Timestamp> {

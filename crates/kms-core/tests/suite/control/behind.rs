@@ -2,6 +2,7 @@
 
 mod around_finish;
 mod missing_imports;
+mod stale_folders;
 
 use super::*;
 use kms_core::control::{FormatLevel, KeptProperties, OfferImportedMaterial, RecoveryBody};
@@ -9,6 +10,7 @@ use kms_core::reconcile::{Place, Task};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::recovery::behind::Baseline;
 use kms_core::recovery::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
+use kms_core::recovery::unstamped::Generation;
 use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
 
@@ -27,6 +29,10 @@ struct Site {
     has_sealing_key: bool,
     /// Whether each start follows a run that has caught up, and has ended before its corrections.
     is_interrupted: bool,
+    store_since: Timestamp,
+    started: Timestamp,
+    /// The part of the backup folder that has no stamps.
+    generations: Vec<Generation>,
 }
 
 /// A copy of the Region's store.
@@ -41,7 +47,15 @@ impl Site {
     /// Creates `key()` and `single()`, both with material 1.
     fn new(origin: Origin, level: FormatLevel) -> Self {
         let log = Log { state: ControlState::default(), now: 0 };
-        let mut site = Self { log, state: RegionalState::default(), has_sealing_key: true, is_interrupted: false };
+        let mut site = Self {
+            log,
+            state: RegionalState::default(),
+            has_sealing_key: true,
+            is_interrupted: false,
+            store_since: at(0),
+            started: at(0),
+            generations: Vec::new(),
+        };
         site.log.does(&a(), ControlBody::RaiseFormat(level));
         for region in [a(), b()] {
             let body =
@@ -76,6 +90,7 @@ impl Site {
             site.does(import(key(), None));
             site.does(import_as(single(), ImportType::NewKeyMaterial, None));
         }
+        site.open_folder();
         site
     }
 
@@ -90,7 +105,14 @@ impl Site {
     #[track_caller]
     fn edit(&mut self, body: RegionalBody) {
         self.log.now += 1;
-        assert_eq!(self.state.apply(&RegionalCommand { at: at(self.log.now), body }).outcome, RegionalOutcome::Done);
+        let (now, is_correction) = (at(self.log.now), matches!(body, RegionalBody::Merge(_)));
+        let applied = self.state.apply(&RegionalCommand { at: now, body });
+        assert_eq!(applied.outcome, RegionalOutcome::Done);
+        if let Some(open) = self.generations.last_mut().filter(|_| self.log.state.format_level() < FormatLevel::STAMPS)
+        {
+            let rows = applied.changes.into_iter().filter(stale_folders::has_no_stamp);
+            rows.for_each(|row| open.change(now, &row, is_correction));
+        }
     }
 
     fn settle(&mut self) {
@@ -120,8 +142,12 @@ impl Site {
     /// Starts from a copy, answers requests without a majority, and then catches up.
     fn start(&mut self, (regional, control): &Copy, is_copy: bool, requests: Vec<RegionalBody>) {
         self.log.now += 1;
-        let baseline = Baseline::take(&a(), (regional, control), at(self.log.now), self.is_interrupted);
+        self.started = at(self.log.now);
+        let baseline = Baseline::take(&a(), (regional, control), self.started, self.is_interrupted);
         self.state = regional.clone();
+        if is_copy && control.format_level() < FormatLevel::STAMPS {
+            self.open_folder();
+        }
         requests.into_iter().for_each(|body| self.edit(body));
         assert_eq!(self.due(Knowledge::MayBeBehind), []);
         assert!(matches!(self.task(Knowledge::MayBeBehind), None | Some(Task::Wait)));

@@ -56,6 +56,7 @@ pub(super) fn back_up(region: &Region, level: FormatLevel) -> Backup {
     let is_stamped = level >= FormatLevel::STAMPS;
     let removals = region.state.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
     let source = Source {
+        lost_imports: Default::default(),
         keys: KeyBackup::all(&crate::control::a(), &region.state, &control_at(level)),
         removals: removals.collect(),
     };

@@ -5,11 +5,11 @@ use crate::grpc::status;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::recovery::restore::{Answer, Stamping, Terms};
+use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
-use kms_types::KeyId;
+use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +79,7 @@ async fn restore_content(
 /// Returns the parameters of a restore for its record.
 pub(super) fn shown(request: &pb::RestoreKeysRequest) -> Elements<'static> {
     let shown = Elements::new().number(Member::KEYS, u64::try_from(request.keys.len()).unwrap_or(u64::MAX));
+    let shown = request.prefers_backup.into_iter().fold(shown, |shown, it| shown.flag(Member::PREFERS_BACKUP, it));
     let named = [
         (Member::DESTROYED_KEY_IDS, &request.destroyed_key_ids),
         (Member::SAME_REPLICA_KEY_IDS, &request.same_replica_key_ids),
@@ -144,7 +145,15 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         keys_only: request.keys_only,
         brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,
         answers: answers(request)?,
+        preference: request.prefers_backup.map(|it| if it { Preference::Backup } else { Preference::Region }),
+        lost_imports: request.lost_imports.iter().map(lost_import).collect::<Result<_, _>>()?,
     })
+}
+
+fn lost_import(lost: &pb::LostImport) -> Result<(KeyMaterialId, Timestamp), Status> {
+    let id = lost.material_id.as_slice().try_into();
+    let id = id.map_err(|_length| Status::invalid_argument("lost_imports: material_id must have 32 bytes"))?;
+    Ok((KeyMaterialId::from_bytes(id), Timestamp::from_millis(lost.at_ms)))
 }
 
 fn answers(request: &pb::RestoreKeysRequest) -> Result<BTreeMap<KeyId, Answer>, Status> {

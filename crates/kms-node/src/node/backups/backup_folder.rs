@@ -7,7 +7,7 @@
 //!                        |
 //!                    Inspector ----------------------- earlier files      merged if the store lacks them
 //! ```
-//! Only those two threads touch the folder, and nothing waits for them without a deadline. So a volume that hangs stops
+//! Only dedicated threads touch the folder, and nothing waits for them without a deadline. So a volume that hangs stops
 //! neither cryptography nor the withdrawal of access (`docs/adr/0027-backup-folder.md`).
 
 mod changes_file;
@@ -19,6 +19,7 @@ pub(crate) mod recorder;
 pub(crate) mod reporter;
 mod self_restore;
 mod survey;
+mod upgraded_copy;
 
 use super::ledger::Ledger;
 use super::positions::Reached;
@@ -26,7 +27,7 @@ use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::Generation;
 use kms_core::control::{ControlChange, FormatLevel, Positions};
 use kms_core::recovery::backup::SharedBackup;
-use kms_core::recovery::backup_folder::Evidence;
+use kms_core::recovery::backup_folder::{Evidence, lacks_import};
 use kms_core::verdict;
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1::{BackupFolderStatus, FolderMerge};
@@ -95,6 +96,8 @@ struct Health {
     /// Surveys of the folder since the start of the node.
     surveys: u64,
     evidence: Evidence,
+    /// The start at which the store became suspect, if it is.
+    suspect_since: Option<Timestamp>,
     /// Whether files of a complete store have been merged since this one became suspect.
     has_merged: bool,
     /// Whether the API stays closed, because the Region has yet to merge its folder or to find it away.
@@ -164,7 +167,8 @@ impl BackupFolder {
             found: Found::default(),
             founding: founding::Guard::Unread,
             surveys: 0,
-            evidence: Evidence { is_suspect: ledger.is_suspect()?, ..Evidence::default() },
+            evidence: Evidence::default(),
+            suspect_since: ledger.suspect_since()?,
             has_merged: false,
             delays_start: config.self_restore,
             last_merge: ledger.last_merge()?,
@@ -250,13 +254,21 @@ impl BackupFolder {
 
     /// Records that the store is new or a copy; durable afterwards.
     pub(crate) fn note_lack(&self) -> Result<(), StoreError> {
-        if self.restores_itself() { self.suspect() } else { Ok(()) }
+        if self.restores_itself() || self.lacks_import(self.started) { self.suspect() } else { Ok(()) }
+    }
+
+    fn lacks_import(&self, since: Timestamp) -> bool {
+        self.published.read(|regional, control| lacks_import(self.published.region(), (regional, control), since))
     }
 
     fn suspect(&self) -> Result<(), StoreError> {
+        self.suspect_since(self.started)
+    }
+
+    fn suspect_since(&self, start: Timestamp) -> Result<(), StoreError> {
         if !self.health.borrow().evidence.is_suspect {
-            self.ledger().set_suspect_since(Some(self.started))?;
-            self.update(|health| (health.evidence.is_suspect, health.has_merged) = (true, false));
+            self.ledger().set_suspect_since(Some(start))?;
+            self.update(|health| (health.suspect_since, health.has_merged) = (Some(start), false));
         }
         Ok(())
     }
@@ -264,7 +276,7 @@ impl BackupFolder {
     /// Ends the suspicion of the store; durable afterwards. The Region still merges files that turn up later.
     pub(crate) fn clear_suspicion(&self) -> Result<(), StoreError> {
         self.ledger().set_suspect_since(None)?;
-        self.update(|health| health.evidence.is_suspect = false);
+        self.update(|health| health.suspect_since = None);
         // The files so far would make the next store wait again.
         self.needs_full.store(true, Ordering::Release);
         Ok(())
@@ -351,6 +363,8 @@ impl BackupFolder {
             change(health);
             let recorded = self.recorded();
             health.evidence.lacks_position = !recorded.0.iter().all(|position| self.reached.has(position));
+            health.evidence.is_suspect = health.suspect_since.is_some();
+            health.evidence.lacks_import = health.suspect_since.is_some_and(|since| self.lacks_import(since));
             self.published.set_folder(health.surveys == 0, self.waits(health));
         });
     }

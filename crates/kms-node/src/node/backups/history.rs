@@ -46,12 +46,7 @@ impl BackupHistory {
     /// # Errors
     /// Fails when the store does, or a row is damaged.
     pub(crate) fn open(store: Arc<dyn Store>, since: Timestamp, now: Timestamp) -> anyhow::Result<Self> {
-        let mut history = StoreHistory::new(since);
-        if let Some(row) = store.get(Keyspace::Node, HISTORY_KEY)? {
-            let (last_backup, gaps) = parse(&row)?;
-            history.last_backup = last_backup;
-            history.gaps = gaps.as_chunks().0.iter().map(|[from, until]| (*from, *until)).collect();
-        }
+        let mut history = load(store.as_ref(), since)?.unwrap_or(StoreHistory::new(since));
         let last = store.get(Keyspace::Node, LAST_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last);
         // Earlier versions record only this.
         history.backed_up(last.unwrap_or(since));
@@ -126,9 +121,12 @@ impl BackupHistory {
     }
 }
 
-/// Returns when the last backup was made from a store, or when that store was created.
-pub(crate) fn last_made(store: &dyn Store) -> anyhow::Result<Option<Timestamp>> {
-    Ok(store.get(Keyspace::Node, HISTORY_KEY)?.map(|row| parse(&row)).transpose()?.map(|(last, _)| last))
+/// Reads the history of a store that exists `since` a time. Version 0.1 has recorded none.
+pub(crate) fn load(store: &dyn Store, since: Timestamp) -> anyhow::Result<Option<StoreHistory>> {
+    let Some(row) = store.get(Keyspace::Node, HISTORY_KEY)? else { return Ok(None) };
+    let (last_backup, gaps) = parse(&row)?;
+    let gaps = gaps.as_chunks().0.iter().map(|[from, until]| (*from, *until)).collect();
+    Ok(Some(StoreHistory { since, last_backup, gaps }))
 }
 
 fn save(store: &dyn Store, history: &StoreHistory) -> Result<(), StoreError> {

@@ -121,11 +121,11 @@ impl Ledger {
     }
 
     /// See [`kms_core::recovery::backup_folder::Evidence::is_suspect`].
-    pub(super) fn is_suspect(&self) -> Result<bool, StoreError> {
-        Ok(self.0.get(Keyspace::Node, LACKS)?.is_some())
+    pub(super) fn suspect_since(&self) -> Result<Option<Timestamp>, StoreError> {
+        let millis = self.0.get(Keyspace::Node, LACKS)?.map(|row| row.try_into().map_or(0, u64::from_be_bytes));
+        Ok(millis.map(Timestamp::from_millis))
     }
 
-    /// Version 0.3 reads the time.
     pub(super) fn set_suspect_since(&self, since: Option<Timestamp>) -> Result<(), StoreError> {
         let mut batch = WriteBatch::new();
         match since {

@@ -167,6 +167,14 @@ impl Review {
     }
 }
 
+/// Returns the time of the last command that a store had applied before its runs without a review, if it has had such runs.
+pub(crate) fn unreviewed_after(store: &dyn Store) -> anyhow::Result<Option<Timestamp>> {
+    let Some(index) = store.get(Keyspace::Node, UNREVIEWED)? else { return Ok(None) };
+    let time = kms_control::time_of_entry(store, u64::from_be_bytes(index.as_slice().try_into()?))?;
+    // Those runs have purged the entry, so the store was far behind.
+    Ok(Some(time.unwrap_or_default()))
+}
+
 /// Returns the time of the first start since the last review, and whether an earlier run has applied entries.
 fn first_start(store: &dyn Store, index: u64, now: Timestamp) -> anyhow::Result<(Timestamp, bool)> {
     let index = index.to_be_bytes();

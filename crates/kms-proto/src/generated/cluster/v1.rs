@@ -3527,6 +3527,13 @@ pub struct RestoreKeysRequest {
     /// The other answer: the replicas that have succeeded a deleted one, each as KEY-ID@TIME from the key's obstacle.
     #[prost(string, repeated, tag = "52")]
     pub new_replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What wins where a backup from below format level 8 contradicts the control log's copy of a multi-Region key: the
+    /// backup if true, the Region if false. If absent, a folder gets an obstacle.
+    #[prost(bool, optional, tag = "53")]
+    pub prefers_backup: ::core::option::Option<bool>,
+    /// The imports of these keys that a folder from below format level 8 shows as lost.
+    #[prost(message, repeated, tag = "54")]
+    pub lost_imports: ::prost::alloc::vec::Vec<LostImport>,
     /// The keys; at most one part of each.
     #[prost(message, repeated, tag = "8")]
     pub keys: ::prost::alloc::vec::Vec<SealedKey>,
@@ -3554,6 +3561,14 @@ pub struct RestoreKeysRequest {
     /// Tombstones (meridian.state.v1.BackupRemovals). They are merged after `shared`, and before the keys.
     #[prost(bytes = "vec", optional, tag = "40")]
     pub removals: ::core::option::Option<::prost::alloc::vec::Vec<u8>>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LostImport {
+    #[prost(bytes = "vec", tag = "1")]
+    pub material_id: ::prost::alloc::vec::Vec<u8>,
+    /// When a store last began without it.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SealedKey {
@@ -3598,7 +3613,7 @@ pub struct RestoreKeysResponse {
     /// The keys that the tombstones change.
     #[prost(message, repeated, tag = "42")]
     pub removed: ::prost::alloc::vec::Vec<RestoredKey>,
-    /// False in versions before 0.4, which ignore `new_replicas`.
+    /// False in versions before 0.4, which ignore `new_replicas` and `prefers_backup`.
     #[prost(bool, tag = "50")]
     pub compares_replicas: bool,
 }

@@ -1,8 +1,9 @@
-//! Every short sequence of requests and disasters around an upgrade. No older copy and no backup file may undo
+//! Every short sequence of requests and disasters around an upgrade. No older copy, file or folder may undo
 //! a request that the control log has seen, whenever the operator runs `upgrade finish`.
 
 use super::*;
 use kms_core::recovery::merge::Cells;
+use kms_core::recovery::restore::{Obstacle, Preference};
 use kms_core::recovery::unstamped::stamp_store;
 use kms_core::regional::RegionalChange;
 
@@ -18,13 +19,18 @@ enum Event {
     PutBack(usize),
     /// A backup file from before the event with this index is restored.
     Restore(usize),
+    /// The folder from before the event with this index is restored. The operator knows that it is stale.
+    RestoreFolder(usize),
     Decide(Resolution),
 }
 
 #[derive(Clone)]
 struct Run {
     site: Site,
-    store_since: Timestamp,
+    /// Whether the sources are folders instead of files.
+    has_folder: bool,
+    /// When the store began to miss changes, if a folder shows it as a copy.
+    copied_at: Option<Timestamp>,
     is_withdrawn: bool,
 }
 
@@ -47,7 +53,8 @@ impl Run {
 
     fn possible_events(&self, earlier: usize) -> Vec<Event> {
         let mut events = vec![if self.is_usable() { Event::Withdraw } else { Event::Allow }, Event::LoseDisk];
-        events.extend((0..earlier).flat_map(|index| [Event::PutBack(index), Event::Restore(index)]));
+        let restore = if self.has_folder { Event::RestoreFolder } else { Event::Restore };
+        events.extend((0..earlier).flat_map(|index| [Event::PutBack(index), restore(index)]));
         if !self.is_finished() {
             events.extend([Event::DropStamps, Event::Finish]);
         }
@@ -81,7 +88,7 @@ impl Run {
         let mut state = RegionalState::default();
         let rows = self.site.state.rows().filter(|row| !matches!(row, RegionalChange::PutStamps(..)));
         rows.for_each(|row| state.absorb(&row));
-        stamp_store(&state, (at(self.site.log.now), self.store_since), |_| false)
+        stamp_store(&state, (self.copied_at.unwrap_or(at(self.site.log.now)), self.site.store_since), |_| false)
             .iter()
             .for_each(|row| state.absorb(row));
         self.site.start(&(state, self.site.log.state.clone()), false, Vec::new());
@@ -90,7 +97,7 @@ impl Run {
     fn source(&self) -> (KeyBackup, Terms) {
         let (saved, terms) = self.site.file();
         let stamping = if self.is_finished() { Stamping::Recorded } else { Stamping::Missed };
-        (saved, Terms::new(BackupOrigin { store_since: self.store_since, ..terms.origin }, stamping))
+        (saved, Terms { stamping, ..terms })
     }
 
     fn undergo(&mut self, event: Event, past: &[(Self, Event)]) {
@@ -98,7 +105,7 @@ impl Run {
             Event::Withdraw => self.request(true),
             Event::Allow => self.request(false),
             Event::LoseDisk => {
-                self.store_since = at(self.site.log.now);
+                self.copied_at = None;
                 self.site.lose_disk();
             }
             Event::DropStamps => self.drop_stamps(),
@@ -107,10 +114,18 @@ impl Run {
                 self.site.settle();
             }
             Event::PutBack(index) => {
-                self.store_since = past[index].0.store_since;
-                self.site.start(&past[index].0.site.copy(), true, Vec::new());
+                let (then, _) = &past[index];
+                self.copied_at = then.copied_at.or(self.has_folder.then_some(at(then.site.log.now)));
+                self.site.store_since = then.site.store_since;
+                self.site.start(&then.site.copy(), true, Vec::new());
             }
             Event::Restore(index) => drop(self.site.restore(&past[index].0.source())),
+            Event::RestoreFolder(index) => {
+                let folder = self.site.folder_since(&past[index].0.site);
+                if self.site.restore(&folder).0 == Some(Obstacle::Dispute) {
+                    assert_eq!(self.site.prefer(Preference::Region, &folder).0, None);
+                }
+            }
             Event::Decide(resolution) => {
                 self.site.resolve(resolution);
                 self.is_withdrawn = resolution == Resolution::Apply;
@@ -136,9 +151,23 @@ impl Run {
             Some("deleted material is usable")
         } else if self.has_material() && !self.is_usable() && self.site.presumed_expiries().is_empty() {
             Some("unusable material has no finding")
+        } else if !self.is_withdrawn && !self.has_material() && !self.site.lacks_import() && self.has_folder {
+            Some("nothing shows that an import is missing")
         } else {
             let was_deleted = self.is_withdrawn || past.iter().any(|(run, _)| run.is_withdrawn);
             (had_material && !self.has_material() && !was_deleted).then_some("material is destroyed without a request")
+        }
+    }
+
+    /// Returns what is wrong after a restore of the complete folder.
+    fn fault_of_complete_folder(&self) -> Option<&'static str> {
+        let mut site = (self.has_folder && !self.is_finished()).then(|| self.site.clone())?;
+        match site.restore(&self.site.folder()) {
+            (Some(Obstacle::PresumedExpiry(_)), _) => None,
+            (Some(_), _) => Some("a complete folder needs an answer"),
+            (None, is_usable) => {
+                (is_usable == self.is_withdrawn || site.lacks_import()).then_some("a complete folder is not enough")
+            }
         }
     }
 
@@ -147,7 +176,7 @@ impl Run {
             let mut next = self.clone();
             next.undergo(event, past);
             past.push((self.clone(), event));
-            if let Some(fault) = next.fault(past) {
+            if let Some(fault) = next.fault(past).or_else(|| next.fault_of_complete_folder()) {
                 faults.push((past.iter().map(|(_, event)| *event).collect(), fault));
             } else if past.len() < length {
                 next.explore(length, past, faults);
@@ -158,14 +187,16 @@ impl Run {
 }
 
 fn check_all_sequences(origin: Origin) {
-    for (level, is_interrupted, length) in [
-        (FormatLevel::COPIES, false, 5),
-        (FormatLevel::COPIES, true, 4),
-        (FormatLevel::STAMPS, false, 4),
-        (FormatLevel::LATEST, false, 4),
+    let (folder, file) = (true, false);
+    for (level, has_folder, is_interrupted, length) in [
+        (FormatLevel::COPIES, folder, false, 5),
+        (FormatLevel::COPIES, file, false, 5),
+        (FormatLevel::COPIES, file, true, 4),
+        (FormatLevel::STAMPS, file, false, 4),
+        (FormatLevel::LATEST, file, false, 4),
     ] {
         let site = Site { is_interrupted, ..Site::new(origin, level) };
-        let (mut run, mut faults) = (Run { site, store_since: at(0), is_withdrawn: false }, Vec::new());
+        let (mut run, mut faults) = (Run { site, has_folder, copied_at: None, is_withdrawn: false }, Vec::new());
         run.request(false);
         run.explore(length, &mut Vec::new(), &mut faults);
         let shortest = faults.iter().min_by_key(|(events, _)| events.len());
@@ -211,5 +242,16 @@ fn the_control_log_undoes_nothing_that_a_copy_has_merged_from_its_folder() {
     site.edit(RegionalBody::DisableKey(key()));
     let folder = Cells::of_state(&site.state);
     site.start(&copy, true, vec![folder.into()]);
+    assert_eq!(site.record(key()).state(), KeyState::Disabled);
+}
+
+#[test]
+fn an_earlier_version_on_an_older_copy_does_not_replace_what_the_control_log_keeps() {
+    let mut site = Site::new(Origin::AwsKms, FormatLevel::LATEST);
+    let kept = KeptProperties::of(site.record(key()), &Default::default(), FormatLevel::COPIES).unwrap();
+    site.does(RegionalBody::DisableKey(key()));
+    let outdated = RecoveryBody::KeepProperties { key_id: key(), added_at: site.record(key()).created_at, kept };
+    site.log.does(&a(), ControlBody::Recovery(outdated));
+    site.lose_disk();
     assert_eq!(site.record(key()).state(), KeyState::Disabled);
 }

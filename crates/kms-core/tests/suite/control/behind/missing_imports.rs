@@ -18,6 +18,7 @@ impl Site {
     }
 
     pub(super) fn lose_disk(&mut self) {
+        self.store_since = at(self.log.now + 1);
         let loss = RecoveryBody::KeepKeys { sealing_public_key: vec![1], wrapped: vec![1], store_lost: true };
         self.log.does(&a(), ControlBody::Recovery(loss));
         self.start(&Copy::default(), true, Vec::new());
@@ -33,14 +34,8 @@ impl Site {
 
     pub(super) fn file(&self) -> Source {
         let saved = KeyBackup::all(&a(), &self.state, &self.log.state).into_iter().find(|it| it.record.key_id == key());
-        let origin = BackupOrigin { taken_at: at(self.log.now), store_since: at(0) };
+        let origin = BackupOrigin { taken_at: at(self.log.now), store_since: self.store_since };
         (saved.unwrap(), Terms::new(origin, Stamping::Missed))
-    }
-
-    fn folder(&self) -> Source {
-        let (saved, terms) = self.file();
-        let stamps = Some(self.state.stamps(&saved.record).into_owned());
-        (KeyBackup { stamps, ..saved }, Terms { stamping: Stamping::Folder, ..terms })
     }
 
     /// Restores a source. Returns its obstacle, and whether the key is usable afterwards.
@@ -78,9 +73,9 @@ fn question() -> (Option<Obstacle>, bool) {
 fn a_file_asks_about_a_lost_import_and_the_folder_or_the_operator_returns_it() {
     for (lose, has_folder) in LOSSES.into_iter().flat_map(|lose| [(lose, true), (lose, false)]) {
         let mut site = Site::without_stamps();
-        let (file, folder) = (site.file(), site.folder());
+        let file = site.file();
         lose(&mut site);
-        let before = site.state.clone();
+        let (before, folder) = (site.state.clone(), site.folder());
         assert_eq!(site.restore(&file), question());
         assert_eq!(site.state, before);
         let named = (file.0.clone(), Terms { brought_back: [key()].into(), ..file.1.clone() });
@@ -181,7 +176,8 @@ fn a_file_with_a_presumed_expiry_still_asks_after_further_losses() {
     site.start(&disk, true, Vec::new());
     let file = site.file();
     site.lose_disk();
-    assert_eq!(site.restore(&file), held());
+    assert_eq!(site.restore(&file), question());
+    assert_eq!(site.restore(&(file.0.clone(), Terms { brought_back: [key()].into(), ..file.1.clone() })), held());
     site.resolve(Resolution::Discard);
     LOSSES[0](&mut site);
     assert_eq!(site.restore(&file), question());
@@ -223,7 +219,7 @@ fn a_missing_import_reveals_a_copy_that_nothing_else_does() {
 #[test]
 fn an_expiry_that_0_2_has_presumed_holds_on_every_clock_and_for_the_next_copy() {
     let mut site = Site::without_stamps();
-    let copy = site.copy();
+    let (copy, copied_at) = (site.copy(), at(site.log.now));
     site.delete_import();
     let (mark, _) = site.log.state.history(&key()).unwrap().ends_in(&a()).next().unwrap();
     // 0.2 gives the copy the time of the report as its expiry, and reports the material as present.
@@ -234,7 +230,7 @@ fn an_expiry_that_0_2_has_presumed_holds_on_every_clock_and_for_the_next_copy() 
     for row in [
         RegionalChange::PutKey(record.clone().into()),
         RegionalChange::PutHeldDate(record.dates().next().unwrap()),
-        RegionalChange::PutStamps(key(), KeyStamps::since(Stamp::at(at(site.log.now))).into()),
+        RegionalChange::PutStamps(key(), KeyStamps::since(Stamp::at(copied_at)).into()),
     ] {
         site.state.absorb(&row);
     }

@@ -355,7 +355,11 @@ fn the_alias_of_a_replica_that_a_source_has_as_destroyed_leaves_its_earlier_key(
     let (account, name) = (site.state.key(&key()).unwrap().account, AliasName::parse("alias/a").unwrap());
     let alias = SetAlias { account, name: name.clone(), target: key(), alias_limit: 1 };
     edit(&mut site.state, RegionalBody::CreateAlias(alias));
-    let source = Source { keys: vec![site.back_up()], removals: [(Removal::Key(key()), Stamp::at(at(99)))].into() };
+    let source = Source {
+        lost_imports: BTreeMap::new(),
+        keys: vec![site.back_up()],
+        removals: [(Removal::Key(key()), Stamp::at(at(99)))].into(),
+    };
     let Some(Batch::Removals(removals)) = source.batches([], false, &BTreeSet::new()).next() else { panic!() };
     assert!(removals.iter().any(|(removal, _)| *removal == Removal::Alias(account, name.clone())));
 }

@@ -1,0 +1,167 @@
+//! Neither a stale folder nor an older copy of a released version may undo a request while `status` ends with 0.
+
+use aws_sdk_kms::types::KeyState;
+use meridian_tests::backup_folder::BackupFolder;
+use meridian_tests::installed::Installed;
+use meridian_tests::{REGIONS, US, binary, cli, eventually, keys};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// Tries both with a released version. A restore `asks` about its folder if that has no stamps.
+pub(crate) async fn undoes_no_request(released: &Path, asks: bool) {
+    stale_folder(Scene::new(released).await, asks).await;
+    copy_started_before_the_upgrade(Scene::new(released).await, released).await;
+    copy_started_after_the_upgrade(Scene::new(released).await, released).await;
+    copy_started_and_discarded(Scene::new(released).await, released).await;
+}
+
+async fn stale_folder(mut scene: Scene, asks: bool) {
+    scene.upgrade().await;
+    scene.disable_keys().await;
+    scene.cluster.kill(US);
+    std::fs::remove_dir_all(scene.cluster.data_dir(US)).unwrap();
+    put_back(&scene.folder.path);
+    scene.cluster.start_again(US).await;
+    if asks {
+        let question = scene.restore(&[]).await;
+        assert!(question.code == 1 && question.stderr.contains("--prefer region"), "{question:?}");
+        assert_eq!(scene.cluster.cli(&["status"]).await.code, 69);
+        drop(scene.restore(&["--prefer", "region"]).await.done());
+        let records = scene.cluster.cli(&["audit", "search", "--operation", "RestoreKeys", "--output", "json"]).await;
+        assert!(records.stdout.contains("prefersBackup"), "{records:?}");
+    }
+    // The cluster knows nothing of the single-Region key.
+    scene.restore_leaves_disabled(&scene.keys[..1]).await;
+}
+
+/// Only the folder shows that the store is a copy.
+async fn copy_started_before_the_upgrade(mut scene: Scene, released: &Path) {
+    scene.cluster.kms(US).update_key_description().key_id(&scene.keys[1]).description("missed").send().await.unwrap();
+    scene.disable_keys().await;
+    scene.cluster.kill(US);
+    put_back(&scene.cluster.data_dir(US));
+    scene.cluster.start_again_with(US, released).await;
+    keys::state_becomes(&scene.cluster.kms(US), &scene.keys[0], &KeyState::Disabled).await;
+    let kms = scene.cluster.kms(US);
+    kms.update_key_description().key_id(&scene.keys[1]).description("in the copy").send().await.unwrap();
+    scene.upgrade().await;
+    scene.finish().await;
+    scene.restore_leaves_disabled(&scene.keys).await;
+    let described = kms.describe_key().key_id(&scene.keys[1]).send().await.unwrap();
+    assert_eq!(described.key_metadata.unwrap().description.unwrap(), "in the copy");
+}
+
+/// A machine's snapshot has the released version, and its folder is stale at first.
+async fn copy_started_after_the_upgrade(mut scene: Scene, released: &Path) {
+    scene.upgrade().await;
+    scene.finish().await;
+    scene.disable_keys().await;
+    scene.cluster.kill(US);
+    let latest = scene.folder.path.with_extension("latest");
+    copy(&scene.folder.path, &latest);
+    put_back(&scene.folder.path);
+    put_back(&scene.cluster.data_dir(US));
+    scene.start_in_vain(released).await;
+    scene.cluster.start_again(US).await;
+    scene.folder.path = latest;
+    scene.restore_leaves_disabled(&scene.keys).await;
+}
+
+/// The copy leaves outdated files in the folder. They are restored last, after a full backup covers all others.
+async fn copy_started_and_discarded(mut scene: Scene, released: &Path) {
+    scene.upgrade().await;
+    scene.finish().await;
+    scene.disable_keys().await;
+    scene.cluster.kill(US);
+    let mut earlier = scene.folder.clone();
+    earlier.path.set_extension("earlier");
+    copy(&scene.folder.path, &earlier.path);
+    put_back(&scene.cluster.data_dir(US));
+    scene.start_in_vain(released).await;
+    std::fs::remove_dir_all(scene.cluster.data_dir(US)).unwrap();
+    scene.cluster.start_again(US).await;
+    drop(earlier.restore(&scene.cluster, &["--to", US, "--yes"]).await.done());
+    scene.cluster.kill(US);
+    scene.cluster.start_again(US).await;
+    scene.restore_leaves_disabled(&scene.keys).await;
+}
+
+/// A cluster of a released version, with copies of one Region's data directory and folder.
+struct Scene {
+    cluster: Installed,
+    folder: BackupFolder,
+    /// A multi-Region key and a single-Region key, which the copies have as enabled.
+    keys: [String; 2],
+}
+
+impl Scene {
+    async fn new(released: &Path) -> Self {
+        let (mut cluster, folder) = (Installed::make_with(released, &REGIONS, &[]), BackupFolder::create());
+        cluster.serve_http();
+        cluster.configure(US, &folder.section());
+        cluster.start_all().await;
+        cluster.until_keys_are_kept(US).await;
+        let keys = [keys::create_primary(&cluster.kms(US)).await, keys::create(&cluster.kms(US)).await];
+        assert!(cluster.stop(US).0.success());
+        for path in [&cluster.data_dir(US), &folder.path] {
+            copy(path, &copy_of(path));
+        }
+        cluster.start_again_with(US, released).await;
+        Self { cluster, folder, keys }
+    }
+
+    async fn upgrade(&mut self) {
+        for region in REGIONS {
+            assert!(self.cluster.stop(region).0.success());
+            self.cluster.start_again_with(region, binary::meridian()).await;
+        }
+    }
+
+    async fn finish(&self) {
+        drop(self.cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
+    }
+
+    /// Runs the released version until it stops at the format level.
+    async fn start_in_vain(&self, released: &Path) {
+        let (config, released) = (self.cluster.directory().join(US).join("node.toml"), released.to_owned());
+        let run = move || cli::run_with(&released, &["node", "--config", config.to_str().unwrap()]);
+        assert_eq!(tokio::task::spawn_blocking(run).await.unwrap().code, 64);
+    }
+
+    async fn disable_keys(&self) {
+        self.cluster.until_healthy().await;
+        for key_id in &self.keys {
+            self.cluster.kms(US).disable_key().key_id(key_id).send().await.unwrap();
+        }
+        eventually("the control log has the key state", || async {
+            let status = self.cluster.cli(&["status", "--output", "json"]).await.json();
+            status["regions"].as_array()?.iter().all(|region| region["pending_steps"] == 0).then_some(())
+        })
+        .await;
+    }
+
+    async fn restore(&self, more: &[&str]) -> cli::Answer {
+        self.folder.restore(&self.cluster, &[&["--to", US, "--yes"], more].concat()).await
+    }
+
+    async fn restore_leaves_disabled(&self, key_ids: &[String]) {
+        drop(self.restore(&[]).await.done());
+        self.cluster.until_healthy().await;
+        for key_id in key_ids {
+            assert_eq!(keys::state(&self.cluster.kms(US), key_id).await, Some(KeyState::Disabled), "{key_id}");
+        }
+    }
+}
+
+fn copy_of(path: &Path) -> PathBuf {
+    path.with_extension("copy")
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+fn put_back(path: &Path) {
+    std::fs::remove_dir_all(path).unwrap();
+    std::fs::rename(copy_of(path), path).unwrap();
+}
