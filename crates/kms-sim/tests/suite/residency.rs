@@ -175,6 +175,7 @@ impl Run {
             }
             // A Region that was cut off reports a tag that the rule would have refused.
             1 | 2 => {
+                let kept = KeptProperties { stamps: Some(Default::default()), ..kept };
                 ("tag", holder.clone(), recovery(RecoveryBody::KeepProperties { key_id, added_at, kept }), Some(holder))
             }
             3 | 4 if set.staged().is_some() => {
