@@ -57,6 +57,8 @@ pub struct Terms {
     pub origin: BackupOrigin,
     /// Where its stamps come from.
     pub stamping: Stamping,
+    /// Whether an operator restores a folder. Unlike a file, it can have the last requests before a loss.
+    pub is_folder: bool,
     /// Whether the control state is current. Otherwise no key set changes, and a later restore must complete this one.
     pub is_certain: bool,
     /// Whether the cluster was created again after a total loss.
@@ -83,6 +85,7 @@ impl Terms {
         Self {
             origin,
             stamping,
+            is_folder: false,
             is_certain: true,
             new_cluster: false,
             landmarks: None,

@@ -35,8 +35,8 @@ impl Restorer {
         }
         let stamps = present.regional.stamps(existing);
         let own = KeyCells::of(existing, &stamps);
-        if self.terms.stamping == Stamping::Missed && self.terms.preference.is_none() {
-            // A file, or a folder that the Region no longer writes to, is expected to be stale.
+        if self.terms.stamping == Stamping::Missed && !self.terms.is_folder && self.terms.preference.is_none() {
+            // A backup file is expected to be stale.
             offered.take_properties(&own);
         }
         let properties = disputed((&self.region, present.control), (existing, &stamps), offered);

@@ -139,6 +139,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
     Ok(Terms {
         origin: header.origin,
         stamping,
+        is_folder: request.is_folder,
         is_certain: true,
         new_cluster: request.new_cluster,
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,

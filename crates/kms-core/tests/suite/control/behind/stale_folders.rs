@@ -37,7 +37,7 @@ impl Site {
         merge.add_key_set(file.set.unwrap());
         let source = merge.finish();
         let saved = source.keys.into_iter().find(|it| it.record.key_id == key()).unwrap();
-        (saved, Terms { stamping: Stamping::Folder, lost_imports: source.lost_imports, ..terms })
+        (saved, Terms { stamping: Stamping::Folder, is_folder: true, lost_imports: source.lost_imports, ..terms })
     }
 
     fn report_position(&mut self) {
@@ -69,10 +69,12 @@ fn the_operator_decides_once_between_a_stale_folder_and_a_request_without_a_majo
         let mut site = Site::new(Origin::AwsKms, FormatLevel::COPIES);
         site.does(RegionalBody::Tag(key(), [("old".into(), String::new())].into()));
         site.edit(request);
-        let in_folder = site.record(key()).clone();
+        let (in_folder, (saved, terms)) = (site.record(key()).clone(), site.folder());
         site.lose_disk();
         let (in_log, folder) = (site.record(key()).clone(), site.folder());
         assert_eq!(site.restore(&folder), (Some(Obstacle::Dispute), true));
+        let elsewhere = (saved, Terms { stamping: Stamping::Missed, ..terms });
+        assert_eq!(site.restore(&elsewhere), (Some(Obstacle::Dispute), true));
         assert_eq!(site.record(key()), &in_log);
 
         let amendment = Amendment::Key(Some(Arc::new(in_log.clone())), Arc::new(in_folder.clone()));
