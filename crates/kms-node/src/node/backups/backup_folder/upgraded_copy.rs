@@ -24,17 +24,21 @@ impl BackupFolder {
         let files = RegionFiles { directory, cluster_id: cluster_id.clone(), region };
         let (folder, (sender, receiver)) = (Arc::clone(self), mpsc::sync_channel(1));
         let read = move || sender.send(folder.read_copy_evidence(&files, since));
-        std::thread::Builder::new().name("backup-survey".into()).spawn(read).ok()?;
-        receiver.recv_timeout(self.deadline).ok().flatten()
+        let thread = std::thread::Builder::new().name("backup-survey".into()).spawn(read);
+        let evidence = thread.map_err(anyhow::Error::from).and_then(|_| receiver.recv_timeout(self.deadline)?);
+        evidence.unwrap_or_else(|error| {
+            tracing::warn!(%error, "the backup folder cannot be read, so the upgrade may not notice an older copy");
+            None
+        })
     }
 
-    fn read_copy_evidence(&self, files: &RegionFiles, since: Timestamp) -> Option<CopyEvidence> {
-        let mut entries = Survey::take(files, self.ledger(), None).ok()?.0.into_iter();
+    fn read_copy_evidence(&self, files: &RegionFiles, since: Timestamp) -> anyhow::Result<Option<CopyEvidence>> {
+        let mut entries = Survey::take(files, self.ledger(), None)?.0.into_iter();
         let lacking = entries.by_ref().filter(|it| it.standing == Standing::Lacking);
         let mut headers = lacking.filter_map(|it| read_header(&files.path(it.file), it.file.kind).ok());
-        let missed_at = headers.find(|it| it.origin.store_since >= since)?.origin.taken_at;
+        let missed_at = headers.find(|it| it.origin.store_since >= since).map(|it| it.origin.taken_at);
         let own = entries.filter(|it| it.standing == Standing::Written).map(|it| it.file.generation).collect();
-        Some(CopyEvidence { missed_at, own })
+        Ok(missed_at.map(|missed_at| CopyEvidence { missed_at, own }))
     }
 
     /// Records that an earlier version has `started` the copy. If it `has_served` requests, only its own files have their
