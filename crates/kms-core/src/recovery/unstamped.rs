@@ -33,8 +33,8 @@ pub fn stamps(record: &KeyRecord, written: Timestamp, since: Timestamp) -> KeySt
     KeyStamps { listed: if is_recovered(record, since) { Stamp::UNKNOWN } else { base }, ..KeyStamps::since(base) }
 }
 
-/// Takes its time from a source that was written after its Region began to report `positions`. Only an older copy still writes
-/// without stamps then.
+/// Dates a key back to its creation if its source was written after the Region began to report `positions`. Only an older
+/// copy still writes without stamps then.
 pub(crate) fn backdate_copy(stamps: &mut KeyStamps, record: &KeyRecord, positions: &Positions) {
     if positions.0.iter().any(|position| position.began < stamps.base.time()) {
         [stamps.base, stamps.listed] = [stamps.base, stamps.listed].map(|it| it.min(Stamp::at(record.created_at)));

@@ -262,10 +262,10 @@ impl BackupFolder {
     }
 
     fn suspect(&self) -> Result<(), StoreError> {
-        self.suspect_since(self.started)
+        self.mark_suspect(self.started)
     }
 
-    fn suspect_since(&self, start: Timestamp) -> Result<(), StoreError> {
+    fn mark_suspect(&self, start: Timestamp) -> Result<(), StoreError> {
         if !self.health.borrow().evidence.is_suspect {
             self.ledger().set_suspect_since(Some(start))?;
             self.update(|health| (health.suspect_since, health.has_merged) = (Some(start), false));

@@ -171,7 +171,7 @@ impl Review {
 pub(crate) fn unreviewed_after(store: &dyn Store) -> anyhow::Result<Option<Timestamp>> {
     let Some(index) = store.get(Keyspace::Node, UNREVIEWED)? else { return Ok(None) };
     let time = kms_control::time_of_entry(store, u64::from_be_bytes(index.as_slice().try_into()?))?;
-    // Those runs have purged the entry, so the store was far behind.
+    // If the entry was purged, every run counts as unreviewed. Stamps that are too late would undo requests.
     Ok(Some(time.unwrap_or_default()))
 }
 

@@ -52,6 +52,7 @@ pub(crate) fn migrate(
 
 /// Returns the time up to which the store has all changes of its Region. The earlier version may have started an older copy,
 /// as after a machine's snapshot. Those runs do not count, because the copy would outrank every request that it has missed.
+/// Also marks such a copy as lacking changes.
 fn settle_age(
     config: &NodeConfig,
     store: &dyn Store,
@@ -65,7 +66,7 @@ fn settle_age(
         return Ok(requested.max(history.map(|it| it.last_backup)).unwrap_or(since));
     };
     if let Some((folder, copy)) = folder.zip(copy) {
-        folder.note_started_copy(&copy, started, requested > Some(started))?;
+        folder.record_started_copy(&copy, started, requested > Some(started))?;
     }
     Ok(before)
 }

@@ -1,4 +1,4 @@
-//! What the folder shows of a store without stamps, before that store gets them.
+//! Checks against the folder whether a store of 0.1 or 0.2 is an older copy, before that store gets its stamps.
 
 use super::BackupFolder;
 use super::survey::{Standing, Survey};
@@ -43,13 +43,13 @@ impl BackupFolder {
 
     /// Records that an earlier version has `started` the copy. If it `has_served` requests, only its own files have their
     /// times. The store then counts as lacking those files, so that no full backup covers them before a restore.
-    pub(crate) fn note_started_copy(
+    pub(crate) fn record_started_copy(
         &self,
         copy: &CopyEvidence,
         started: Timestamp,
         has_served: bool,
     ) -> Result<(), StoreError> {
         copy.own.iter().filter(|_| has_served).try_for_each(|generation| self.ledger().set_batches(*generation, 0))?;
-        self.suspect_since(started)
+        self.mark_suspect(started)
     }
 }
