@@ -15,8 +15,9 @@ use std::{
 };
 
 use fuser::{
-    BackgroundSession, FileAttr, FileType, Filesystem, MountOption, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyWrite, Request, TimeOrNow,
+    BackgroundSession, BsdFileFlags, Config, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation,
+    INodeNo, LockOwner, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
+    ReplyEmpty, ReplyEntry, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
 use rustix::io::Errno;
 
@@ -56,8 +57,9 @@ impl Mount {
         let disk = Disk { image, pending: None, after_cut: None, cut_done: sender, fault: None };
         let disk = Arc::new(Mutex::new(disk));
         let mountpoint = tempfile::tempdir().expect("a directory to mount on");
-        let options = [MountOption::FSName("power-cut".into())];
-        let session = fuser::spawn_mount2(PowerCutFs(Arc::clone(&disk)), mountpoint.path(), &options)
+        let mut options = Config::default();
+        options.mount_options.push(MountOption::FSName("power-cut".into()));
+        let session = fuser::spawn_mount(PowerCutFs(Arc::clone(&disk)), mountpoint.path(), &options)
             .expect("a FUSE mount; /dev/fuse and fusermount3 are needed");
         Self { _session: session, disk, cut_done, mountpoint }
     }
@@ -136,7 +138,7 @@ fn attributes(number: u64, node: &Node) -> FileAttr {
         Content::Directory(_) => (FileType::Directory, 0),
     };
     FileAttr {
-        ino: number,
+        ino: INodeNo(number),
         size,
         blocks: size.div_ceil(512),
         atime: SystemTime::UNIX_EPOCH,
@@ -158,8 +160,8 @@ fn permissions(mode: u32) -> u16 {
     u16::try_from(mode & 0o7777).expect("twelve bits")
 }
 
-fn offset(offset: i64) -> usize {
-    usize::try_from(offset).expect("the kernel sends no negative offset")
+fn offset(offset: u64) -> usize {
+    usize::try_from(offset).expect("a file fits into memory")
 }
 
 struct PowerCutFs(Arc<Mutex<Disk>>);
@@ -187,42 +189,46 @@ impl PowerCutFs {
     }
 }
 
+fn for_kernel(error: Errno) -> fuser::Errno {
+    fuser::Errno::from_i32(error.raw_os_error())
+}
+
 fn answer(outcome: Result<(), Errno>, reply: ReplyEmpty) {
     match outcome {
         Ok(()) => reply.ok(),
-        Err(error) => reply.error(error.raw_os_error()),
+        Err(error) => reply.error(for_kernel(error)),
     }
 }
 
 fn answer_entry(found: Result<FileAttr, Errno>, reply: ReplyEntry) {
     match found {
-        Ok(attributes) => reply.entry(&TRUST, &attributes, 0),
-        Err(error) => reply.error(error.raw_os_error()),
+        Ok(attributes) => reply.entry(&TRUST, &attributes, Generation(0)),
+        Err(error) => reply.error(for_kernel(error)),
     }
 }
 
 fn answer_attributes(found: Result<FileAttr, Errno>, reply: ReplyAttr) {
     match found {
         Ok(attributes) => reply.attr(&TRUST, &attributes),
-        Err(error) => reply.error(error.raw_os_error()),
+        Err(error) => reply.error(for_kernel(error)),
     }
 }
 
 impl Filesystem for PowerCutFs {
-    fn lookup(&mut self, _: &Request<'_>, parent: u64, name: &OsStr, reply: ReplyEntry) {
+    fn lookup(&self, _: &Request, INodeNo(parent): INodeNo, name: &OsStr, reply: ReplyEntry) {
         let disk = self.0.lock().unwrap();
         let number = disk.read(|image| image.lookup(parent, name));
         answer_entry(number.and_then(|number| disk.attributes(number)), reply);
     }
 
-    fn getattr(&mut self, _: &Request<'_>, number: u64, _: Option<u64>, reply: ReplyAttr) {
+    fn getattr(&self, _: &Request, INodeNo(number): INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
         answer_attributes(self.0.lock().unwrap().attributes(number), reply);
     }
 
     fn setattr(
-        &mut self,
-        _: &Request<'_>,
-        number: u64,
+        &self,
+        _: &Request,
+        INodeNo(number): INodeNo,
         mode: Option<u32>,
         _: Option<u32>,
         _: Option<u32>,
@@ -230,11 +236,12 @@ impl Filesystem for PowerCutFs {
         _: Option<TimeOrNow>,
         _: Option<TimeOrNow>,
         _: Option<SystemTime>,
-        _: Option<u64>,
+        _: Option<FileHandle>,
         _: Option<SystemTime>,
         _: Option<SystemTime>,
         _: Option<SystemTime>,
-        _: Option<u32>,
+        _: Option<BsdFileFlags>,
+        _: bool,
         reply: ReplyAttr,
     ) {
         let mut disk = self.0.lock().unwrap();
@@ -250,62 +257,74 @@ impl Filesystem for PowerCutFs {
         answer_attributes(changed.and_then(|()| disk.attributes(number)), reply);
     }
 
-    fn mkdir(&mut self, _: &Request<'_>, parent: u64, name: &OsStr, mode: u32, umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        INodeNo(parent): INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
         let content = Content::Directory(DirectoryContent::default());
         answer_entry(self.create_node(parent, name, mode & !umask, content), reply);
     }
 
     fn create(
-        &mut self,
-        _: &Request<'_>,
-        parent: u64,
+        &self,
+        _: &Request,
+        INodeNo(parent): INodeNo,
         name: &OsStr,
         mode: u32,
         umask: u32,
         _: i32,
+        _: bool,
+        _: Owner,
         reply: ReplyCreate,
     ) {
         let content = Content::File(FileContent::default());
         match self.create_node(parent, name, mode & !umask, content) {
-            Ok(attributes) => reply.created(&TRUST, &attributes, 0, 0, 0),
-            Err(error) => reply.error(error.raw_os_error()),
+            Ok(attributes) => reply.created(&TRUST, &attributes, Generation(0), FileHandle(0), FopenFlags::empty()),
+            Err(error) => reply.error(for_kernel(error)),
         }
     }
 
-    fn unlink(&mut self, _: &Request<'_>, parent: u64, name: &OsStr, reply: ReplyEmpty) {
+    fn unlink(&self, _: &Request, INodeNo(parent): INodeNo, name: &OsStr, reply: ReplyEmpty) {
         answer(self.change(|image| image.remove(parent, name)), reply);
     }
 
-    fn rmdir(&mut self, _: &Request<'_>, parent: u64, name: &OsStr, reply: ReplyEmpty) {
+    fn rmdir(&self, _: &Request, INodeNo(parent): INodeNo, name: &OsStr, reply: ReplyEmpty) {
         answer(self.change(|image| image.remove(parent, name)), reply);
     }
 
     fn rename(
-        &mut self,
-        _: &Request<'_>,
-        parent: u64,
+        &self,
+        _: &Request,
+        INodeNo(parent): INodeNo,
         name: &OsStr,
-        new_parent: u64,
+        INodeNo(new_parent): INodeNo,
         new_name: &OsStr,
-        _: u32,
+        _: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         if parent == new_parent {
             answer(self.change(|image| image.rename(parent, name, new_name)), reply);
         } else {
-            reply.error(Errno::XDEV.raw_os_error());
+            reply.error(for_kernel(Errno::XDEV));
         }
     }
 
     fn read(
-        &mut self,
-        _: &Request<'_>,
-        number: u64,
-        _: u64,
-        at: i64,
+        &self,
+        _: &Request,
+        INodeNo(number): INodeNo,
+        _: FileHandle,
+        at: u64,
         size: u32,
-        _: i32,
-        _: Option<u64>,
+        _: OpenFlags,
+        _: Option<LockOwner>,
         reply: ReplyData,
     ) {
         let disk = self.0.lock().unwrap();
@@ -317,20 +336,20 @@ impl Filesystem for PowerCutFs {
         });
         match bytes {
             Ok(bytes) => reply.data(&bytes),
-            Err(error) => reply.error(error.raw_os_error()),
+            Err(error) => reply.error(for_kernel(error)),
         }
     }
 
     fn write(
-        &mut self,
-        _: &Request<'_>,
-        number: u64,
-        _: u64,
-        at: i64,
+        &self,
+        _: &Request,
+        INodeNo(number): INodeNo,
+        _: FileHandle,
+        at: u64,
         bytes: &[u8],
-        _: u32,
-        _: i32,
-        _: Option<u64>,
+        _: WriteFlags,
+        _: OpenFlags,
+        _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let mut disk = self.0.lock().unwrap();
@@ -341,23 +360,23 @@ impl Filesystem for PowerCutFs {
         };
         match written {
             Ok(()) => reply.written(u32::try_from(bytes.len()).expect("a request is at most 16 MiB")),
-            Err(error) => reply.error(error.raw_os_error()),
+            Err(error) => reply.error(for_kernel(error)),
         }
     }
 
-    fn flush(&mut self, _: &Request<'_>, _: u64, _: u64, _: u64, reply: ReplyEmpty) {
+    fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
         reply.ok();
     }
 
-    fn fsync(&mut self, _: &Request<'_>, number: u64, _: u64, _: bool, reply: ReplyEmpty) {
+    fn fsync(&self, _: &Request, INodeNo(number): INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         self.sync(number, reply);
     }
 
-    fn fsyncdir(&mut self, _: &Request<'_>, number: u64, _: u64, _: bool, reply: ReplyEmpty) {
+    fn fsyncdir(&self, _: &Request, INodeNo(number): INodeNo, _: FileHandle, _: bool, reply: ReplyEmpty) {
         self.sync(number, reply);
     }
 
-    fn readdir(&mut self, _: &Request<'_>, number: u64, _: u64, at: i64, mut reply: ReplyDirectory) {
+    fn readdir(&self, _: &Request, INodeNo(number): INodeNo, _: FileHandle, at: u64, mut reply: ReplyDirectory) {
         let disk = self.0.lock().unwrap();
         let names = disk.read(|image| {
             let names = image.directory(number)?.live.iter();
@@ -368,13 +387,13 @@ impl Filesystem for PowerCutFs {
         match names {
             Ok(names) => {
                 for (next, (name, kind, number)) in (1..).zip(names).skip(offset(at)) {
-                    if reply.add(number, next, kind, &name) {
+                    if reply.add(INodeNo(number), next, kind, &name) {
                         break;
                     }
                 }
                 reply.ok();
             }
-            Err(error) => reply.error(error.raw_os_error()),
+            Err(error) => reply.error(for_kernel(error)),
         }
     }
 }
