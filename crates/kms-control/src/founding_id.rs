@@ -10,7 +10,8 @@ use kms_store::{Keyspace, Store, WriteBatch};
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::{Request, Status};
 

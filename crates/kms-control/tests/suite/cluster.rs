@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Code;
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn every_node_proposes_and_all_apply_the_same() {
     let cluster = Cluster::start().await;
     for (index, number) in [(0, 10), (1, 11), (2, 12)] {
@@ -44,7 +44,7 @@ async fn level_becomes(cluster: &Cluster, level: FormatLevel) {
     eventually(&format!("level {}", level.0), || (0..3).all(has).then_some(())).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_new_cluster_gets_the_latest_format_level() {
     let mut cluster = Cluster::start().await;
     level_becomes(&cluster, FormatLevel::LATEST).await;
@@ -54,7 +54,7 @@ async fn a_new_cluster_gets_the_latest_format_level() {
     level_becomes(&cluster, FormatLevel::LATEST).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_existing_cluster_keeps_its_format_level_until_an_operator_raises_it() {
     let mut cluster = Cluster::start().await;
     level_becomes(&cluster, FormatLevel::LATEST).await;
@@ -92,7 +92,7 @@ async fn an_existing_cluster_keeps_its_format_level_until_an_operator_raises_it(
     level_becomes(&cluster, FormatLevel::LATEST).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn members_report_the_keys_that_lack_material_there() {
     let cluster = Cluster::start().await;
     let reported = eventually("all peers have reported", || {
@@ -108,14 +108,14 @@ async fn members_report_the_keys_that_lack_material_there() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_is_an_outcome() {
     let cluster = Cluster::start().await;
     let outcome = cluster.node(1).propose(create_key(1, 1)).await.map(|committed| committed.outcome);
     assert_eq!(outcome, Ok(ControlOutcome::Refused(Refusal::RegionUnknown)));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn another_node_leads_after_the_leader_was_killed() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -132,7 +132,7 @@ async fn another_node_leads_after_the_leader_was_killed() {
     cluster.same_state(&[0, 1, 2]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_in_a_black_hole_is_replaced_and_follows_when_it_returns() {
     let cluster = Cluster::start().await;
     let old = cluster.leader_among(&[0, 1, 2]).await;
@@ -154,7 +154,7 @@ async fn a_leader_in_a_black_hole_is_replaced_and_follows_when_it_returns() {
     cluster.same_state(&[0, 1, 2]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_without_a_link_to_the_leader_proposes_and_reads_while_a_third_reaches_both() {
     for both_ways in [true, false] {
         let cluster = Cluster::start().await;
@@ -179,7 +179,7 @@ async fn a_node_without_a_link_to_the_leader_proposes_and_reads_while_a_third_re
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_keeps_its_place_while_no_other_node_reaches_more() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
@@ -202,10 +202,10 @@ async fn a_leader_keeps_its_place_while_no_other_node_reaches_more() {
     assert_eq!(cluster.node(leader).status().term, term);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_keeps_its_place_while_large_entries_fill_a_slow_link() {
     const ENTRIES: u8 = 16;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.default_times = true;
     cluster.start_founders().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
@@ -233,11 +233,11 @@ async fn a_leader_keeps_its_place_while_large_entries_fill_a_slow_link() {
     assert_eq!(cluster.node(leader).status().term, term, "leadership was handed over");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn one_proposal_after_another_costs_the_leader_one_round_trip_each() {
     const ROUND_TRIP: Duration = Duration::from_millis(60);
     const PROPOSALS: u8 = 20;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.slow_down(ROUND_TRIP);
     cluster.start_founders().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
@@ -254,7 +254,7 @@ async fn one_proposal_after_another_costs_the_leader_one_round_trip_each() {
     assert!(fastest < ROUND_TRIP * 2, "{fastest:?} for the fastest of {PROPOSALS}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn read_barrier_needs_a_majority_and_sees_everything_committed() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -273,9 +273,9 @@ async fn read_barrier_needs_a_majority_and_sees_everything_committed() {
     assert!(started.elapsed() < TIMEOUT);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_was_away_catches_up_from_a_snapshot() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.snapshot_log_entries = 32;
     cluster.start_founders().await;
     cluster.register(0, 0).await;
@@ -296,10 +296,10 @@ async fn a_node_that_was_away_catches_up_from_a_snapshot() {
     cluster.same_state(&[0, 1, 2]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_over_a_slow_link_that_breaks_is_continued_and_delays_nothing_else() {
     const KEYS: u8 = 64;
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.snapshot_log_entries = 32;
     cluster.start_founders().await;
     cluster.register(0, 0).await;
@@ -344,7 +344,7 @@ async fn a_snapshot_over_a_slow_link_that_breaks_is_continued_and_delays_nothing
     assert!(carried < once + progress.received / 2, "{carried} bytes for a snapshot of {once}: it began again");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_repeated_proposal_takes_effect_once() {
     let cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -369,7 +369,7 @@ async fn a_repeated_proposal_takes_effect_once() {
     assert_eq!(outcomes, [ControlOutcome::Done, ControlOutcome::Done, again]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_region_speaks_for_itself_only() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;
@@ -409,7 +409,7 @@ async fn a_region_speaks_for_itself_only() {
     assert_eq!(cluster.node(leader).status().role, ControlRole::Leader);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_bootstrap_node_with_a_lost_disk_joins_instead_of_founding_again() {
     let mut cluster = Cluster::start().await;
     cluster.register(1, 1).await;
@@ -422,7 +422,7 @@ async fn the_bootstrap_node_with_a_lost_disk_joins_instead_of_founding_again() {
 }
 
 /// With its vote a node reports the end of its log, and the new leader relies on that. After a lost disk it is wrong.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_loses_its_disk_after_its_vote_is_filled() {
     let mut cluster = Cluster::start().await;
     for number in 1..=20 {
@@ -442,7 +442,7 @@ async fn a_node_that_loses_its_disk_after_its_vote_is_filled() {
     cluster.register(voter, 22).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_a_new_disk_gives_no_vote_until_it_has_caught_up() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -468,7 +468,7 @@ async fn a_node_with_a_new_disk_gives_no_vote_until_it_has_caught_up() {
     cluster.register(2, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn everything_acknowledged_survives_a_power_cut_everywhere() {
     let mut cluster = Cluster::start().await;
     for key in 1..=20 {
@@ -489,7 +489,7 @@ async fn everything_acknowledged_survives_a_power_cut_everywhere() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_applied_revocation_survives_a_power_cut_without_a_majority() {
     let mut cluster = Cluster::start().await;
     level_becomes(&cluster, FormatLevel::LATEST).await;
@@ -503,7 +503,7 @@ async fn an_applied_revocation_survives_a_power_cut_without_a_majority() {
     assert!(cluster.node(1).state().operators().revoked_serials.contains_key(&serial));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn replica_reports_come_from_the_region_asked() {
     let mut cluster = Cluster::start().await;
     let key_id = KeyId::multi_region([1; 16]);
@@ -522,7 +522,7 @@ async fn replica_reports_come_from_the_region_asked() {
     assert_eq!(dead, Err(PeerError::Unreachable(region(2))));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_replica_is_awaited_until_its_region_has_it_and_not_where_the_region_is_away() {
     let mut cluster = Cluster::start().await;
     let node = cluster.node(0);
@@ -535,7 +535,7 @@ async fn a_replica_is_awaited_until_its_region_has_it_and_not_where_the_region_i
     tokio::time::timeout(TIMEOUT, cluster.node(0).await_replica(&region(2), &late_key(), deadline)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_store_of_another_node_is_refused() {
     let mut cluster = Cluster::start().await;
     cluster.kill(0).await;
@@ -546,7 +546,7 @@ async fn a_store_of_another_node_is_refused() {
     assert!(matches!(refused, Err(kms_control::ControlError::ForeignStore { .. })), "{refused:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_idle_cluster_keeps_its_leader_and_replaces_a_failed_one() {
     // A cluster is idle after 10 s. From then on, openraft's timer is paused on all members.
     const QUIET: Duration = Duration::from_secs(15);
@@ -565,7 +565,7 @@ async fn an_idle_cluster_keeps_its_leader_and_replaces_a_failed_one() {
     cluster.register(leader, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_command_that_cannot_be_read_never_enters_the_log() {
     let cluster = Cluster::start().await;
     for index in 0..3 {
@@ -577,7 +577,7 @@ async fn a_command_that_cannot_be_read_never_enters_the_log() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_lacks_a_committed_entry_is_not_confirmed_by_a_majority_without_a_leader() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader_among(&[0, 1, 2]).await;

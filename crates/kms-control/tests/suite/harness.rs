@@ -1,7 +1,8 @@
-//! Control nodes in one process, on real loopback connections. Each node has one listener per calling node, so that the
-//! listener knows which Region calls; in production the certificate names it.
+//! Control nodes in one process, with gRPC over connections in memory, so that tests can pause the clock. Each node has one
+//! listener per calling node, so that the listener knows which Region calls; in production the certificate names it.
 
 mod relay;
+mod socket;
 
 use kms_control::{
     Connecting, ControlConfig, ControlError, ControlNode, ControlObserver, ControlPorts, ControlRole, LocalReplicas,
@@ -20,24 +21,24 @@ use kms_types::{
 };
 pub use relay::Link;
 use relay::Relay;
+use socket::Address;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tokio_stream::wrappers::TcpListenerStream;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint, Server};
+use tonic::transport::{Channel, Server};
 use tonic::{Request, Status};
 
 pub const REGIONS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-southeast-1"];
 /// Regions for members that join later.
 const MORE_REGIONS: [&str; 2] = ["eu-north-1", "ca-central-1"];
-/// Longest wait for anything in these tests; the machine may be busy.
+/// Longest wait for anything in these tests.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 pub const ELECTION_MAX: Duration = Duration::from_millis(1_200);
 
@@ -67,30 +68,30 @@ pub struct Cluster {
     pub members_file: Option<std::path::PathBuf>,
 }
 
-type Addresses = Arc<Mutex<BTreeMap<(usize, usize), SocketAddr>>>;
+type Addresses = Arc<Mutex<BTreeMap<(usize, usize), Address>>>;
 
 struct Running {
     node: ControlNode,
     /// The listener for each calling node.
-    inbound: BTreeMap<usize, SocketAddr>,
+    inbound: BTreeMap<usize, Address>,
     servers: JoinSet<()>,
 }
 
 impl Running {
     /// Listens for the calls of another node.
-    async fn listen(&mut self, from: usize, caller: RegionName) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+    fn listen(&mut self, from: usize, caller: RegionName) -> Address {
+        let (address, listener) = socket::listen();
         let caller = PeerRegion(caller);
         let service = InterceptedService::new(self.node.peer_server(), move |mut request: Request<()>| {
             request.extensions_mut().insert(caller.clone());
             Ok::<_, Status>(request)
         });
-        let serving = Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener));
+        let serving =
+            Server::builder().serve_with_incoming(service, ReceiverStream::new(listener).map(Ok::<_, std::io::Error>));
         self.servers.spawn(async move {
             serving.await.unwrap();
         });
-        self.inbound.insert(from, address);
+        self.inbound.insert(from, address.clone());
         address
     }
 }
@@ -103,7 +104,7 @@ impl Cluster {
 
     /// Starts a cluster of this many founders.
     pub async fn start_of(founders: usize) -> Self {
-        let mut cluster = Self::of(founders).await;
+        let mut cluster = Self::of(founders);
         cluster.start_founders().await;
         cluster
     }
@@ -122,12 +123,12 @@ impl Cluster {
         }
     }
 
-    pub async fn new() -> Self {
-        Self::of(REGIONS.len()).await
+    pub fn new() -> Self {
+        Self::of(REGIONS.len())
     }
 
     /// Prepares a cluster of this many founders.
-    pub async fn of(founders: usize) -> Self {
+    pub fn of(founders: usize) -> Self {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         drop(tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init());
         let mut cluster = Self {
@@ -145,22 +146,22 @@ impl Cluster {
             members_file: None,
         };
         for index in 0..founders {
-            cluster.prepare(region(index), RegionRole::Full).await;
+            cluster.prepare(region(index), RegionRole::Full);
         }
         cluster
     }
 
     /// Prepares a further node with an empty store and returns its index.
-    pub async fn prepare(&mut self, region: RegionName, role: RegionRole) -> usize {
+    pub fn prepare(&mut self, region: RegionName, role: RegionRole) -> usize {
         let index = self.places.len();
         for other in 0..index {
             for (from, to) in [(other, index), (index, other)] {
-                let relay = Relay::start().await;
-                self.addresses.lock().unwrap().insert((from, to), relay.address);
+                let relay = Relay::start();
+                self.addresses.lock().unwrap().insert((from, to), relay.address.clone());
                 self.relays.insert((from, to), relay);
             }
             if let Some(running) = &mut self.nodes[other] {
-                let address = running.listen(index, region.clone()).await;
+                let address = running.listen(index, region.clone());
                 self.relays[&(index, other)].set(Link::Open(address));
             }
         }
@@ -240,7 +241,7 @@ impl Cluster {
         let node = self.try_start(index).await.unwrap();
         let mut running = Running { node, inbound: BTreeMap::new(), servers: JoinSet::new() };
         for from in (0..self.places.len()).filter(|from| *from != index) {
-            let address = running.listen(from, self.places[from].0.clone()).await;
+            let address = running.listen(from, self.places[from].0.clone());
             self.relays[&(from, index)].set(Link::Open(address));
         }
         self.nodes[index] = Some(running);
@@ -288,7 +289,7 @@ impl Cluster {
     pub fn heal(&self) {
         for (&(from, to), relay) in &self.relays {
             if let Some(running) = &self.nodes[to] {
-                relay.set(Link::Open(running.inbound[&from]));
+                relay.set(Link::Open(running.inbound[&from].clone()));
             }
         }
     }
@@ -299,8 +300,7 @@ impl Cluster {
 
     /// Returns a client that calls node `to` as node `from`.
     pub fn client_as(&self, from: usize, to: usize) -> PeerClient {
-        let address = self.nodes[to].as_ref().unwrap().inbound[&from];
-        let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
+        let channel = self.nodes[to].as_ref().unwrap().inbound[&from].channel();
         self.node(to).introduce(PeerClient::new(channel))
     }
 
@@ -405,8 +405,7 @@ struct Dialer {
 impl PeerDialer for Dialer {
     fn channel(&self, _region: &RegionName, address: &str) -> Channel {
         let to = address.strip_prefix("node-").unwrap().parse().unwrap();
-        let relay = self.addresses.lock().unwrap()[&(self.from, to)];
-        Endpoint::from_shared(format!("http://{relay}")).unwrap().connect_lazy()
+        self.addresses.lock().unwrap()[&(self.from, to)].channel()
     }
 
     /// Answers no call. These nodes know a caller by its link, and a tunnel needs certificates. The end-to-end tests

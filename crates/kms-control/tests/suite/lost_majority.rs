@@ -46,7 +46,7 @@ async fn assert_group(cluster: &Cluster, survivors: &[usize], lost: &[usize], ep
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn one_survivor_of_three_continues_with_all_that_it_had() {
     for survivor_led in [true, false] {
         let mut cluster = Cluster::start().await;
@@ -79,7 +79,7 @@ async fn one_survivor_of_three_continues_with_all_that_it_had() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn of_two_survivors_the_one_with_the_furthest_log_leads_and_both_may_be_lost_later() {
     let mut cluster = Cluster::start_of(5).await;
     cluster.register(0, 1).await;
@@ -109,7 +109,7 @@ async fn of_two_survivors_the_one_with_the_furthest_log_leads_and_both_may_be_lo
     assert_group(&cluster, &[4], &[0, 1, 2, 3], 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_crashes_in_between_continues() {
     for declared in [false, true] {
         let mut cluster = Cluster::start().await;
@@ -144,7 +144,7 @@ async fn a_node_knows_the_voters_as_soon_as_it_has_started() {
     assert_eq!(node.survey().unwrap().members.len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn an_interrupted_recovery_ends_when_the_members_are_back() {
     let mut cluster = Cluster::start().await;
     cluster.register(2, 1).await;
@@ -160,7 +160,7 @@ async fn an_interrupted_recovery_ends_when_the_members_are_back() {
     assert_eq!(cluster.same_state(&[0, 1, 2]).await.group_epoch(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn nobody_is_given_up_while_a_majority_lives() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -184,7 +184,7 @@ async fn nobody_is_given_up_while_a_majority_lives() {
     assert!(state.region(&region(2)).is_some());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn members_with_empty_disks_are_filled_and_not_given_up() {
     for both_return in [true, false] {
         let mut cluster = Cluster::start().await;

@@ -42,6 +42,8 @@ impl Writer {
                     Err(ControlLogError::NoMajority { .. }) => {}
                     Err(error) => panic!("{error}"),
                 }
+                // The paused clock advances only while all tasks wait.
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
             acknowledged
         });
@@ -120,13 +122,13 @@ async fn stops_permanently(cluster: &mut Cluster, index: usize) {
     assert!(matches!(refused, Err(ControlError::NoLongerMember { epoch: 0 })), "{refused:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn two_members_become_three_and_then_four_under_writes() {
     let mut cluster = founded(2).await;
     cluster.register(0, 1).await;
     let writer = Writer::start(&cluster, 0);
     for new in [2, 3] {
-        assert_eq!(cluster.prepare(region(new), RegionRole::Full).await, new);
+        assert_eq!(cluster.prepare(region(new), RegionRole::Full), new);
         join(&mut cluster, 1, new).await;
         voters_are(&cluster, &(0..=new).collect::<Vec<_>>()).await;
         cluster.register(new, 1).await;
@@ -147,9 +149,9 @@ async fn two_members_become_three_and_then_four_under_writes() {
     assert_eq!(cluster.node(0).status().peers.len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_new_member_catches_up_from_a_snapshot() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.snapshot_log_entries = 32;
     cluster.start_founders().await;
     eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
@@ -158,7 +160,7 @@ async fn a_new_member_catches_up_from_a_snapshot() {
     }
     let leader = cluster.leader_among(&[0, 1, 2]).await;
     cluster.purged(&[leader], 100).await;
-    let new = cluster.prepare(region(3), RegionRole::Full).await;
+    let new = cluster.prepare(region(3), RegionRole::Full);
     join(&mut cluster, 0, new).await;
     voters_are(&cluster, &[0, 1, 2, new]).await;
     cluster.same_state(&[0, 1, 2, new]).await;
@@ -225,17 +227,17 @@ async fn a_member_is_removed(leads: bool) {
     assert!(state.key_sets().all(|set| !set.is_held_by(&region(removed))) && state.region(&region(removed)).is_none());
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_follower_is_removed_after_its_replicas() {
     a_member_is_removed(false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_is_removed_after_its_replicas() {
     a_member_is_removed(true).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_dead_member_is_removed_and_stops_when_it_returns() {
     let mut cluster = founded(3).await;
     cluster.register(0, 1).await;
@@ -249,7 +251,7 @@ async fn a_dead_member_is_removed_and_stops_when_it_returns() {
     cluster.register(1, 2).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn of_two_members_either_can_be_removed() {
     let mut cluster = founded(2).await;
     let leader = cluster.leader_among(&[0, 1]).await;
@@ -260,7 +262,7 @@ async fn of_two_members_either_can_be_removed() {
     cluster.register(rest, 1).await;
     let last = cluster.node(rest).propose(ControlBody::Membership(remove(rest))).await.unwrap();
     assert_eq!(last.outcome, ControlOutcome::Refused(Refusal::LastMember));
-    let new = cluster.prepare(region(leader), RegionRole::Full).await;
+    let new = cluster.prepare(region(leader), RegionRole::Full);
     join(&mut cluster, rest, new).await;
     voters_are(&cluster, &[rest, new]).await;
     let leader = cluster.leader_among(&[rest, new]).await;
@@ -270,7 +272,7 @@ async fn of_two_members_either_can_be_removed() {
     stops_permanently(&mut cluster, follower).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_new_node_replaces_a_dead_one() {
     let mut cluster = founded(3).await;
     cluster.register(0, 1).await;
@@ -278,7 +280,7 @@ async fn a_new_node_replaces_a_dead_one() {
     replicate(&cluster, 0, 2, 1).await;
     cluster.kill(2).await;
     let writer = Writer::start(&cluster, 0);
-    let new = cluster.prepare(region(2), RegionRole::Full).await;
+    let new = cluster.prepare(region(2), RegionRole::Full);
     change(
         &cluster,
         1,
@@ -295,7 +297,7 @@ async fn a_new_node_replaces_a_dead_one() {
     writer.finish(&cluster, &[0, 1, new]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_was_away_finds_the_others_replaced() {
     let mut cluster = founded(3).await;
     cluster.register(2, 1).await;
@@ -303,7 +305,7 @@ async fn a_member_that_was_away_finds_the_others_replaced() {
     cluster.kill(2).await;
     let mut present = vec![0, 1];
     for old in [0, 1] {
-        let new = cluster.prepare(region(old), RegionRole::Full).await;
+        let new = cluster.prepare(region(old), RegionRole::Full);
         present.retain(|index| *index != old);
         let replace = MembershipBody::Replace {
             node_id: old as u64 + 1,
@@ -323,12 +325,12 @@ async fn a_member_that_was_away_finds_the_others_replaced() {
     cluster.same_state(&present).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_crash_of_the_leader_interrupts_no_change_of_the_members() {
     let mut cluster = founded(3).await;
     cluster.register(0, 1).await;
     for moment in [0, 30, 120].map(Duration::from_millis) {
-        let new = cluster.prepare(region(3), RegionRole::Full).await;
+        let new = cluster.prepare(region(3), RegionRole::Full);
         join(&mut cluster, 0, new).await;
         tokio::time::sleep(moment).await;
         crash_leader(&mut cluster, &[0, 1, 2]).await;
@@ -351,10 +353,10 @@ async fn crash_leader(cluster: &mut Cluster, indices: &[usize]) {
     cluster.start_node(leader).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_witness_joins_votes_and_leaves() {
     let mut cluster = founded(2).await;
-    let witness = cluster.prepare(region(2), RegionRole::Witness).await;
+    let witness = cluster.prepare(region(2), RegionRole::Witness);
     join(&mut cluster, 0, witness).await;
     voters_are(&cluster, &[0, 1, witness]).await;
     let role =
@@ -373,14 +375,14 @@ async fn a_witness_joins_votes_and_leaves() {
 /// Adds nodes in these Regions, one after another, to a cluster whose voters are `present`.
 async fn grow(cluster: &mut Cluster, present: &mut Vec<usize>, regions: std::ops::Range<usize>) {
     for index in regions {
-        assert_eq!(cluster.prepare(region(index), RegionRole::Full).await, index);
+        assert_eq!(cluster.prepare(region(index), RegionRole::Full), index);
         join(cluster, present[0], index).await;
         present.push(index);
         voters_are(cluster, present).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn founders_with_empty_disks_join_members_that_their_configuration_lacks() {
     for (founders, size) in [(1, 3), (2, 5)] {
         let mut cluster = founded(founders).await;
@@ -399,11 +401,11 @@ async fn founders_with_empty_disks_join_members_that_their_configuration_lacks()
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_founder_that_is_cut_off_remembers_the_members_and_founds_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("members");
-    let mut cluster = Cluster::of(1).await;
+    let mut cluster = Cluster::of(1);
     cluster.members_file = Some(file.clone());
     cluster.start_node(0).await;
     eventually("the founder is recorded", || (cluster.node(0).members().len() == 1).then_some(())).await;
@@ -426,14 +428,14 @@ async fn a_founder_that_is_cut_off_remembers_the_members_and_founds_nothing() {
     assert_eq!(cluster.same_state(&[0, 1, 2]).await.members().len(), 3);
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_rejoins_after_all_regions_that_it_knows_have_left() {
     let mut cluster = founded(3).await;
     cluster.register(2, 7).await;
     cluster.same_state(&[0, 1, 2]).await;
     cluster.kill(2).await;
     for index in [3, 4] {
-        cluster.prepare(region(index), RegionRole::Full).await;
+        cluster.prepare(region(index), RegionRole::Full);
         join(&mut cluster, 0, index).await;
         let votes = || cluster.node(0).members().get(index).is_some_and(|it| it.part == MemberPart::Voter);
         eventually("the new member votes", || votes().then_some(())).await;
@@ -451,7 +453,7 @@ async fn a_node_rejoins_after_all_regions_that_it_knows_have_left() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_second_cluster_of_the_same_name_does_not_mix_with_the_first() {
     let mut cluster = founded(1).await;
     cluster.register(0, 7).await;

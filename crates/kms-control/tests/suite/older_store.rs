@@ -18,7 +18,7 @@ fn copy_of(cluster: &Cluster, index: usize) -> Arc<MemoryStore> {
 }
 
 async fn start_with_markers() -> Cluster {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.directories = Some(REGIONS.map(|_| tempfile::tempdir().unwrap()).into());
     cluster.start_founders().await;
     cluster
@@ -47,7 +47,7 @@ async fn nobody_is_elected(cluster: &Cluster, doubtful: usize, other: usize) {
         for index in [doubtful, other] {
             assert_ne!(cluster.node(index).status().role, ControlRole::Leader, "{} was elected", region(index));
         }
-        tokio::task::yield_now().await;
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
 }
 
@@ -55,7 +55,7 @@ fn key_of(cluster: &Cluster, at: usize, of: usize) -> u8 {
     registered(&cluster.node(at).state(), of)
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_restored_directory_does_not_outvote_what_was_acknowledged() {
     let mut cluster = start_with_markers().await;
     cluster.register(0, 1).await;
@@ -81,7 +81,7 @@ async fn a_restored_directory_does_not_outvote_what_was_acknowledged() {
     eventually("the restored node votes again", || cluster.node(1).is_undoubted().then_some(())).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_restored_disk_is_recognised_by_what_others_have_seen() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -110,7 +110,7 @@ async fn a_restored_disk_is_recognised_by_what_others_have_seen() {
     eventually("the restored node votes again", || cluster.node(restored).is_undoubted().then_some(())).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn with_all_others_there_one_restored_member_holds_nothing_up() {
     let mut cluster = start_with_markers().await;
     cluster.register(0, 1).await;
@@ -127,7 +127,7 @@ async fn with_all_others_there_one_restored_member_holds_nothing_up() {
     eventually("the restored node votes again", || cluster.node(1).is_undoubted().then_some(())).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_restored_as_a_whole_starts_once_an_operator_accepts_it() {
     let mut cluster = start_with_markers().await;
     cluster.register(0, 1).await;
@@ -218,7 +218,7 @@ async fn the_third_follows(cluster: &mut Cluster) {
     assert_eq!((key_of(cluster, 2, 0), key_of(cluster, 2, 1), key_of(cluster, 1, 2)), (2, 4, 3));
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_returns_with_later_terms_follows_the_accepted_copies() {
     for (elections, entries) in [(3, 30), (0, 1)] {
         let mut cluster = start_with_markers().await;
@@ -230,7 +230,7 @@ async fn a_node_that_returns_with_later_terms_follows_the_accepted_copies() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn no_read_succeeds_on_a_diverged_log_that_is_as_long_as_the_leaders() {
     let mut cluster = start_with_markers().await;
     eventually("the founders are recorded", || (cluster.node(0).members().len() == 3).then_some(())).await;
@@ -250,9 +250,9 @@ async fn no_read_succeeds_on_a_diverged_log_that_is_as_long_as_the_leaders() {
     assert!(read.is_err() || key_of(&cluster, 2, 0) == 2, "{read:?}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_is_ahead_of_restored_disk_images_follows_them_without_a_command() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     // The third node has a snapshot of entries that the others never get.
     cluster.snapshot_log_entries = 16;
     cluster.start_founders().await;
@@ -260,7 +260,7 @@ async fn a_node_that_is_ahead_of_restored_disk_images_follows_them_without_a_com
     the_third_follows(&mut cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_of_a_longer_log_undoes_no_revocation() {
     let mut cluster = start_with_markers().await;
     cluster.snapshot_log_entries = 16;
@@ -277,7 +277,7 @@ async fn a_snapshot_of_a_longer_log_undoes_no_revocation() {
     the_third_follows(&mut cluster).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_diverged_node_gives_no_vote_and_keeps_its_state_until_a_leader_answers() {
     let mut cluster = Cluster::start().await;
     cluster.register(2, 7).await;
@@ -305,9 +305,9 @@ async fn a_diverged_node_gives_no_vote_and_keeps_its_state_until_a_leader_answer
     cluster.register(2, 9).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store() {
-    let mut cluster = Cluster::new().await;
+    let mut cluster = Cluster::new();
     cluster.start_node(1).await;
     let mut founder = cluster.client_as(0, 1);
     founder.probe(pb::ProbeRequest { founding: true, ..pb::ProbeRequest::default() }).await.unwrap();
@@ -324,7 +324,7 @@ async fn the_vote_that_a_founder_never_stores_is_no_evidence_of_an_older_store()
 }
 
 /// A node with a new disk, the lease and a recovery all judge by this position what the cluster may have committed.
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_node_reports_its_last_entry_after_it_has_voted() {
     let mut cluster = Cluster::start().await;
     cluster.register(1, 7).await;
@@ -401,17 +401,17 @@ async fn a_differing_state_is_replaced(damaged_leads: bool) {
     cluster.same_state(&[0, 1, 2]).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_state_that_differs_from_the_majority_is_replaced() {
     a_differing_state_is_replaced(false).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_whose_state_differs_stops_leading() {
     a_differing_state_is_replaced(true).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_region_whose_state_differs_makes_no_shared_change() {
     let mut cluster = Cluster::start().await;
     cluster.register(0, 1).await;
@@ -441,7 +441,7 @@ async fn a_region_whose_state_differs_makes_no_shared_change() {
     cluster.node(2).read_barrier(TIMEOUT).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(start_paused = true)]
 async fn a_leader_with_a_hold_commits_only_the_record_of_going_back() {
     let cluster = start_with_markers().await;
     let holds = [0, 1, 2].map(|index| cluster.node(index).hold_proposals());

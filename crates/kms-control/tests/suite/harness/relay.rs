@@ -1,20 +1,19 @@
 //! A link between two nodes that a test can slow down, break or silence.
 
-use std::net::SocketAddr;
+use super::socket::{self, Address};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// What happens to bytes on the way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Link {
     /// They arrive.
-    Open(SocketAddr),
+    Open(Address),
     /// Connections are closed and refused.
     Down,
     /// Connections stay open and nothing arrives, as when a network cable is cut.
@@ -52,16 +51,15 @@ impl Pace {
 /// One direction of calls between two nodes. Dropping it ends its task.
 #[derive(Debug)]
 pub struct Relay {
-    pub address: SocketAddr,
+    pub address: Address,
     state: watch::Sender<Link>,
     pace: Arc<Mutex<Pace>>,
     _task: JoinSet<()>,
 }
 
 impl Relay {
-    pub async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("a bound address");
+    pub fn start() -> Self {
+        let (address, mut listener) = socket::listen();
         let state = watch::Sender::new(Link::Down);
         let watched = state.subscribe();
         let free_at = Arc::new(Mutex::new(Instant::now()));
@@ -71,7 +69,7 @@ impl Relay {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let mut connections = JoinSet::new();
-            while let Ok((socket, _)) = listener.accept().await {
+            while let Some(socket) = listener.recv().await {
                 let pace = current_pace.lock().unwrap().clone();
                 connections.spawn(carry(socket, watched.clone(), pace));
                 while connections.try_join_next().is_some() {}
@@ -100,10 +98,10 @@ impl Relay {
     }
 }
 
-async fn carry(near: TcpStream, mut state: watch::Receiver<Link>, pace: Pace) {
+async fn carry(mut near: DuplexStream, mut state: watch::Receiver<Link>, pace: Pace) {
     let target = loop {
-        match *state.borrow_and_update() {
-            Link::Open(target) => break target,
+        match &*state.borrow_and_update() {
+            Link::Open(target) => break target.clone(),
             Link::Down => return,
             Link::BlackHole => {}
         }
@@ -111,12 +109,11 @@ async fn carry(near: TcpStream, mut state: watch::Receiver<Link>, pace: Pace) {
             return;
         }
     };
-    let Ok(far) = TcpStream::connect(target).await else { return };
-    drop(near.set_nodelay(true).and(far.set_nodelay(true)));
-    let (mut near, mut far) = (near, far);
+    let Ok(mut far) = target.connect() else { return };
+    let open = Link::Open(target);
     let ended = tokio::select! {
         () = copy_both_ways(&mut near, &mut far, pace) => true,
-        () = async { drop(state.wait_for(|link| *link != Link::Open(target)).await) } => false,
+        () = async { drop(state.wait_for(|link| *link != open).await) } => false,
     };
     if !ended {
         // In a black hole both sockets stay open and silent.
@@ -124,9 +121,10 @@ async fn carry(near: TcpStream, mut state: watch::Receiver<Link>, pace: Pace) {
     }
 }
 
-async fn copy_both_ways(near: &mut TcpStream, far: &mut TcpStream, pace: Pace) {
+async fn copy_both_ways(near: &mut DuplexStream, far: &mut DuplexStream, pace: Pace) {
     let answers = Pace { bytes_per_second: None, carried: Arc::default(), ..pace.clone() };
-    let ((near_read, near_write), (far_read, far_write)) = (near.split(), far.split());
+    let (near_read, near_write) = tokio::io::split(near);
+    let (far_read, far_write) = tokio::io::split(far);
     tokio::select! {
         () = copy(near_read, far_write, pace) => {}
         () = copy(far_read, near_write, answers) => {}
