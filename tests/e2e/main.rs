@@ -70,6 +70,7 @@ mod residency_rules;
 mod restart;
 mod restored;
 mod revoked_grants;
+mod revoked_operators;
 mod roles;
 mod scheduled_rotation;
 mod secrets;

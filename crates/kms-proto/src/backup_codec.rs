@@ -48,7 +48,8 @@ pub struct BackupHeader {
     /// waiting, an operator had given them up.
     pub lacking: Vec<(u64, u64)>,
     /// Short hashes of the authorities that the node trusted. By them an empty node recognises the folder of its own
-    /// installation. Empty outside a folder, and below format level 9.
+    /// installation, and a restore decides whether revocations still apply. Empty below format level 9, and in single files
+    /// of 0.4.
     pub authorities: Vec<u64>,
     /// The ID of the newest generation that the folder had when the node began this one. Zero if it had none, outside a
     /// folder, and below format level 9.

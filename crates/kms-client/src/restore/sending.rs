@@ -55,9 +55,17 @@ impl Sending<'_> {
         // is so old that it may only have left its directory out.
         let empty = backup.shared.last().filter(|_| !keys_only && backup.signed.header.signing_key_id.is_some());
         let directory = shared.first().map(|(state, _)| *state).or(empty).filter(|_| self.source.is_foreign);
-        let batches = backup.source.batches(shared, self.source.is_foreign, &self.options.brought_back);
+
+        let mut batches = Vec::new();
+        if keys_only && self.source.is_foreign {
+            // A revoked administrator could otherwise use the restored keys.
+            let operators = backup.shared.iter().filter_map(|state| Some((state, state.operators_part()?)));
+            batches.extend(operators.map(|(state, part)| Batch::Shared(state, vec![part])));
+        }
+        batches.extend(backup.source.batches(shared, self.source.is_foreign, &self.options.brought_back));
+
         let (mut sent, mut shown, mut taken) = (0, Instant::now(), None);
-        for batch in batches.collect::<Vec<_>>() {
+        for batch in batches {
             let mut request = RestoreKeysRequest::default();
             match batch {
                 Batch::Shared(state, parts) => {

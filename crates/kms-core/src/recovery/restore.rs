@@ -63,6 +63,8 @@ pub struct Terms {
     pub is_certain: bool,
     /// Whether the cluster was created again after a total loss.
     pub new_cluster: bool,
+    /// Whether the source names its certificate authorities, and the cluster trusts none of them.
+    pub has_other_authority: bool,
     /// The [`SharedBackup::landmarks`] of the texts that return. `None` if the backup's principals do not return. In a
     /// new cluster, names then mean the present principals, and grants for users and roles are skipped.
     pub landmarks: Option<SharedBackup>,
@@ -88,6 +90,7 @@ impl Terms {
             is_folder: false,
             is_certain: true,
             new_cluster: false,
+            has_other_authority: false,
             landmarks: None,
             keys_only: false,
             brought_back: BTreeSet::new(),
@@ -95,6 +98,13 @@ impl Terms {
             preference: None,
             lost_imports: BTreeMap::new(),
         }
+    }
+
+    /// Returns whether the source's operators and revoked certificates are merged. A new cluster with a new authority
+    /// accepts none of those certificates, and may give the same names to other operators.
+    #[must_use]
+    pub const fn merges_operators(&self) -> bool {
+        !(self.new_cluster && self.has_other_authority)
     }
 }
 

@@ -105,7 +105,7 @@ impl Backup for BackupService {
         &self,
         request: Request<pb::RestoreKeysRequest>,
     ) -> Result<Response<pb::RestoreKeysResponse>, Status> {
-        restoring::plan(&self.handles, request.get_ref()).await.map(Response::new)
+        restoring::plan(&self.handles, request.get_ref(), request.extensions().get()).await.map(Response::new)
     }
 
     async fn restore_keys(

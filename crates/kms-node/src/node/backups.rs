@@ -3,6 +3,7 @@
 pub(crate) mod backup_file;
 pub(crate) mod backup_folder;
 pub(crate) mod history;
+pub(crate) mod installation;
 mod ledger;
 pub(crate) mod positions;
 

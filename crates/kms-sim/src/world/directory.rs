@@ -164,14 +164,14 @@ impl World {
                 self.fail(why);
             }
         }
-        self.tell_of_directory(&saved, true);
+        self.tell_of_directory(&saved);
         has_any
     }
 
-    /// Binds the log to the revocations of a source that has been restored. Those of operators bind only its own cluster.
-    pub(super) fn tell_of_directory(&mut self, saved: &Saved, is_own_cluster: bool) {
+    /// Binds the log to the revocations of a source that has been restored. All simulated clusters have one authority.
+    pub(super) fn tell_of_directory(&mut self, saved: &Saved) {
         let present = self.latest.state.operators();
-        for (name, _) in saved.operators.named.iter().filter(|(_, it)| is_own_cluster && it.revoked_at.is_some()) {
+        for (name, _) in saved.operators.named.iter().filter(|(_, it)| it.revoked_at.is_some()) {
             if present.named.get(name).is_none_or(|it| it.revoked_at.is_none()) {
                 self.fail(format!("access: the revoked operator {name} is accepted"));
             }

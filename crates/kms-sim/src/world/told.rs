@@ -61,7 +61,7 @@ impl World {
             backup.parts.iter().for_each(|signed| self.tell_of_key(backup.at, key_id, &signed.told, true));
         }
         for signed in &backup.parts {
-            signed.directories.iter().for_each(|saved| self.tell_of_directory(saved, signed.cluster == self.cluster));
+            signed.directories.iter().for_each(|saved| self.tell_of_directory(saved));
         }
     }
 

@@ -76,8 +76,9 @@ impl SharedBackup {
     }
 
     /// Divides the rows into the parts that return together. The stages must return in this order, each after the one
-    /// before is complete: deleted principals first, because they decide whom the names in all texts mean. Switches, the
-    /// state of the IAM API and managed policies precede the users and roles whose permissions they decide.
+    /// before is complete. Revoked certificates come first, because a new cluster accepts them until then. Deleted principals
+    /// decide whom the names in all texts mean. Switches, the state of the IAM API and managed policies precede the users and
+    /// roles whose permissions they decide.
     #[must_use]
     pub fn stages(&self) -> [Vec<Self>; 4] {
         let (directory, part) = (&self.directory, |row| Self::from_iter([ControlChange::Identity(row)]));
@@ -92,7 +93,7 @@ impl SharedBackup {
         let switch = part(IdentityChange::PutIamApi(directory.serves_iam()));
         let profiles = directory.profiles().map(|profile| part(IdentityChange::PutProfile(Arc::clone(profile))));
         [
-            former.collect(),
+            self.operators_part().into_iter().chain(former).collect(),
             in_parts(directory.switches().cloned().map(IdentityChange::PutSwitch)),
             policies.chain(profiles).chain([switch]).collect(),
             users.chain(roles).chain(rules).collect(),
@@ -113,8 +114,14 @@ impl SharedBackup {
     pub fn withdrawals(&self) -> Vec<Self> {
         let mut parts = in_parts(self.directory.deleted_principals().cloned().map(IdentityChange::PutFormer));
         parts.extend(in_parts(self.closed_switches().cloned().map(IdentityChange::PutSwitch)));
-        parts.extend(self.operators.clone().map(|list| Self::from_iter([ControlChange::PutOperators(list)])));
+        parts.extend(self.operators_part());
         parts
+    }
+
+    /// Returns the part with the operators and the revoked certificates.
+    #[must_use]
+    pub fn operators_part(&self) -> Option<Self> {
+        self.operators.clone().map(|list| Self::from_iter([ControlChange::PutOperators(list)]))
     }
 
     /// Returns whether this state has every withdrawal of another one, or a later request in its place. That holds for

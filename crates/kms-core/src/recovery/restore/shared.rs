@@ -114,7 +114,9 @@ impl Restorer {
         let former = saved.former_principals().map(|former| (former, plan_former(former, directory)));
         let mut plans: Vec<_> = former.filter(|(former, plan)| is_wanted(former, plan)).map(|(_, plan)| plan).collect();
         plans.extend(saved.switches().filter_map(|switch| self.plan_switch(switch, directory)));
-        if let Some(operators) = part.operators.as_ref().filter(|_| !self.terms.new_cluster) {
+        if let Some(operators) = &part.operators
+            && self.terms.merges_operators()
+        {
             plans.extend(control.operators().missing_of(operators).map(plan_operator));
         }
         if self.terms.new_cluster {

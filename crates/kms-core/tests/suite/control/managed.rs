@@ -49,7 +49,7 @@ fn put(policy: PolicyEntry) -> DirectoryEdit {
     DirectoryEdit::Put(IdentityChange::PutPolicy(Arc::new(policy)))
 }
 
-fn terms(taken_at: u64) -> Terms {
+pub(super) fn terms(taken_at: u64) -> Terms {
     Terms::new(BackupOrigin { taken_at: at(taken_at), store_since: at(0) }, Stamping::Missed)
 }
 
@@ -82,7 +82,7 @@ impl Log {
         self.restore_on(Terms { new_cluster: true, ..terms(taken_at) }, backup)
     }
 
-    fn restore_on(&mut self, terms: Terms, backup: &SharedBackup) -> Vec<(SharedItem, SharedFate, bool)> {
+    pub(super) fn restore_on(&mut self, terms: Terms, backup: &SharedBackup) -> Vec<(SharedItem, SharedFate, bool)> {
         let restorer = Restorer::new(&a(), terms, &self.state);
         let mut fates = Vec::new();
         for part in backup.stages().into_iter().flatten() {

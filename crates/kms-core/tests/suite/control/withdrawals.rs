@@ -71,7 +71,7 @@ fn a_lost_rename_deletes_no_user() {
 }
 
 #[test]
-fn revoked_certificates_return_to_their_own_cluster_only() {
+fn revoked_certificates_return_to_every_cluster_that_may_trust_their_authority() {
     let [mut late, mut leader] = two_histories();
     late.does(&a(), operators::create("pager", Rights::Failover));
     late.does(&a(), operators::create("second", Rights::Admin));
@@ -83,9 +83,17 @@ fn revoked_certificates_return_to_their_own_cluster_only() {
     let revoked: Vec<_> = list.named.iter().filter_map(|(name, it)| it.revoked_at.map(|_| name.to_string())).collect();
     assert_eq!((revoked.join(" "), list.revoked_serials.len()), ("operator pager".to_owned(), 1));
 
-    let mut new = cluster_at(FormatLevel::STAMPS);
-    new.restore(&SharedBackup::of(&late.state), 100);
-    assert_eq!(new.state.operators(), Default::default());
+    let backup = SharedBackup::of(&late.state);
+    let mut in_place = cluster_at(FormatLevel::STAMPS);
+    in_place.restore(&backup, 100);
+    assert!(SharedBackup::of(&in_place.state).has_withdrawals_of(&backup));
+
+    let mut reinstalled = cluster_at(FormatLevel::STAMPS);
+    let mut terms = super::managed::terms(100);
+    terms.new_cluster = true;
+    terms.has_other_authority = true;
+    reinstalled.restore_on(terms, &backup);
+    assert_eq!(reinstalled.state.operators(), Default::default());
 }
 
 #[test]

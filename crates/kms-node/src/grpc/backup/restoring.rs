@@ -2,13 +2,17 @@
 
 use super::messages::{self, Content};
 use crate::grpc::status;
+use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
+use crate::tls::Peer;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
+use kms_core::recovery::backup::SharedBackup;
 use kms_core::recovery::restore::{Answer, Preference, Stamping, Terms};
 use kms_proto::backup_codec::{decode_header, decode_shared, signed_bytes};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{AuditDetails, ControlLog as _, KmsError, Restore};
+use kms_tls::PeerIdentity;
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,13 +28,32 @@ const CATCH_UP_DEADLINE: Duration = Duration::from_secs(5);
 pub(super) async fn plan(
     handles: &Handles,
     request: &pb::RestoreKeysRequest,
+    caller: Option<&Peer>,
 ) -> Result<pb::RestoreKeysResponse, Status> {
-    let restore = handles.service.restore_from(terms(handles, request).await?);
+    let terms = terms(handles, request).await?;
     let Content { keys, removals, shared } = Content::of(request)?;
+    if terms.new_cluster && terms.merges_operators() && caller.is_some_and(|caller| revokes(&shared, caller)) {
+        // The command would lock itself out before the first key is restored.
+        return Err(Status::failed_precondition(
+            "the backup revokes the operator who runs this command. Restore as another administrator; `meridian \
+             operator create NAME --rights admin --out DIR` creates one",
+        ));
+    }
+
+    let restore = handles.service.restore_from(terms);
     let keys =
         keys.iter().map(|sealed| restore.plan(sealed)).map(|plan| messages::key(plan.report, plan.step.is_some()));
     let shared = shared.iter().flat_map(|part| restore.plan_shared(part));
     Ok(messages::response(keys.collect(), restore.plan_removals(&removals), shared, restore.needs_shared()))
+}
+
+/// Returns whether these parts of a backup revoke the caller's name or certificate.
+fn revokes(parts: &[SharedBackup], Peer { certificate, .. }: &Peer) -> bool {
+    let PeerIdentity::Operator(name, _) = &certificate.identity else { return false };
+    parts.iter().filter_map(|part| part.operators.as_ref()).any(|operators| {
+        operators.revoked_serials.contains_key(&certificate.serial)
+            || operators.named.get(name).is_some_and(|operator| operator.revoked_at.is_some())
+    })
 }
 
 /// Brings back what the request has.
@@ -142,6 +165,7 @@ async fn terms(handles: &Handles, request: &pb::RestoreKeysRequest) -> Result<Te
         is_folder: request.is_folder,
         is_certain: true,
         new_cluster: request.new_cluster,
+        has_other_authority: !header.authorities.is_empty() && !is_of_installation(&header, &authorities(&handles.tls)),
         landmarks: landmarks.map_err(|error| Status::invalid_argument(error.to_string()))?,
         keys_only: request.keys_only,
         brought_back: key_ids("destroyed_key_ids", &request.destroyed_key_ids)?,

@@ -179,7 +179,11 @@ pub(crate) fn header(source: &BackupSource, recipient: &BackupRecipient) -> Back
         region_data_key: Vec::new(),
         is_partial: false,
         lacking: Vec::new(),
-        authorities: Vec::new(),
+        authorities: if level >= FormatLevel::EVIDENCE {
+            super::installation::authorities(&source.tls)
+        } else {
+            Vec::new()
+        },
         follows: 0,
     }
 }

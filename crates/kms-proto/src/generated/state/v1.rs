@@ -2340,7 +2340,8 @@ pub struct BackupHeader {
     /// In such a folder: the generations that the store lacked. Unless it was waiting, an operator had given them up.
     #[prost(message, repeated, tag = "43")]
     pub lacking: ::prost::alloc::vec::Vec<LackingGeneration>,
-    /// In a folder, from format level 9 on: the first 8 bytes of the SHA-256 of each authority that the node trusted.
+    /// From format level 9 on, but not in single files of 0.4:
+    /// the first 8 bytes of the SHA-256 of each authority that the node trusted.
     #[prost(fixed64, repeated, tag = "50")]
     pub authorities: ::prost::alloc::vec::Vec<u64>,
     /// In a folder, from format level 9 on: the ID of the newest generation that was there when the node began this one.

@@ -4,10 +4,9 @@
 //! files name the certificate authority, and a new installation has another one.
 
 use super::BackupFolder;
+use crate::node::backups::installation::{authorities, is_of_installation};
 use crate::tls::NodeTls;
 use kms_backup::{RegionFiles, read_header};
-use kms_proto::backup_codec::BackupHeader;
-use sha2::{Digest as _, Sha256};
 
 /// Whether the folder keeps a cluster from being founded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,15 +47,4 @@ impl BackupFolder {
             }
         });
     }
-}
-
-/// Returns [`BackupHeader::authorities`] for the authorities in force.
-pub(super) fn authorities(tls: &NodeTls) -> Vec<u64> {
-    let hashes = tls.revocations().authorities().into_iter().map(Sha256::digest);
-    hashes.filter_map(|hash| hash.first_chunk().copied().map(u64::from_be_bytes)).collect()
-}
-
-/// Returns whether a node that trusted one of these authorities has written a file.
-pub(super) fn is_of_installation(header: &BackupHeader, authorities: &[u64]) -> bool {
-    header.authorities.iter().any(|it| authorities.contains(it))
 }

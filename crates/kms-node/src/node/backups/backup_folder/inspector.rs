@@ -1,11 +1,11 @@
 //! Acts on the files in the folder that this store lacks: holds dates, merges what it can, and publishes the rest.
 
-use super::founding;
 use super::self_restore::{self, Pass};
 use super::survey::{Standing, Survey};
 use super::{BackupFolder, Found, Health, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::BackupSource;
+use crate::node::backups::installation;
 use crate::node::backups::ledger::{Ledger, Reaction};
 use crate::node::membership::catch_up::CaughtUp;
 use crate::signatures::RegionKeys;
@@ -84,7 +84,7 @@ impl Inspector {
     fn survey(&mut self, files: &RegionFiles) -> anyhow::Result<(Survey, BTreeMap<Generation, u64>)> {
         let (folder, source) = (Arc::clone(&self.folder), Arc::clone(&self.source));
         let before = folder.health.borrow().clone();
-        let (ledger, authorities) = (folder.ledger(), founding::authorities(&source.tls));
+        let (ledger, authorities) = (folder.ledger(), installation::authorities(&source.tls));
         let survey = Survey::take(files, ledger, before.generation)?;
         let (mut found, mut mergeable) =
             (Found { read_fault: survey.read_fault(files), ..Found::default() }, BTreeMap::new());
@@ -94,7 +94,7 @@ impl Inspector {
             let is_foreign = |key| !RegionKeys::of(&source.control.state()).has(&files.region, &key);
             if header.and_then(|header| header.signing_key_id).is_some_and(is_foreign) {
                 found.foreign.push(generation);
-                if header.is_some_and(|it| founding::is_of_installation(it, &authorities)) {
+                if header.is_some_and(|it| installation::is_of_installation(it, &authorities)) {
                     found.of_lost_cluster.push(generation);
                     suspect()?;
                 }

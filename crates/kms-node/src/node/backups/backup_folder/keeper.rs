@@ -5,13 +5,13 @@
 //! write the same file.
 
 use super::changes_file::Appender;
-use super::founding;
 use super::inspector::Inspector;
 use super::recorder::Recorder;
 use super::survey::{Standing, Survey};
 use super::{BackupFolder, Phase};
 use crate::listen::Stopping;
 use crate::node::backups::backup_file::{self, BackupSource, Lacking, Snapshot};
+use crate::node::backups::installation;
 use crate::node::backups::positions::random_id;
 use crate::node::membership::catch_up::CaughtUp;
 use crate::node::process::system::SystemEntropy;
@@ -52,8 +52,9 @@ struct Keeper {
     runtime: Handle,
     /// The ID of the next new generation. Failed attempts share it, because each ID leaves a row in the store.
     next_id: u64,
-    /// [`BackupHeader::authorities`] and [`BackupHeader::follows`] of the next file.
+    /// The authorities in force at the last check.
     authorities: Vec<u64>,
+    /// [`BackupHeader::follows`] of the next file.
     follows: u64,
     /// The full backup of the open file of changes.
     full: Option<Full>,
@@ -126,7 +127,7 @@ impl Keeper {
         let (mut backoff, mut not_before) = (PAUSE, Instant::now());
         while !self.shutdown.is_cancelled() {
             // The newest file must name the authority in force.
-            let authorities = founding::authorities(&source.tls);
+            let authorities = installation::authorities(&source.tls);
             if std::mem::replace(&mut self.authorities, authorities) != self.authorities {
                 self.folder.replaced();
             }
@@ -312,12 +313,12 @@ impl Keeper {
         Ok(0)
     }
 
-    /// Adds to a header who has written the file, and after whom, once every member can read that.
+    /// Adds to a header which generation the file follows, once every member can read that.
     fn marked(&self, header: BackupHeader) -> BackupHeader {
         if self.source.control.state().format_level() < FormatLevel::EVIDENCE {
             return header;
         }
-        BackupHeader { authorities: self.authorities.clone(), follows: self.follows, ..header }
+        BackupHeader { follows: self.follows, ..header }
     }
 
     /// Returns the header of a file of changes, and its first record with the Region's signature.
