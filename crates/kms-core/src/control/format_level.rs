@@ -35,8 +35,10 @@ impl FormatLevel {
     pub const STAMPS: Self = Self(8);
     /// Adds how far each Region's changes go.
     pub const EVIDENCE: Self = Self(9);
+    /// The level of version 0.5.
+    pub const APPLICATIONS: Self = Self(10);
     /// The highest level that this version supports.
-    pub const LATEST: Self = Self::EVIDENCE;
+    pub const LATEST: Self = Self::APPLICATIONS;
 }
 
 impl FormatLevel {
@@ -95,6 +97,9 @@ impl FormatLevel {
             Self::EVIDENCE => {
                 "The control log records how far each Region's changes go, so a Region notices a backup folder that lacks \
                  some."
+            }
+            Self::APPLICATIONS => {
+                "Every Region runs version 0.5 or later, so every new backup names its certificate authority."
             }
             _ => "",
         }
