@@ -125,10 +125,14 @@ class Site(Installed):
     def command(self, *arguments: str) -> Result:
         return self.finish(self.spawn(*arguments))
 
-    def insist(self, *arguments: str, advice: str | None = None) -> str:
-        """Repeats a command while it ends with 69 (try again later). It must end with 0 or give the advice."""
+    def insist(self, *arguments: str, advice: str | None = None, repeats_on: str | None = None) -> str:
+        """Repeats a command while it exits with 69 or reports `repeats_on`. It must succeed or give the advice."""
         end = time.monotonic() + DEADLINE_SECONDS
-        while (result := self.command(*arguments)).code == 69 and time.monotonic() < end:
+        while True:
+            result = self.command(*arguments)
+            asks_again = result.code == 69 or (repeats_on and repeats_on in result.errors)
+            if not asks_again or time.monotonic() >= end:
+                break
             self._check_processes()
             time.sleep(1)
         if result.code != 0 and not (result.code == 1 and advice and advice in result.errors):
@@ -202,7 +206,9 @@ class Site(Installed):
         members = json.loads(self.insist("region", "list", "--output", "json"))["members"]
         node = next(it["node_id"] for it in members if it["region"] == region and it["standing"] != "removed")
         target = (f"{region}={HOSTS[region]}", "--grpc-port", str(GRPC_PORT))
-        self.insist("region", "replace", *target, "--node", str(node), "--yes", "--no-wait")
+        command = ("region", "replace", *target, "--node", str(node), "--yes", "--no-wait")
+        # Clients may delete the last other copy of a key after the plan. The operator must then agree to a new plan.
+        self.insist(*command, repeats_on="more keys would be lost")
         self._bind_to_its_address(region)
         # The command takes the peers from the control log. That of version 0.2 has the addresses of another machine.
         file = self.directory / region / "node.toml"

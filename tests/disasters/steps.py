@@ -317,9 +317,7 @@ def needless_restores(run: Run, region: str) -> None:
 def replace(run: Run, region: str) -> None:
     run.say(f"{region}: region replace")
     run.site.delete_disk(region)
-    # The command is refused if clients change what would be lost between its plan and its change.
-    with run.traffic.paused():
-        run.site.replace(region)
+    run.site.replace(region)
     run.snapshots[region].clear()
 
 

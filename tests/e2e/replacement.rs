@@ -1,8 +1,12 @@
 //! `region replace` and `region add` on a cluster from `meridian init`: settings, plans and repeated commands.
 
+use crate::self_restore::import_mac_key;
 use meridian_tests::installed::Installed;
-use meridian_tests::{AP, EU, US, eventually};
+use meridian_tests::{AP, EU, US, binary, eventually, keys};
 use serde_json::{Value, json};
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
 const NEW: &str = "sa-east-1";
 const RECIPIENTS: &str = "\n[backup]\nrecipients = [\"any\"]\n";
@@ -79,4 +83,50 @@ async fn new_nodes_get_the_settings_and_a_repeated_command_acts_once() {
     assert!(node_toml(&cluster, NEW).contains("\nnode_id = 6\n"), "only another host needs another node");
     let moved = cluster.cli(&["region", "add", &format!("{AP}=127.0.0.9")]).await;
     assert!(moved.code == 1 && moved.stderr.contains("region replace"), "{moved:?}");
+}
+
+/// Runs `region replace` at a terminal, and agrees to its plan after `meanwhile`. Returns what the command prints then.
+async fn replace_after(cluster: &Installed, meanwhile: impl Future) -> String {
+    let mut command = tokio::process::Command::new("python3");
+    command.args(["-c", "import pty, sys; pty.spawn(sys.argv[1:])"]).arg(binary::meridian());
+    command.args(["region", "replace", EU, "--node", "2", "--no-wait"]).env("MERIDIAN_CLUSTER", cluster.directory());
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut next_line =
+        async || tokio::time::timeout(Duration::from_secs(60), lines.next_line()).await.unwrap().unwrap();
+
+    while !next_line().await.unwrap().contains("continue:") {}
+    meanwhile.await;
+    child.stdin.as_mut().unwrap().write_all(b"yes\n").await.unwrap();
+
+    let mut printed = String::new();
+    while let Some(line) = next_line().await {
+        printed = printed + &line + " ";
+    }
+    printed
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_may_lose_less_than_its_plan_but_not_more() {
+    let mut cluster = Installed::make(&[US, EU, AP], &[]);
+    cluster.serve_http();
+    cluster.start_all().await;
+    let [us, eu] = [US, EU].map(|region| cluster.kms(region));
+    let imported = eu.create_key().multi_region(true).origin("EXTERNAL".into());
+    let imported = imported.key_spec("HMAC_256".into()).key_usage("GENERATE_VERIFY_MAC".into());
+    let imported = imported.send().await.unwrap().key_metadata.unwrap().key_id;
+    import_mac_key(&eu, &imported, [1; 32]).await;
+    eu.replicate_key().key_id(&imported).replica_region(US).send().await.unwrap();
+    keys::state_becomes(&us, &imported, &"PendingImport".into()).await;
+
+    let grown = replace_after(&cluster, keys::create(&eu)).await;
+    assert!(grown.contains("more keys would be lost"), "{grown}");
+    assert_eq!(member(&cluster, EU).await["node_id"], 2);
+
+    let shrunk = replace_after(&cluster, import_mac_key(&us, &imported, [1; 32])).await;
+    eventually(&format!("the node is replaced: {shrunk}"), || async {
+        let listed = cluster.cli(&["region", "list", "--output", "json"]).await.json();
+        listed["members"].as_array()?.iter().any(|member| member["node_id"] == 4).then_some(())
+    })
+    .await;
 }

@@ -330,7 +330,7 @@ async fn the_files_of_another_cluster_are_named_and_left_alone() {
 }
 
 /// Imports material into an HMAC key, and returns a MAC under it.
-async fn import_mac_key(kms: &Kms, key_id: &str, material: [u8; 32]) -> Blob {
+pub(crate) async fn import_mac_key(kms: &Kms, key_id: &str, material: [u8; 32]) -> Blob {
     let asked = kms.get_parameters_for_import().key_id(key_id).wrapping_key_spec("RSA_2048".into());
     let asked = asked.wrapping_algorithm("RSAES_OAEP_SHA_256".into()).send().await.unwrap();
     let (public, mut wrapped) = (PublicEncryptingKey::from_der(asked.public_key.unwrap().as_ref()).unwrap(), [0; 256]);

@@ -11,6 +11,9 @@ use serde::Serialize;
 
 pub use kms_core::orders::Asked;
 
+/// Most requests for one replacement, while clients keep changing its loss.
+const ROUNDS_MAX: u32 = 50;
+
 /// The node that is to serve a Region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NewNode {
@@ -106,17 +109,39 @@ pub async fn plan(client: &Client, members: &MemberList, node: NewNode) -> Resul
     })
 }
 
-/// Exchanges the nodes in the control log.
+/// Exchanges the nodes in the control log. Clients may change keys meanwhile: it continues as long as no more is lost than
+/// in the plan.
 ///
 /// # Errors
-/// Fails when other keys than in the plan would be lost by now, or no majority answers.
+/// Fails when more would be lost by now, or no majority answers.
 pub async fn apply(client: &Client, plan: &Plan) -> Result<()> {
+    let NewNode { region, new_root_key, .. } = &plan.node;
+    let Some(agreed) = &plan.loss else { return exchange(client, plan, "").await };
+
+    // The Region compares hashes, so it also refuses a loss that has shrunk.
+    let mut hash = agreed.hash.clone();
+    for _ in 1..ROUNDS_MAX {
+        let refused = match exchange(client, plan, &hash).await {
+            Err(error) if !error.is_unavailable() => error,
+            outcome => return outcome,
+        };
+
+        let present = copies::loss_of_disk(client, &plan.through, region, *new_root_key).await?;
+        let Some(present) = present.filter(|present| present.hash != hash) else { return Err(refused) };
+        present.check_within(agreed)?;
+        hash = present.hash;
+    }
+    exchange(client, plan, &hash).await
+}
+
+/// Asks for the exchange, on the condition that its loss has this hash.
+async fn exchange(client: &Client, plan: &Plan, loss_hash: &str) -> Result<()> {
     let NewNode { region, node_id, address, new_root_key, .. } = plan.node.clone();
     let witness = plan.former.role == Role::Witness;
     let request = ReplaceMemberRequest {
         node_id: plan.replaces,
         by: Some(AddMemberRequest { region: region.to_string(), node_id, address, witness }),
-        loss_hash: plan.loss.as_ref().map(|loss| loss.hash.clone()).unwrap_or_default(),
+        loss_hash: loss_hash.to_owned(),
         new_root_key,
     };
     client.change(&plan.through, client.members(&plan.through)?.replace_member(request)).await.map(drop)
