@@ -24,7 +24,7 @@ fn interrupt(cluster: &Installed, options: &str) {
 }
 
 async fn is_healthy(cluster: &Installed) {
-    eventually("the cluster is healthy", || async { (cluster.cli(&["status"]).await.code == 0).then_some(()) }).await;
+    cluster.until_settled().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

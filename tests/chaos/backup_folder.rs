@@ -205,7 +205,6 @@ async fn lose_disks(mut random: Random, self_restore: bool) {
     for number in 0..WRITERS {
         writers.push(Writer::new(&cluster, number, random.split()).await);
     }
-    cluster.until_keys_are_kept(EU).await;
     let (data, older) = (cluster.data_dir(EU), cluster.directory().join("older"));
     let (rounds, mut total) = (rounds(4), 0);
     for round in 0..rounds {

@@ -15,9 +15,6 @@ impl Running {
     async fn start(cluster: &Installed, arguments: &[&str]) -> Self {
         let (operator, output) = (cluster.directory().join("reader"), cluster.directory().join(arguments[1]));
         if !operator.exists() {
-            // Rights need the format level that the cluster reaches just after its start.
-            let is_latest = || async { (cluster.cli(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(()) };
-            eventually("the latest format level is in force", is_latest).await;
             let create = ["operator", "create", "reader", "--rights", "read", "--out", operator.to_str().unwrap()];
             drop(cluster.cli(&create).await.done());
         }
@@ -79,7 +76,6 @@ async fn records_from_before_a_lost_disk_are_found_and_checked_and_the_gap_is_na
     let mut cluster = Installed::make(&REGIONS, &[]);
     REGIONS.iter().for_each(|region| cluster.configure(region, "\n[audit]\ncheckpoint_interval = \"300ms\"\n"));
     cluster.start_all().await;
-    cluster.until_keys_are_kept(AP).await;
     let directory = cluster.directory().join("copies");
     let mirror = directory.to_str().unwrap();
     let running = Running::start(&cluster, &["audit", "mirror", "--to", mirror]).await;
@@ -99,11 +95,6 @@ async fn records_from_before_a_lost_disk_are_found_and_checked_and_the_gap_is_na
     cluster.kill(AP);
     std::fs::remove_dir_all(cluster.data_dir(AP)).unwrap();
     cluster.start_again(AP).await;
-    eventually("the loss is declared", || async {
-        let reports = cluster.cli(&["audit", "verify", "--output", "json"]).await.json();
-        reports.as_array()?.iter().any(|it| it["region"] == AP && it["declared_breaks"][0].is_object()).then_some(())
-    })
-    .await;
     let _running = Running::start(&cluster, &["audit", "mirror", "--to", mirror]).await;
     let later = create(&cluster, AP).await;
     mirrored(mirror, &later).await;

@@ -43,8 +43,6 @@ async fn start() -> Installed {
     cluster.configure(EU, "\n[audit]\ncompress_closed_days = false\ncheckpoint_interval = \"500ms\"\n");
     cluster.start_all().await;
     let out = cluster.directory().join("auditor");
-    let is_latest = || async { (cluster.cli(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(()) };
-    eventually("the latest format level is in force", is_latest).await;
     drop(
         cluster
             .cli(&["operator", "create", "auditor", "--rights", "read", "--out", out.to_str().unwrap()])

@@ -1,6 +1,6 @@
 //! The replacement of the authority on an installed cluster, while applications use every Region.
 
-use crate::operators::{call_as_principal, does, is_refused, principal_channel, run, with_principal};
+use crate::operators::{call_as_principal, does, is_refused, principal_channel, with_principal};
 use meridian_tests::authority::{Applications, advance, deliver, replace, use_copies};
 use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually};
@@ -22,10 +22,6 @@ async fn the_authority_is_replaced_without_a_failed_request_and_nobody_is_locked
     use_copies(&cluster);
     with_principal(&cluster);
     cluster.start_all().await;
-    eventually("the latest format level is in force", || async {
-        run(&cluster, ".", "upgrade finish --yes").0.then_some(())
-    })
-    .await;
     for name in ["viewer", "retired"] {
         does(&cluster, ".", &format!("operator create {name} --rights read --out {name}"));
     }

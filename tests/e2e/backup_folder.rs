@@ -54,7 +54,6 @@ async fn a_lost_disk_and_then_the_whole_cluster_return_as_they_were_last() {
     us.create_alias().alias_name("alias/last").target_key_id(&rotated).send().await.unwrap();
     let date = us.schedule_key_deletion().key_id(&doomed).send().await.unwrap().deletion_date;
     us.disable_key().key_id(&disabled).send().await.unwrap();
-    cluster.until_keys_are_kept(US).await;
     cluster.kill(US);
     std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
     let is_own = |path: &std::path::PathBuf| path.to_str().unwrap().contains(US);
@@ -200,7 +199,6 @@ async fn without_a_folder_status_counts_the_keys_on_one_disk() {
     let mut cluster = Installed::make(&[US], &[]);
     cluster.serve_http();
     cluster.start_all().await;
-    cluster.until_healthy().await;
     let us = cluster.kms(US);
     drop((keys::create(&us).await, keys::create(&us).await));
     let shown = cluster.cli(&["status"]).await.done().stdout;

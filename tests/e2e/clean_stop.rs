@@ -20,8 +20,7 @@ async fn leaders_and_followers_stop_at_once_and_log_no_error() {
         assert!(complaints.is_empty(), "{region}: {complaints:#?}");
         cluster.start_again(region).await;
         // A heartbeat from before the node answered would otherwise time out during the next stop.
-        let is_well = || async { (cluster.cli(&["status"]).await.code == 0).then_some(()) };
-        eventually("the leader reaches every Region", is_well).await;
+        cluster.until_settled().await;
     }
     // The last two nodes have no majority, and may log that the others do not answer.
     for region in REGIONS {

@@ -105,7 +105,6 @@ async fn a_region_reports_the_version_and_commit_of_its_program() {
     let commit = version.split_once(" (").map(|(_, commit)| commit.trim_end_matches(')'));
     assert!(commit.is_some() || !Path::new(env!("CARGO_MANIFEST_DIR")).join("../.git").exists(), "{version}");
     let cluster = Installed::start(&[US], &[]).await;
-    cluster.until_healthy().await;
     for command in [&["status", "--wide"][..], &["upgrade", "status"]] {
         let table = cluster.cli(command).await.done().stdout;
         assert!(table.contains(version), "{table}");

@@ -21,10 +21,6 @@ async fn finds(cluster: &Installed, name: &str) -> String {
     shown.stdout
 }
 
-async fn becomes_healthy(cluster: &Installed) {
-    eventually("status ends with 0", || async { (cluster.cli(&["status"]).await.code == 0).then_some(()) }).await;
-}
-
 /// Stops the first Region cleanly, which reports its position, and deletes its disk.
 fn stop_and_lose_disk(cluster: &mut Installed) {
     assert!(cluster.stop(US).0.success());
@@ -67,7 +63,7 @@ async fn an_earlier_copy_of_the_folder_is_not_the_whole_folder() {
     use_files_of(&real, &folder);
     cluster.start_again(US).await;
     assert_eq!(grants(&us, &key_id).await, [""; 0]);
-    becomes_healthy(&cluster).await;
+    cluster.until_settled().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,7 +82,7 @@ async fn a_change_that_missed_the_folder_is_known_until_an_operator_accepts_its_
     assert_eq!(keys::state(&us, &key_id).await, Some(KeyState::Enabled));
     assert!(finds(&cluster, "incomplete").await.contains("meridian region stop-waiting us-east-1"));
     drop(cluster.cli(&["region", "stop-waiting", US, "--yes"]).await.done());
-    becomes_healthy(&cluster).await;
+    cluster.until_settled().await;
     let search = ["audit", "search", "--operation", "StopWaiting", "--region", US, "--output", "json"];
     let record = &cluster.cli(&search).await.done().json()[0];
     let accepted = record["requestParameters"]["acceptedLosses"][0].as_str().unwrap();
@@ -97,7 +93,7 @@ async fn a_change_that_missed_the_folder_is_known_until_an_operator_accepts_its_
     folder_becomes(&cluster, "current").await;
     lose_disk(&mut cluster);
     cluster.start_again(US).await;
-    becomes_healthy(&cluster).await;
+    cluster.until_settled().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -114,7 +110,7 @@ async fn an_empty_node_founds_no_cluster_beside_its_folder_until_an_operator_res
     assert!(!shown.contains("recover plan"), "{shown}");
     assert_eq!(http1::get(&cluster.operations(US), "/readyz").await.status, 503);
     drop(folder.restore(&cluster, &["--to", US, "--yes", "--new-cluster"]).await.done());
-    becomes_healthy(&cluster).await;
+    cluster.until_settled().await;
     assert_eq!(keys::state(&us, &key_id).await, Some(KeyState::Enabled));
 }
 
@@ -138,6 +134,6 @@ async fn members_of_two_foundings_refuse_each_other() {
             assert!(finds(&cluster, "other-founding").await.contains("mount the volumes"));
         }
     }
-    becomes_healthy(&cluster).await;
+    cluster.until_settled().await;
     assert_eq!(keys::state(&us, &key_id).await, Some(KeyState::Enabled));
 }

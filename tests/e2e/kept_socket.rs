@@ -2,7 +2,7 @@
 //! takes the part of systemd's store of file descriptors.
 
 use meridian_tests::installed::Installed;
-use meridian_tests::{US, binary, eventually};
+use meridian_tests::{US, binary};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use serde_json::json;
 use std::io::{IoSliceMut, Read as _, Write as _};
@@ -43,8 +43,6 @@ async fn a_request_between_two_processes_waits_for_the_second() {
     cluster.start_again_in(US, &[("NOTIFY_SOCKET", place.to_str().unwrap())]).await;
     assert_eq!(receive(&manager).0, "READY=1");
     let key = cluster.done(US, "CreateKey", &json!({})).await["KeyMetadata"]["KeyId"].take();
-    let is_latest = || async { (cluster.cli(&["upgrade", "finish", "--yes"]).await.code == 0).then_some(()) };
-    eventually("the latest format level is in force", is_latest).await;
     assert!(cluster.stop(US).0.success());
     let (message, socket) = receive(&manager);
     assert_eq!(message, "FDSTORE=1\nFDNAME=api");

@@ -111,7 +111,6 @@ async fn a_rotation_that_only_the_late_region_has_reaches_the_others_and_outlast
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revocations_that_only_the_late_region_has_reach_the_others_and_its_audit_log() {
     let mut cluster = Installed::start(&REGIONS, &[]).await;
-    cluster.until_keys_are_kept(US).await;
     drop(cluster.cli(&["identity", "user", "create", "leaver"]).await.done());
     copy_others(&mut cluster).await;
     drop(cluster.cli(&["identity", "user", "delete", "leaver"]).await.done());

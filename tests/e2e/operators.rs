@@ -71,8 +71,6 @@ async fn start(operators: &[(&str, &str)]) -> Installed {
     with_principal(&cluster);
     cluster.configure(US, "\n[backup]\nrecipients = [\"any\"]\n");
     cluster.start_all().await;
-    let is_latest = || async { run(&cluster, ".", "upgrade finish --yes").0.then_some(()) };
-    eventually("the latest format level is in force", is_latest).await;
     for (name, rights) in operators {
         does(&cluster, ".", &format!("operator create {name} --rights {rights} --out {name}"));
     }
@@ -177,10 +175,6 @@ async fn commands_that_reach_a_witness_work_and_the_witness_itself_is_refused() 
     const WITNESS: &str = "eu-north-1";
     let cluster = Installed::start(&[US, EU], &[WITNESS]).await;
     let directory = cluster.directory();
-    eventually("the latest format level is in force", || async {
-        run(&cluster, ".", "upgrade finish --yes").0.then_some(())
-    })
-    .await;
     does(&cluster, ".", "operator create far --rights admin --out far");
     // This operator's file names only the witness.
     let file = directory.join("far/cluster.toml");
@@ -208,7 +202,6 @@ async fn commands_that_reach_a_witness_work_and_the_witness_itself_is_refused() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_revocation_ends_a_stream_and_outlasts_restarts_and_a_lost_disk() {
     let mut cluster = start(&[("viewer", "read")]).await;
-    cluster.until_keys_are_kept(AP).await;
     let tail = cluster.directory().join("tail");
     let file = std::fs::File::create(&tail).unwrap();
     let mut follower =

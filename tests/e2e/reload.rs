@@ -90,8 +90,7 @@ async fn new_files_come_into_force_while_requests_continue() {
     // Both Regions connect again, with the new certificate on one side.
     cluster.kill(EU);
     cluster.start_again(EU).await;
-    eventually("the Regions reach each other", || async { (cluster.cli(&["status"]).await.code == 0).then_some(()) })
-        .await;
+    cluster.until_settled().await;
 }
 
 #[tokio::test]

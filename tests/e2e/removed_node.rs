@@ -71,7 +71,6 @@ async fn the_keys_of_a_removed_and_of_a_replaced_node_return_from_their_disks() 
     cluster.add(AP).await;
     restore(&cluster, &folder, &file, AP, of_ap).await;
 
-    cluster.until_keys_are_kept(EU).await;
     let new = cluster.directory().join("new");
     drop(cluster.cli(&["region", "replace", EU, "--yes", "--no-wait", "--out", new.to_str().unwrap()]).await.done());
     assert_eq!(cluster.ended(EU).code(), Some(64));

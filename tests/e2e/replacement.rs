@@ -41,7 +41,6 @@ async fn new_nodes_get_the_settings_and_a_repeated_command_acts_once() {
         std::fs::write(cluster.directory().join(region).join("node.toml"), text).unwrap();
     }
 
-    cluster.until_keys_are_kept(EU).await;
     cluster.kill(EU);
     std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
     let replace = ["region", "replace", EU, "--yes"];

@@ -33,11 +33,7 @@ pub(crate) async fn error_for(kms: &Kms, key_id: &str) -> String {
 /// Starts three Regions, and waits for their first full backups. No file is renamed while a test copies the folder then.
 pub(crate) async fn started(folder: &BackupFolder) -> Installed {
     let cluster = start(&REGIONS, folder, SELF_RESTORE).await;
-    eventually("every backup folder is current", || async {
-        let status = cluster.cli(&["status", "--output", "json"]).await.json();
-        status["regions"].as_array()?.iter().all(|it| it["backup_folder"]["state"] == "current").then_some(())
-    })
-    .await;
+    cluster.until_settled().await;
     cluster
 }
 
@@ -206,7 +202,6 @@ async fn a_region_waits_for_files_that_only_the_offline_key_opens() {
     let mut cluster = start(&REGIONS, &folder, "").await;
     let us = cluster.kms(US);
     let lost = keys::create(&us).await;
-    cluster.until_keys_are_kept(US).await;
     lose_disk(&mut cluster);
     cluster.start_again(US).await;
     folder_becomes(&cluster, "current").await;

@@ -49,7 +49,7 @@ impl DeletedReplica {
         assert!(cluster.stop(EU).0.success());
         assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().is_ok_and(|it| it.success()));
         cluster.start_again(EU).await;
-        cluster.until_healthy().await;
+        cluster.until_settled().await;
         delete_replica(&cluster, &key).await;
         replicate(&cluster, &key, SUCCESSOR).await;
         back_up(&cluster, "successor").await;

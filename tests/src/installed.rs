@@ -8,6 +8,7 @@ use crate::http1::{self, RawRequest};
 use crate::random::say;
 use crate::sigv4::Signer;
 use crate::{binary, eventually, eventually_within, panics, ports};
+use kms_core::control::FormatLevel;
 use rustix::process::{Signal, kill_process};
 use serde_json::Value;
 use std::fs::File;
@@ -295,19 +296,33 @@ impl Installed {
         tokio::task::spawn_blocking(run).await.expect("the command was run")
     }
 
-    /// Waits until the control log keeps a Region's own keys, which takes up to a second after the founding. A Region that
-    /// loses its disk earlier waits for `region trust`.
-    pub async fn until_keys_are_kept(&self, region: &str) {
-        eventually("the control log keeps the Region's keys", || async {
-            let answer = self.cli(&["region", "sealing-key", region, "--output", "json"]).await;
-            (answer.code == 0 && answer.json()["kept"] == true).then_some(())
+    /// Waits for what `/readyz` does not promise: all Regions see each other and are healthy, and their full backups are
+    /// written. Nodes before 0.5 are also ready before the control log keeps their keys.
+    pub async fn until_settled(&self) {
+        eventually("the cluster has settled", || async {
+            let status = self.cli(&["status", "--output", "json"]).await;
+            if status.code != 0 {
+                return None;
+            }
+
+            for region in status.json()["regions"].as_array()? {
+                if region["backup_folder"]["state"].as_str().is_some_and(|state| state != "current") {
+                    return None;
+                }
+                let reaches = |member: &str, level: FormatLevel| region[member].as_u64() >= Some(level.0.into());
+                if reaches("format_level", FormatLevel::SIGNING_KEYS)
+                    && !reaches("readable_format_level", FormatLevel::APPLICATIONS)
+                {
+                    let keys =
+                        self.cli(&["region", "sealing-key", region["region"].as_str()?, "--output", "json"]).await;
+                    if keys.code != 0 || keys.json()["kept"] != true {
+                        return None;
+                    }
+                }
+            }
+            Some(())
         })
         .await;
-    }
-
-    /// Waits until `status` ends with 0. A node is ready before it has confirmed its lease.
-    pub async fn until_healthy(&self) {
-        eventually("status ends with 0", || async { (self.cli(&["status"]).await.code == 0).then_some(()) }).await;
     }
 
     /// Kills a Region's node as `kill -9` does.

@@ -100,7 +100,7 @@ impl Scene {
         cluster.serve_http();
         cluster.configure(US, &folder.section());
         cluster.start_all().await;
-        cluster.until_keys_are_kept(US).await;
+        cluster.until_settled().await;
         let keys = [keys::create_primary(&cluster.kms(US)).await, keys::create(&cluster.kms(US)).await];
         assert!(cluster.stop(US).0.success());
         for path in [&cluster.data_dir(US), &folder.path] {
@@ -129,7 +129,7 @@ impl Scene {
     }
 
     async fn disable_keys(&self) {
-        self.cluster.until_healthy().await;
+        self.cluster.until_settled().await;
         for key_id in &self.keys {
             self.cluster.kms(US).disable_key().key_id(key_id).send().await.unwrap();
         }
@@ -146,7 +146,7 @@ impl Scene {
 
     async fn restore_leaves_disabled(&self, key_ids: &[String]) {
         drop(self.restore(&[]).await.done());
-        self.cluster.until_healthy().await;
+        self.cluster.until_settled().await;
         for key_id in key_ids {
             assert_eq!(keys::state(&self.cluster.kms(US), key_id).await, Some(KeyState::Disabled), "{key_id}");
         }

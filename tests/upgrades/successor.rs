@@ -94,5 +94,5 @@ async fn restart(cluster: &mut Installed) {
         assert!(cluster.stop(region).0.success(), "{region} ends in good order");
         cluster.start_again_with(region, binary::meridian()).await;
     }
-    cluster.until_healthy().await;
+    cluster.until_settled().await;
 }

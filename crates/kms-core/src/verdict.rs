@@ -160,6 +160,7 @@ fn of_start(it: &Condition) -> Vec<Finding> {
             Start::CheckingAudit => {
                 (Impact::Unready, "compares its audit log with the checkpoints in the control log".to_owned())
             }
+            Start::Settling(step) => (Impact::Unready, (*step).to_owned()),
             Start::Unreviewed => (Impact::Unhealthy, "has not compared its store with the control log yet".to_owned()),
             Start::FolderUnread => (Impact::Unhealthy, "has not read its backup folder yet".to_owned()),
         };

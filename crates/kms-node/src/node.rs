@@ -18,6 +18,7 @@ mod ops;
 pub(crate) mod peers;
 mod process;
 pub mod reload;
+mod settling;
 mod storage;
 pub(crate) mod traces;
 mod verdict;
@@ -136,6 +137,7 @@ async fn serve(
     background::start_for_audit(&mut tasks, config, &handles, &parts.store, parts.own_log)?;
     background::start_clock_watch(&mut tasks, config, &handles, &parts.store, parts.clock);
     background::start_catch_up(&mut tasks, config, &handles, signed);
+    tasks.spawn_finite("settling", settling::run(Arc::clone(&handles), stop.clone()));
     tasks.spawn("operations port", ops::serve(ops_listener, Arc::clone(&handles), stop.clone()));
     // A witness only votes: it has no API for keys.
     if parts.role == RegionRole::Full {
@@ -325,6 +327,7 @@ async fn build(
     let set_aside = Arc::new(SetAside::open(&store, control.is_copy()?)?);
     let made = BackupHistory::open(Arc::clone(&store), service.config().uses_tracked_since, clock.now())?;
     let handles = Handles {
+        settling: settling::Settling::new(!registration.is_done(&control)),
         backups: Backups { made: Arc::new(made), reached, folder: backup_folder },
         hierarchy: KeyHierarchy { keks, root_key_change: Arc::default() },
         member: Membership::new(config, registration, &identity, backup_recipient.as_ref(), review),

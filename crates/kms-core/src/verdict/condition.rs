@@ -84,6 +84,8 @@ pub enum Start {
     Unregistered,
     /// It compares its audit log with the checkpoints.
     CheckingAudit,
+    /// It serves, and a majority lets it finish its start within moments. The text says what it does.
+    Settling(&'static str),
     /// It serves, but has not compared its store with the control log.
     Unreviewed,
     /// It serves, but has not read its backup folder.

@@ -60,6 +60,7 @@ pub(crate) struct RegionAudit {
     lacks_known_records: bool,
     damaged_days: DamagedDays,
     is_settled: AtomicBool,
+    is_accounted_for: AtomicBool,
 }
 
 /// The outcome of a record, and the request that waits for it.
@@ -117,10 +118,16 @@ impl RegionAudit {
             lacks_known_records,
             damaged_days: DamagedDays::default(),
             is_settled: AtomicBool::new(false),
+            is_accounted_for: AtomicBool::new(false),
         })
     }
 
-    /// Returns whether this Region has compared its log with the checkpoints in the control log, and declared a loss.
+    /// Returns whether the current control log has only checkpoints of this log, or the declaration of the former one's loss.
+    pub(crate) fn is_accounted_for(&self) -> bool {
+        self.is_accounted_for.load(Ordering::Acquire)
+    }
+
+    /// Returns whether this Region has compared its log with the checkpoints that it knows, and has tried to declare a loss.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_settled.load(Ordering::Acquire)
     }

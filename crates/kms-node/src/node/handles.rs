@@ -13,6 +13,7 @@ use super::membership::catch_up::CaughtUp;
 use super::metrics::CallMetrics;
 use super::peers::Peers;
 use super::process::Process;
+use super::settling::Settling;
 use super::traces::Traces;
 use crate::listen::{Admission, Stopping};
 use crate::tls::NodeTls;
@@ -31,6 +32,8 @@ pub(crate) struct Handles {
     pub(crate) tls: Arc<NodeTls>,
     /// Whether this Region has caught up with the control log since the start.
     pub(crate) caught_up: Arc<CaughtUp>,
+    /// The last steps of the start.
+    pub(crate) settling: Settling,
     /// The fault of the store, if any.
     pub(crate) store_trouble: Arc<StoreTrouble>,
 

@@ -6,13 +6,6 @@ use kms_control::{ControlRole, ControlStatus, Doubt};
 use kms_core::recovery::unstamped::presumed_expiries;
 use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Missing, Start, Trust};
 use kms_types::Timestamp;
-use std::time::Duration;
-
-/// For this long after its start, a node lets a caller wait for the last steps of that start.
-const YOUNG_FOR: Duration = Duration::from_secs(30);
-/// Longest such wait, and the time between two checks.
-const SETTLING_MAX: Duration = Duration::from_secs(1);
-const SETTLING_PAUSE: Duration = Duration::from_millis(20);
 
 impl Handles {
     /// Returns what is wrong with this Region, worst first.
@@ -28,20 +21,6 @@ impl Handles {
     /// Returns whether this Region may not know all of its keys.
     pub(crate) fn may_lack_keys(&self) -> bool {
         self.findings().iter().any(|finding| [Finding::INCOMPLETE, Finding::NO_VOTE].contains(&finding.name))
-    }
-
-    /// Waits a moment if the Region has just become ready. It confirms its lease and reads its folder only then, and a script
-    /// may ask for the status at once.
-    pub(crate) async fn settle(&self) {
-        let is_settling = || {
-            let (findings, control) = (self.findings(), self.control.status());
-            let is_passing = |it: &Finding| it.is_part_of_start && it.impact < Impact::Unready;
-            control.leader.is_some() && !control.joining && !findings.is_empty() && findings.iter().all(is_passing)
-        };
-        let deadline = tokio::time::Instant::now() + SETTLING_MAX;
-        while self.process.started.elapsed() < YOUNG_FOR && tokio::time::Instant::now() < deadline && is_settling() {
-            tokio::time::sleep(SETTLING_PAUSE).await;
-        }
     }
 
     /// Returns the period of the changes that the control log knows of, and that this store lacks.
@@ -97,11 +76,13 @@ impl Handles {
     fn start(&self, status: &ControlStatus, is_folder_read: bool) -> Option<Start> {
         let (registration, folder) = (&self.member.registration, self.backups.folder.as_ref());
         let merges = folder.is_some_and(|folder| folder.delays_start());
+        let settling = self.settling.step();
         let steps = [
             (merges && self.caught_up.is_reviewed() && registration.can_sign(&self.control), Start::Merging),
             (!self.caught_up.is_done(), Start::CatchingUp(status.receiving.map(|it| (it.received, it.total)))),
             (!registration.is_done(&self.control), Start::Unregistered),
             (!self.audit.is_settled(), Start::CheckingAudit),
+            (settling.is_some(), Start::Settling(settling.unwrap_or_default())),
             (self.service.published().may_be_behind(), Start::Unreviewed),
             (!is_folder_read, Start::FolderUnread),
         ];

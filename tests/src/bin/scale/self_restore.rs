@@ -16,7 +16,6 @@ pub(crate) async fn measure(count: usize) {
     cluster.serve_http();
     cluster.configure(US, &(folder.section() + "self_restore = true\n[quotas]\nkeys_per_account = 10000000\n"));
     cluster.start_all().await;
-    cluster.until_keys_are_kept(US).await;
     drop(
         Requests::to(cluster.api(US), &cluster.administrator(US), "CreateKey", repeat_n("{}".to_owned(), count))
             .send(32),

@@ -94,11 +94,20 @@ impl Checkpoints {
         // Before that, the checkpoints in the control log may be of a log that this Region has already declared as
         // lost.
         self.parts.caught_up.done().await;
-        self.own_log.declare_loss(&self.parts).await;
-        self.keep_copy();
-        // From here on, `meridian audit reconcile` finds the declaration with the loss.
+        self.account_for_log().await;
         self.parts.audit.is_settled.store(true, Ordering::Release);
         self.keep_signing().await;
+    }
+
+    /// Declares the loss of the former log if there was one, and writes the copy in which `meridian audit` finds that.
+    async fn account_for_log(&mut self) {
+        let is_current = !self.parts.service.published().may_be_behind();
+        self.own_log.declare_loss(&self.parts).await;
+
+        let agreed = Agreed::of(&self.parts.control.state(), self.parts.service.region());
+        self.keep_copy();
+        let is_accounted_for = is_current && self.own_log.has_signed_last_of(&agreed);
+        self.parts.audit.is_accounted_for.store(is_accounted_for, Ordering::Release);
     }
 
     async fn keep_signing(&mut self) {
@@ -107,9 +116,8 @@ impl Checkpoints {
         loop {
             news.mark_unchanged();
             self.parts.audit.allow_files_of(self.parts.control.state().format_level());
-            self.keep_copy();
+            self.account_for_log().await;
             self.countersign_others().await;
-            self.own_log.declare_loss(&self.parts).await;
             // A checkpoint reveals a disk image from before it, whose dates must not destroy anything. The record of the
             // request may be written only after this round, so the next one signs too.
             let was_lifted = std::mem::replace(&mut is_lifted, self.parts.service.published().take_lifted_date());

@@ -383,6 +383,12 @@ impl BackupFolder {
         self.health.borrow().phase == Phase::Current
     }
 
+    /// Returns whether the folder does not record changes yet after the start, and has not failed either.
+    pub(crate) fn is_opening(&self) -> bool {
+        let health = self.health.borrow();
+        health.is_starting() || health.phase == Phase::Merging
+    }
+
     /// Delays a change while the node opens the folder after its start, at most for the deadline.
     pub(crate) async fn opened(&self, adds_material: bool) {
         let since = match &*self.health.borrow() {

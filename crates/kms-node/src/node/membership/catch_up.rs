@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 /// Whether catching up is over.
 #[derive(Debug, Default)]
 pub(crate) struct CaughtUp {
+    had_majority: AtomicBool,
     is_reviewed: AtomicBool,
     is_done: watch::Sender<bool>,
 }
@@ -29,6 +30,11 @@ impl CaughtUp {
     /// Returns whether the Region has compared its store with the control log, or has found no majority for that.
     pub(crate) fn is_reviewed(&self) -> bool {
         self.is_reviewed.load(Ordering::Acquire)
+    }
+
+    /// Returns whether a majority has answered while the Region caught up.
+    pub(crate) fn had_majority(&self) -> bool {
+        self.had_majority.load(Ordering::Acquire)
     }
 
     /// Waits until it is over.
@@ -45,6 +51,7 @@ impl CaughtUp {
         match parts.control.catch_up(timeout).await {
             Ok(index) => {
                 tracing::info!(index, "caught up with the control log");
+                self.had_majority.store(true, Ordering::Release);
                 review.await;
             }
             Err(ControlLogError::Stopped) => return,

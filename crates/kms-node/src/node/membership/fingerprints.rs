@@ -61,6 +61,19 @@ impl OwnFingerprints {
         all
     }
 
+    /// Returns the fingerprints of the files in use that the Region's entry lacks.
+    pub(super) fn unreported(&self, entry: &RegionEntry) -> BTreeMap<FileKind, String> {
+        let mut files = self.in_use();
+        files.retain(|kind, own| entry.recovery.fingerprints.present(*kind).unwrap_or_default() != own.as_str());
+        files
+    }
+
+    /// Returns whether all files have been examined, and the Region's entry has their fingerprints.
+    pub(crate) fn are_reported(&self, entry: &RegionEntry) -> bool {
+        let is_examined = self.root_key.lock().is_some();
+        is_examined && self.unreported(entry).is_empty()
+    }
+
     /// Returns the fingerprints in the control state, with those that this Region has not reported yet.
     pub(crate) fn of_cluster(&self, state: &ControlState) -> ClusterFingerprints {
         let mut cluster = state.fingerprints();

@@ -23,7 +23,6 @@ use kms_core::control::{
 use kms_crypto::{Entropy, SealingKey};
 use kms_service::{ControlLog as _, FormerKeys, Service};
 use kms_store::Store;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::spawn_blocking;
@@ -269,10 +268,7 @@ impl Registrar {
 
     /// Reports the files that are not the ones in the entry.
     async fn report_fingerprints(&self, entry: &RegionEntry) {
-        let reported = &entry.recovery.fingerprints;
-        let files = self.parts.fingerprints.in_use().into_iter();
-        let changed: BTreeMap<_, _> =
-            files.filter(|(kind, it)| reported.present(*kind).unwrap_or_default() != it).collect();
+        let changed = self.parts.fingerprints.unreported(entry);
         if !changed.is_empty() && self.parts.control.state().format_level() >= FormatLevel::STAMPS {
             self.propose(ControlBody::Recovery(RecoveryBody::ReportFingerprints(changed))).await;
         }

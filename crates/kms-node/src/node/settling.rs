@@ -1,0 +1,114 @@
+//! The last steps of a start. A node is ready only after them, so that a script which waits for `/readyz` can use
+//! everything at once.
+//!
+//! The API is open meanwhile. The steps need a majority, and cryptography does not. So a node without a majority does not
+//! wait for them, and no node waits for long. Its findings then show what it lacks.
+
+use super::handles::Handles;
+use kms_control::Doubt;
+use kms_core::control::FormatLevel;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Longest time by which these steps delay `/readyz`.
+const SETTLING_MAX: Duration = Duration::from_secs(10);
+/// Longest time by which they delay the answer to `meridian status`.
+const STATUS_DELAY_MAX: Duration = Duration::from_secs(1);
+/// Time between two checks.
+const POLL_PAUSE: Duration = Duration::from_millis(20);
+
+/// The step for which a starting node waits.
+#[derive(Debug)]
+pub(crate) struct Settling {
+    step: watch::Sender<Option<&'static str>>,
+    /// Whether the store was new at the start.
+    is_new: bool,
+}
+
+impl Settling {
+    pub(super) fn new(is_new: bool) -> Self {
+        Self { step: watch::Sender::new(Some("finishes its start")), is_new }
+    }
+
+    /// Returns what the Region does; `None` once it has settled, or has stopped waiting.
+    pub(super) fn step(&self) -> Option<&'static str> {
+        *self.step.borrow()
+    }
+}
+
+/// Follows the last steps of the start until they are done, or take too long.
+pub(super) async fn run(handles: Arc<Handles>, shutdown: CancellationToken) {
+    let settling = &handles.settling;
+    let steps = async {
+        while let Some(step) = handles.pending_step() {
+            settling.step.send_replace(Some(step));
+            sleep(POLL_PAUSE).await;
+        }
+    };
+
+    let start = async {
+        while !handles.is_in_service() {
+            sleep(POLL_PAUSE).await;
+        }
+        // A new store has needed a majority to register its keys.
+        let has_majority = settling.is_new || handles.caught_up.had_majority();
+        if has_majority && timeout(SETTLING_MAX, steps).await.is_err() {
+            tracing::warn!(step = settling.step(), "a step of the start takes long; the node is ready without it");
+        }
+        settling.step.send_replace(None);
+    };
+    shutdown.run_until_cancelled(start).await;
+}
+
+impl Handles {
+    /// Waits a moment for the last steps of the start. A script may ask for the status as soon as the API answers.
+    pub(crate) async fn settle(&self) {
+        if self.is_in_service() {
+            let mut step = self.settling.step.subscribe();
+            let _settled = timeout(STATUS_DELAY_MAX, async { step.wait_for(Option::is_none).await.is_ok() }).await;
+        }
+    }
+
+    fn is_in_service(&self) -> bool {
+        self.caught_up.is_done() && self.member.registration.is_done(&self.control)
+    }
+
+    /// Returns the first step that the node has yet to take without an operator.
+    fn pending_step(&self) -> Option<&'static str> {
+        let status = self.control.status();
+        let state = self.control.state();
+        let level = state.format_level();
+
+        if status.joining && matches!(status.doubt, None | Some(Doubt::NewDisk | Doubt::OlderStore)) {
+            return Some("waits for its vote in the control log");
+        }
+        if self.service.published().may_be_behind() {
+            return Some("compares its store with the control log");
+        }
+        if !self.is_witness() && !self.identity.known.identities.lease().holds() {
+            return Some("confirms its lease on the directory of principals");
+        }
+        if self.settling.is_new && level == FormatLevel::FIRST {
+            return Some("waits for the format level of the new cluster");
+        }
+        if level >= FormatLevel::RECOVERY && !self.audit.is_accounted_for() {
+            return Some("declares the loss of its former audit log");
+        }
+
+        // With other keys in its entry, the Region can take the remaining steps only after `region trust`.
+        let entry = state.region(self.service.region()).filter(|entry| self.member.registration.is_in(entry))?;
+        if level >= FormatLevel::SIGNING_KEYS && entry.recovery.wrapped_keys.is_empty() {
+            return Some("stores its own keys in the control log");
+        }
+        if level >= FormatLevel::STAMPS && !self.member.fingerprints.are_reported(entry) {
+            return Some("reports the fingerprints of its files");
+        }
+        if self.backups.folder.as_ref().is_some_and(|folder| folder.is_opening()) {
+            return Some("opens its backup folder");
+        }
+        None
+    }
+}
