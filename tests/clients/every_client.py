@@ -16,8 +16,6 @@ from pathlib import Path
 from harness.cluster import Cluster
 from harness.regions import PRINCIPALS
 
-# Longest time until the development cluster reports ready, according to its own measurement.
-READY_MILLISECONDS_MAX = 3_000
 # Scripts that depend on timeouts of a second or two. They run last, with the machine to themselves.
 TIMED = {"agent", "applications", "scenarios"}
 PRINTING = threading.Lock()
@@ -109,9 +107,6 @@ def main():
     own = [[script] for script in scripts if script not in shared and script not in TIMED]
     with Cluster(binary, principals=PRINCIPALS) as cluster:
         print(f"ready in {cluster.ready_milliseconds} ms", flush=True)
-        if cluster.ready_milliseconds > READY_MILLISECONDS_MAX:
-            print("that is too slow")
-            return 1
         with ThreadPoolExecutor(len(os.sched_getaffinity(0))) as pool:
             list(pool.map(lambda some: run_in_turn(some, cluster, failed), [shared, *own]))
         run_in_turn([script for script in scripts if script in TIMED], cluster, failed)

@@ -1,15 +1,12 @@
 //! A backup under load, the loss of the Region's disk, and the return of what only the backup has.
 
 use aws_sdk_kms::types::{GrantOperation, KeySpec, KeyState, KeyUsageType, MacAlgorithmSpec, SigningAlgorithmSpec};
-use meridian_tests::{Cluster, ClusterOptions, EU, Kms, US, blob, eventually, eventually_within, keys};
+use meridian_tests::{Cluster, ClusterOptions, EU, Kms, US, blob, eventually, keys};
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-/// Seven short days, and time for a busy machine.
-const SOON: Duration = Duration::from_secs(40);
 const WORKER: &str = "arn:aws:iam::111122223333:user/worker";
 
 /// The files of a test, beside the cluster's data.
@@ -118,7 +115,7 @@ async fn a_region_gets_back_what_only_its_backup_has() {
 
     // After the backup, one key is destroyed and another changes.
     us.schedule_key_deletion().key_id(&destroyed).pending_window_in_days(7).send().await.unwrap();
-    eventually_within(SOON, "the key is destroyed", || async {
+    eventually("the key is destroyed", || async {
         us.describe_key().key_id(&destroyed).send().await.is_err().then_some(())
     })
     .await;

@@ -144,7 +144,7 @@ async fn a_folder_that_is_missing_or_hangs_stops_only_new_material() {
     assert!(Command::new("mkfifo").arg(&last_file).status().unwrap().success());
     cluster.start_again(US).await;
     works_without_the_folder(&cluster, &key_id, &ciphertext).await;
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     std::fs::rename(&aside, &last_file).unwrap();
     cluster.start_again(US).await;
     folder_becomes(&cluster, "current").await;

@@ -4,14 +4,15 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{AP, EU, REGIONS, US, eventually, http1};
 use serde_json::json;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
-/// The grace period for requests in progress is 5 s. An idle node has none, so it must not use that time.
-const AT_ONCE: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leaders_and_followers_stop_at_once_and_log_no_error() {
-    let mut cluster = Installed::start(&REGIONS, &[]).await;
+    let mut cluster = Installed::make(&REGIONS, &[]);
+    // An idle node must not use its grace period. This one is longer than the harness waits for a stop.
+    REGIONS.iter().for_each(|region| cluster.configure(region, "\n[limits]\nshutdown_grace_ms = 60000\n"));
+    cluster.start_all().await;
+    cluster.until_settled().await;
+
     // Every Region is stopped twice, so that both leaders and followers are among them.
     for region in [US, EU, AP, US, EU, AP] {
         let log = stops_at_once(&mut cluster, region);
@@ -31,9 +32,8 @@ async fn leaders_and_followers_stop_at_once_and_log_no_error() {
 /// Stops the node of a Region and returns what it logged while stopping.
 fn stops_at_once(cluster: &mut Installed, region: &str) -> String {
     let logged = cluster.log(region).len();
-    let (status, took) = cluster.stop(region);
+    let status = cluster.stop(region);
     assert!(status.success(), "{region} ended with {status}");
-    assert!(took < AT_ONCE, "{region} took {took:?}");
     let log = cluster.log(region);
     let (_, end) = log[logged..].split_once("node stops").unwrap();
     end.to_owned()

@@ -148,7 +148,7 @@ async fn closed_days_are_compressed_read_and_archived() {
     let reconciled = audit(&["reconcile", "--data-dir", data_dir]);
     assert_eq!(reconciled.0, 0, "{}", reconciled.1);
 
-    assert!(cluster.stop(EU).0.success());
+    assert!(cluster.stop(EU).success());
     cluster.start_again(EU).await;
     cluster.done(EU, "DescribeKey", &json!({ "KeyId": created["KeyMetadata"]["KeyId"] })).await;
     let note = directory.join(format!("audit-{EU}.archived"));

@@ -28,7 +28,7 @@ async fn a_start_compacts_the_store_and_holds_no_dates() {
     let blob =
         cluster.done(US, "Encrypt", &json!({"KeyId": used, "Plaintext": "a2VwdA=="})).await["CiphertextBlob"].take();
     drop(cluster.done(US, "ScheduleKeyDeletion", &json!({"KeyId": unwanted})).await);
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
 
     let directory = cluster.data_dir(US).join("store");
     let file_bytes = || std::fs::metadata(directory.join("sled/db")).unwrap().len();

@@ -8,7 +8,7 @@ use serde_json::json;
 async fn a_start_with_damaged_data_fails_and_is_not_repeated() {
     let mut cluster = Installed::start(&[US], &[]).await;
     drop(cluster.done(US, "CreateKey", &json!({})).await);
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     let config = cluster.directory().join(US).join("node.toml");
     let files = search::files(&cluster.data_dir(US));
     let named = |part: &str| files.iter().find(|file| file.to_str().unwrap().contains(part)).unwrap();

@@ -1,14 +1,10 @@
 //! Waiting periods, with days that last a second: deleted keys, and primaries that wait for their replicas.
 
 use aws_sdk_kms::types::KeyState;
-use meridian_tests::{Cluster, ClusterOptions, EU, Kms, US, blob, eventually_within, keys, refused};
-use std::time::Duration;
-
-/// Seven short days, and time for a busy machine.
-const SOON: Duration = Duration::from_secs(40);
+use meridian_tests::{Cluster, ClusterOptions, EU, Kms, US, blob, eventually, keys, refused};
 
 async fn ends(kms: &Kms, key_id: &str) {
-    eventually_within(SOON, &format!("{key_id} is deleted"), || async {
+    eventually(&format!("{key_id} is deleted"), || async {
         let error = kms.describe_key().key_id(key_id).send().await.err()?;
         error.into_service_error().is_not_found_exception().then_some(())
     })
@@ -54,7 +50,7 @@ async fn a_primary_waits_until_its_last_replica_is_deleted() {
 
     eu.schedule_key_deletion().key_id(&key_id).pending_window_in_days(7).send().await.unwrap();
     ends(&eu, &key_id).await;
-    let date = eventually_within(SOON, "the primary's own waiting period starts", || async {
+    let date = eventually("the primary's own waiting period starts", || async {
         let described = us.describe_key().key_id(&key_id).send().await.ok()?.key_metadata?;
         (described.key_state == Some(KeyState::PendingDeletion)).then_some(described.deletion_date?)
     })

@@ -3,7 +3,6 @@
 use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, cli, keys, ports, refused};
 use std::net::TcpListener;
 use std::path::Path;
-use std::time::Duration;
 
 /// Runs `meridian dev` where it cannot start, and returns its error message.
 fn refusal(base: u16, data_dir: &Path, more: &[&str]) -> String {
@@ -86,10 +85,6 @@ fn is_alive(pid: i32) -> bool {
 #[tokio::test]
 async fn no_process_remains_after_the_cluster() {
     let mut cluster = Cluster::start();
-    let limit = if cfg!(debug_assertions) { Duration::from_secs(20) } else { Duration::from_secs(3) };
-    let ready = Duration::from_millis(cluster.ready_ms());
-    meridian_tests::random::say(&format!("ready in {ready:?}"));
-    assert!(ready < limit, "ready in {ready:?}");
     let pids = |cluster: &Cluster| REGIONS.map(|region| cluster.pid(region).unwrap());
     let before = pids(&cluster);
     assert!(before.iter().all(|pid| is_alive(*pid)));

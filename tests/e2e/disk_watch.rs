@@ -17,7 +17,7 @@ async fn only_a_start_after_an_unclean_stop_on_another_machine_waits() {
     cluster.kill(US);
     assert_eq!(alive(), own);
     cluster.start_again(US).await;
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     assert_eq!(alive(), "");
     assert!(!cluster.log(US).contains(WAITING));
 

@@ -23,7 +23,7 @@ async fn finds(cluster: &Installed, name: &str) -> String {
 
 /// Stops the first Region cleanly, which reports its position, and deletes its disk.
 fn stop_and_lose_disk(cluster: &mut Installed) {
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     std::fs::remove_dir_all(cluster.data_dir(US)).unwrap();
 }
 
@@ -88,7 +88,7 @@ async fn a_change_that_missed_the_folder_is_known_until_an_operator_accepts_its_
     let accepted = record["requestParameters"]["acceptedLosses"][0].as_str().unwrap();
     assert!(accepted.starts_with("changes between 20") && record.to_string().contains("operator"), "{record}");
 
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     cluster.start_again(US).await;
     folder_becomes(&cluster, "current").await;
     lose_disk(&mut cluster);

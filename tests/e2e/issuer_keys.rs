@@ -157,7 +157,7 @@ async fn a_node_fetches_rotated_keys_at_a_bounded_rate_and_keeps_the_last_good_o
     assert!(metric(&cluster, failures, &untrusted.url).await > 0.0 && untrusted.fetches.load(Ordering::Relaxed) == 0);
     status_says(&cluster, &format!("cannot fetch the keys of {}, and refuses its tokens", untrusted.url)).await;
 
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     server.publish(old.set() + &" ".repeat(600_000));
     cluster.start_again(US).await;
     eventually("a fetch fails", || async { (metric(&cluster, failures, &server.url).await > 0.0).then_some(()) }).await;
@@ -189,7 +189,7 @@ async fn a_small_server_with_a_self_signed_certificate_publishes_and_withdraws_i
     assert!(!key.is_verified(&cluster).await);
 
     // Neither the file nor an older copy brings the key back while the provider fails.
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     server.publish(String::new());
     cluster.start_again(US).await;
     assert!(!key.is_verified(&cluster).await);

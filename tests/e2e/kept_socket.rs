@@ -43,7 +43,7 @@ async fn a_request_between_two_processes_waits_for_the_second() {
     cluster.start_again_in(US, &[("NOTIFY_SOCKET", place.to_str().unwrap())]).await;
     assert_eq!(receive(&manager).0, "READY=1");
     let key = cluster.done(US, "CreateKey", &json!({})).await["KeyMetadata"]["KeyId"].take();
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     let (message, socket) = receive(&manager);
     assert_eq!(message, "FDSTORE=1\nFDNAME=api");
     let (message, of_xks) = receive(&manager);

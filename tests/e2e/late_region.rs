@@ -14,7 +14,7 @@ async fn set_aside(cluster: &Installed) -> Vec<Value> {
 
 async fn copy_others(cluster: &mut Installed) {
     for region in [US, EU] {
-        assert!(cluster.stop(region).0.success());
+        assert!(cluster.stop(region).success());
         let data = cluster.data_dir(region);
         assert!(Command::new("cp").arg("-a").args([&data, &data.with_extension("copy")]).status().unwrap().success());
         cluster.start_again(region).await;

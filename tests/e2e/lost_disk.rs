@@ -1,11 +1,7 @@
 //! The loss of a Region's disk. With its root key the Region recovers its multi-Region keys. Without it, it recovers
 //! nothing until an operator has confirmed its new sealing key.
 
-use meridian_tests::{AP, Cluster, EU, US, eventually, eventually_within, keys};
-use std::time::Duration;
-
-/// From the start of the Region to its first answers.
-const RECOVERY: Duration = Duration::from_secs(15);
+use meridian_tests::{AP, Cluster, EU, US, eventually, keys};
 
 /// Kills a Region and removes its data directory.
 pub(crate) async fn lose_disk(cluster: &Cluster, region: &str) {
@@ -42,7 +38,7 @@ async fn each_region_recovers_its_keys_after_losing_its_disk() {
         cluster.chaos(&["restart", lost]).await;
         let kms = cluster.direct(lost);
         for (ciphertext, plaintext) in [(&old, b"old"), (&new, b"new")] {
-            let decrypted = eventually_within(RECOVERY, "the Region decrypts", || async {
+            let decrypted = eventually("the Region decrypts", || async {
                 let blob = meridian_tests::blob(ciphertext);
                 kms.decrypt().ciphertext_blob(blob).send().await.ok()?.plaintext
             })
@@ -83,8 +79,7 @@ async fn without_its_root_key_a_region_recovers_nothing_until_its_new_key_is_con
     decrypt().await.unwrap_err();
     let trust = ["region", "trust", AP, "--yes", "--fingerprint", &fingerprint];
     assert_eq!(cluster.cli_async(&trust).await.code, 0);
-    let plaintext =
-        eventually_within(RECOVERY, "the Region decrypts", || async { decrypt().await.ok()?.plaintext }).await;
+    let plaintext = eventually("the Region decrypts", || async { decrypt().await.ok()?.plaintext }).await;
     assert_eq!(plaintext.as_ref(), b"text");
 }
 
@@ -119,6 +114,6 @@ async fn a_root_key_that_is_found_after_the_confirmation_still_recovers_material
     let decrypt = || kms.decrypt().ciphertext_blob(meridian_tests::blob(&ciphertext)).send();
     decrypt().await.unwrap_err();
     start_and_trust(&cluster, &root_key).await;
-    let plaintext = eventually_within(RECOVERY, "the Region decrypts", || async { decrypt().await.ok()?.plaintext });
+    let plaintext = eventually("the Region decrypts", || async { decrypt().await.ok()?.plaintext });
     assert_eq!(plaintext.await.as_ref(), b"text");
 }

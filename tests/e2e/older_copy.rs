@@ -46,7 +46,7 @@ async fn an_older_copy_holds_its_dates_and_drops_destroyed_keys() {
     }
     let date = Instant::now() + DAY * WINDOW_DAYS;
     let (data, copy) = (cluster.data_dir(EU), cluster.data_dir(EU).with_extension("copy"));
-    assert!(cluster.stop(EU).0.success());
+    assert!(cluster.stop(EU).success());
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     cluster.start_again(EU).await;
     for key in [&multi, &single, &unwanted] {

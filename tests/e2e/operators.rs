@@ -278,7 +278,7 @@ async fn revocations_hold_after_an_absence_with_an_older_copy_without_a_majority
     let mut cluster = start(&[("former", "admin"), ("viewer", "read")]).await;
     let open = principal_channel(&cluster, EU).await;
     let (data, copy) = (cluster.data_dir(AP), cluster.data_dir(AP).with_extension("copy"));
-    assert!(cluster.stop(AP).0.success());
+    assert!(cluster.stop(AP).success());
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     does(&cluster, ".", "certificates revoke principal-app.pem --yes");
     does(&cluster, ".", "operator revoke former --yes");

@@ -102,7 +102,7 @@ async fn a_former_root_key_reaches_no_new_node_and_an_older_copy_does_not_undo_i
     until_reported(&cluster, "root-key").await;
     let (data, config) = (cluster.data_dir(EU), file(&cluster, EU, "node.toml"));
     let (copy, first) = (data.with_extension("copy"), fs::read_to_string(&config).unwrap());
-    assert!(cluster.stop(EU).0.success());
+    assert!(cluster.stop(EU).success());
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     cluster.start_again(EU).await;
     let new_key = file(&cluster, EU, "root-2.key");

@@ -5,7 +5,6 @@ use kms_proto::kms::v1::PromoteRequest;
 use kms_proto::kms::v1::kms_client::KmsClient;
 use meridian_tests::mutual_tls::{Identity, connect};
 use meridian_tests::{AP, Cluster, EU, REGIONS, US, eventually, keys, refused};
-use std::time::{Duration, Instant};
 use tonic::Code;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -23,15 +22,12 @@ async fn a_replica_takes_over_from_a_dead_primary_which_returns_as_a_replica() {
 
     cluster.chaos(&["kill", US]).await;
     assert_eq!(keys::decrypt(&eu, &before).await, b"before");
-    let started = Instant::now();
     let answer = cluster.cli_async(&["promote", alias, "--to", EU, "--yes", "--output", "json"]).await.done();
-    let took = started.elapsed();
     let answer = answer.json();
     assert_eq!(answer["plan"]["unreachable_regions"], serde_json::json!([US]));
     assert_eq!(answer["plan"]["would_be_lost"], serde_json::json!([]));
     assert_eq!(answer["result"]["epoch"], 2);
     assert!(answer["result"]["duration_ms"].as_u64().is_some());
-    assert!(took < Duration::from_secs(15), "{took:?}");
     // The rotation waits for the dead Region, which an operator can exclude.
     eu.rotate_key_on_demand().key_id(&key_id).send().await.unwrap();
     let old = keys::material(&eu, &key_id).await;

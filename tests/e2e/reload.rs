@@ -40,7 +40,7 @@ async fn faults(cluster: &Installed, region: &str) -> Vec<Value> {
 async fn new_files_come_into_force_while_requests_continue() {
     let mut cluster = Installed::start(&[US, EU], &[]).await;
     // A request stays incomplete during the reload, however busy the machine is.
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     cluster.configure(US, "\n[limits]\napi_first_request_timeout_ms = 120000\napi_request_timeout_ms = 120000\n");
     cluster.start_again(US).await;
     let (directory, authority) = (cluster.directory().join(US), cluster.authority());

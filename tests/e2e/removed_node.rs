@@ -60,7 +60,7 @@ async fn the_keys_of_a_removed_and_of_a_replaced_node_return_from_their_disks() 
     assert_eq!(node(&cluster, AP, &["--destroy", "--yes"]).code, 64, "it is a member");
 
     remove_silently(&cluster, AP, 3).await;
-    assert!(cluster.stop(AP).0.success());
+    assert!(cluster.stop(AP).success());
     let (made, file) = back_up(&cluster, AP);
     assert!(made.done().stdout.contains("has the 2 keys"));
     assert_eq!(back_up(&cluster, AP).0.code, 64, "the file exists");

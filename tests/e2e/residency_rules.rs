@@ -1,9 +1,7 @@
 //! Residency rules and residency reports on real processes.
 
 use aws_sdk_kms::types::Tag;
-use meridian_tests::{
-    AP, Cluster, ClusterOptions, EU, REGIONS, US, eventually, eventually_within, http1, keys, refused,
-};
+use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, eventually, http1, keys, refused};
 use serde_json::Value;
 use std::path::PathBuf;
 
@@ -127,7 +125,7 @@ async fn a_report_has_the_exact_history_of_material_signed_by_every_region() {
     drop(cluster.cli_async(&["promote", &key_id, "--to", EU, "--yes"]).await.done());
     ap.schedule_key_deletion().key_id(&key_id).pending_window_in_days(7).send().await.unwrap();
     let ended = |h: &(String, String, bool, Option<String>)| h.3.as_deref() == Some("REPLICA_REMOVED");
-    let report = eventually_within(std::time::Duration::from_secs(60), "the replica is gone", || async {
+    let report = eventually("the replica is gone", || async {
         let report = cluster.cli_async(&["residency", "report", &key_id, "--output", "json"]).await.done().json();
         holdings(&report).iter().any(ended).then_some(report)
     })

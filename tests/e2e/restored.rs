@@ -23,7 +23,7 @@ async fn a_cluster_restored_as_a_whole_starts_once_its_operator_accepts_it() {
     let none = cluster.cli(&["region", "accept-restored", "--yes"]).await;
     assert_eq!(none.code, 1, "a healthy cluster has nothing to accept");
     for region in regions {
-        assert!(cluster.stop(region).0.success());
+        assert!(cluster.stop(region).success());
         restore(&cluster.data_dir(region));
     }
     for region in regions {

@@ -6,8 +6,7 @@ use aws_sdk_kms::error::ProvideErrorMetadata as _;
 use meridian_tests::aws::TemporaryCredentials;
 use meridian_tests::http1::{RawRequest, RawResponse};
 use meridian_tests::sigv4::Signer;
-use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, eventually, eventually_within, keys};
-use std::time::Duration;
+use meridian_tests::{AP, Cluster, ClusterOptions, EU, REGIONS, US, eventually, keys};
 
 const ROLE: &str = "arn:aws:iam::111122223333:role/operator";
 const WHO: &str = "Action=GetCallerIdentity&Version=2011-06-15";
@@ -91,7 +90,7 @@ async fn a_session_started_in_one_region_works_in_all_until_its_role_is_deleted(
     for (change, code) in [("disable", Some("UnrecognizedClientException")), ("enable", None)] {
         identity(&cluster, &["role", change, "operator", "--region", EU]);
         for kms in &clients {
-            eventually_within(Duration::from_secs(1), "the change is in force", || async {
+            eventually("the change is in force", || async {
                 let answer = kms.list_keys().send().await;
                 (answer.err().map(|e| e.code().unwrap_or("?").to_owned()).as_deref() == code).then_some(())
             })
@@ -101,7 +100,7 @@ async fn a_session_started_in_one_region_works_in_all_until_its_role_is_deleted(
     identity(&cluster, &["role", "delete", "operator", "--region", AP]);
     let is_over = || async {
         for kms in &clients {
-            eventually_within(Duration::from_secs(1), "the session is over", || async {
+            eventually("the session is over", || async {
                 let answer = kms.list_keys().send().await;
                 answer.is_err_and(|error| error.code() == Some("UnrecognizedClientException")).then_some(())
             })

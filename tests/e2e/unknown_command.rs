@@ -39,7 +39,7 @@ fn append_later_command(data_dir: &Path) -> u64 {
 async fn a_command_of_a_later_version_stops_the_node_with_the_reason() {
     let mut cluster = Installed::start(&[US], &[]).await;
     drop(cluster.done(US, "CreateKey", &json!({})).await);
-    assert!(cluster.stop(US).0.success());
+    assert!(cluster.stop(US).success());
     let index = append_later_command(&cluster.data_dir(US));
     let config = cluster.directory().join(US).join("node.toml");
     // The first start commits the entry. The next one finds it committed.

@@ -46,7 +46,7 @@ impl DeletedReplica {
         let key = cluster.done(US, "CreateKey", &json!({ "MultiRegion": true })).await["KeyMetadata"]["KeyId"].clone();
         replicate(&cluster, &key, "the first replica").await;
         let (data, copy) = (cluster.data_dir(EU), cluster.data_dir(EU).with_extension("copy"));
-        assert!(cluster.stop(EU).0.success());
+        assert!(cluster.stop(EU).success());
         assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().is_ok_and(|it| it.success()));
         cluster.start_again(EU).await;
         cluster.until_settled().await;

@@ -15,7 +15,6 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Account of the administrator.
@@ -346,19 +345,17 @@ impl Installed {
         kill_process(pid_of(process), Signal::TERM).expect("the node's process is alive");
     }
 
-    /// Stops a Region's node as a service manager would. Returns its exit status and how long it took.
+    /// Stops a Region's node as a service manager would. Returns its exit status.
     ///
     /// # Panics
     /// Panics if it does not end in time.
-    pub fn stop(&mut self, region: &str) -> (ExitStatus, Duration) {
+    pub fn stop(&mut self, region: &str) -> ExitStatus {
         let index = self.index(region);
         let mut process = self.nodes[index].process.take().expect("the node runs");
-        let asked = Instant::now();
         kill_process(pid_of(&process), Signal::TERM).expect("the node's process is alive");
         let status = wait(&mut process, STOP_DEADLINE).expect("the node ends when it is asked to");
-        let took = asked.elapsed();
         dismiss_guardian(&mut process);
-        (status, took)
+        status
     }
 
     /// Adds a Region with `meridian region add`, starts its node, and waits until it has joined.

@@ -72,7 +72,7 @@ async fn upgrade_from(released: &Path) -> u64 {
     for (round, program) in [("forward", present), ("back", released), ("forward again", present)] {
         for region in REGIONS {
             load.replaces(region, true);
-            let (status, _) = cluster.stop(region);
+            let status = cluster.stop(region);
             assert!(status.success(), "{region} ends in good order: {status}");
             the_audit_log_verifies(&cluster, region, program);
             cluster.start_again_with(region, program).await;
@@ -173,7 +173,7 @@ async fn finish(cluster: &Installed) {
 /// After the upgrade is finished, the released version stops at the data, and the present one continues.
 async fn an_earlier_version_stops(cluster: &mut Installed, load: &mut Load, released: &Path, present: &Path) {
     load.replaces(EU, true);
-    let (status, _) = cluster.stop(EU);
+    let status = cluster.stop(EU);
     assert!(status.success(), "{EU} ends in good order: {status}");
     let config = cluster.directory().join(EU).join("node.toml");
     let config = config.to_str().expect("a plain path").to_owned();

@@ -102,7 +102,7 @@ impl Scene {
         cluster.start_all().await;
         cluster.until_settled().await;
         let keys = [keys::create_primary(&cluster.kms(US)).await, keys::create(&cluster.kms(US)).await];
-        assert!(cluster.stop(US).0.success());
+        assert!(cluster.stop(US).success());
         for path in [&cluster.data_dir(US), &folder.path] {
             copy(path, &copy_of(path));
         }
@@ -112,7 +112,7 @@ impl Scene {
 
     async fn upgrade(&mut self) {
         for region in REGIONS {
-            assert!(self.cluster.stop(region).0.success());
+            assert!(self.cluster.stop(region).success());
             self.cluster.start_again_with(region, binary::meridian()).await;
         }
     }

@@ -54,7 +54,7 @@ impl Restored {
         let ciphertexts = [first, keys::encrypt(&us, &key_id, TEXT).await];
         // A clean stop completes the folder.
         for region in HOLDERS {
-            assert!(lost.stop(region).0.success(), "{region} ends in good order");
+            assert!(lost.stop(region).success(), "{region} ends in good order");
         }
         Self { key_id, ciphertexts }
     }

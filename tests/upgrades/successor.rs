@@ -11,7 +11,7 @@ pub(crate) const STAMPS_FROM: u64 = 8;
 /// Checks that no data of a released version with this format level gives a successor the access of a deleted replica.
 pub(crate) async fn gets_no_access(released: &Path, level: u64) {
     let (backups, mut cluster) = DeletedReplica::back_up(released).await;
-    assert!(cluster.stop(EU).0.success());
+    assert!(cluster.stop(EU).success());
     for region in REGIONS {
         cluster.start_again_with(region, binary::meridian()).await;
     }
@@ -91,7 +91,7 @@ async fn restore(backups: &DeletedReplica, cluster: &Installed, name: &str, asks
 /// Restarts every node with the version under test.
 async fn restart(cluster: &mut Installed) {
     for region in REGIONS {
-        assert!(cluster.stop(region).0.success(), "{region} ends in good order");
+        assert!(cluster.stop(region).success(), "{region} ends in good order");
         cluster.start_again_with(region, binary::meridian()).await;
     }
     cluster.until_settled().await;

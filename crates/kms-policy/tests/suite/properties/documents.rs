@@ -7,7 +7,7 @@ use kms_policy::{
 use kms_types::{AccountId, EncryptionContext, NameEpoch, Timestamp};
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::properties::world::KEY;
 
@@ -199,7 +199,7 @@ fn the_worst_documents_and_requests_are_decided_in_bounded_time() {
     let long: EncryptionContext = [("a".to_owned(), "a".repeat(1_000_000))].into_iter().collect();
     let fit: EncryptionContext = [("a".to_owned(), "a".repeat(8_192))].into_iter().collect();
     let many: EncryptionContext = (0..100_000).map(|number| (number.to_string(), String::new())).collect();
-    let start = Instant::now();
+    let start = processor_time();
     for document in documents {
         assert!(document.len() <= kms_types::limits::KEY_POLICY_CHARS_MAX + 6_000, "{}", document.len());
         let document = PolicyDocument::parse(&document, DocumentKind::Key).unwrap();
@@ -207,7 +207,13 @@ fn the_worst_documents_and_requests_are_decided_in_bounded_time() {
             decide_once(&document, context);
         }
     }
-    assert!(start.elapsed() < LONGEST, "{:?}", start.elapsed());
+    let used = processor_time() - start;
+    assert!(used < LONGEST, "{used:?}");
+}
+
+/// Returns the processor time of this thread, which other work on the machine does not increase.
+fn processor_time() -> Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap()
 }
 
 fn decide_once(document: &PolicyDocument, encryption_context: &EncryptionContext) {
