@@ -62,6 +62,7 @@ mod present_secrets;
 mod promotion;
 mod proxies;
 mod region_kek;
+mod released_data;
 mod reload;
 mod removed_node;
 mod replacement;
