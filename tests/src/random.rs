@@ -14,7 +14,7 @@ impl Random {
         let seed = from_environment("MERIDIAN_SEED").unwrap_or_else(|| RandomState::new().hash_one(Duration::ZERO));
         say(&format!(
             "{name}: seed {seed}; repeat with MERIDIAN_SEED={seed} cargo test --release -p meridian-tests \
-             --features faults --test {target} {name}"
+             --features slow --test {target} {name}"
         ));
         Self(seed)
     }

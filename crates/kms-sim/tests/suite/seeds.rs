@@ -13,7 +13,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Seeds of an ordinary run, from 1.
-const SEEDS: u64 = 1_000;
+const SEEDS: u64 = 100;
+/// Fewest seeds from which the shares of excuses and of rare events are judged. `.ci/run` runs as many.
+const SEEDS_FOR_SHARES: u64 = 1_000;
 /// Seeds between two reports of progress, which tell a slow run from one that hangs.
 const PROGRESS: usize = 1_000;
 /// Lines before a failure that are shown at once.
@@ -90,9 +92,12 @@ fn clusters_keep_their_promises_through_all_faults() {
     let seeds = seeds.len() as u64;
     say(&format!("{seeds} seeds: {counts:?}"));
     let too_wide = report_excuses(&excuses);
-    assert!(too_wide.is_empty() || seeds < SEEDS, "{too_wide:?} apply in more runs than their ceilings allow");
+    assert!(
+        too_wide.is_empty() || seeds < SEEDS_FOR_SHARES,
+        "{too_wide:?} apply in more runs than their ceilings allow"
+    );
     let rare: Vec<_> = NOTABLE.iter().filter(|what| counts.get(*what).is_none_or(|count| *count < 5)).collect();
-    assert!(rare.is_empty() || seeds < SEEDS, "hardly any of {rare:?}");
+    assert!(rare.is_empty() || seeds < SEEDS_FOR_SHARES, "hardly any of {rare:?}");
 }
 
 /// Prints in how many runs each excuse has applied, and how often in all. Returns those above their ceilings.
