@@ -13,44 +13,59 @@ permissions:
 
 jobs:
   checks:
-    # The steps install Debian's packages, make namespaces and mount FUSE file systems.
-    runs-on: ubuntu-24.04
-    container:
-      image: rust:1.95.0-bookworm
-      options: --privileged --init
-    timeout-minutes: 360
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          # The upgrade tests build released commits.
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-      - run: git config --global --add safe.directory "$PWD"
-      - if: github.event_name != 'schedule'
-        run: .ci/run
-      - if: github.event_name == 'schedule'
-        run: .ci/run nightly
+    if: github.event_name != 'schedule'
+    uses: ./.github/workflows/step.yml
 
-  release:
+  nightly:
+    if: github.event_name == 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [advisories, chaos, seeds, disasters, upgrades, tools, distance, xks, agent, etcd, standby, size, fuzz, packages]
+    uses: ./.github/workflows/step.yml
+    with:
+      step: ${{ matrix.step }}
+      docker: ${{ matrix.step == 'standby' || matrix.step == 'packages' }}
+
+  build-release:
     if: github.ref_type == 'tag'
-    needs: checks
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    permissions:
-      contents: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           environment-name: release
           create-args: -c conda-forge mdbook=0.5.2 kubernetes-helm=4.2.0
       - run: micromamba run --name release deploy/release "$RUNNER_TEMP/release"
-      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." "$RUNNER_TEMP"/release/*
+      - uses: actions/upload-artifact@v6
+        with:
+          name: release
+          path: ${{ runner.temp }}/release
+          if-no-files-found: error
+
+  test-release:
+    needs: build-release
+    uses: ./.github/workflows/step.yml
+    with:
+      step: artefacts
+      docker: true
+
+  draft-release:
+    needs: [checks, test-release]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: release
+          path: release
+      - run: gh release create "$GITHUB_REF_NAME" --draft --verify-tag --notes "See CHANGELOG.md." release/*
         env:
           GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}

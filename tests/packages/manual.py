@@ -33,7 +33,14 @@ def the_site_has_every_page_and_every_link_leads_somewhere() -> None:
 
 @claim
 def the_workflow_is_valid() -> None:
-    call(from_conda("actionlint=1.7.12") / "actionlint", ".github/workflows/ci.yml", cwd=ROOT)
+    call(from_conda("actionlint=1.7.12") / "actionlint", *ROOT.glob(".github/workflows/*.yml"), cwd=ROOT)
+
+
+@claim
+def every_nightly_step_has_a_job() -> None:
+    (steps,) = re.findall(r"readonly NIGHTLY=\((.*)\)", (ROOT / ".ci/run").read_text())
+    (jobs,) = re.findall(r"step: \[(.*)\]", (ROOT / ".github/workflows/ci.yml").read_text())
+    equal(set(steps.split()) - set(jobs.split(", ")), set())
 
 
 if __name__ == "__main__":

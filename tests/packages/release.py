@@ -1,4 +1,7 @@
-"""Runs deploy/release in the clone, and uses its files outside of any checkout."""
+"""Runs deploy/release in the clone, and uses its files outside of any checkout.
+
+MERIDIAN_RELEASE names a directory with files of this commit, which are used instead.
+"""
 
 import json
 import os
@@ -10,11 +13,12 @@ from harness.checks import claim, equal, holds, run
 
 from . import bases
 from .sources import BUILD_SECONDS, BUILDER, CLONE, PREBUILT, base_images
-from .tools import HELM, MDBOOK, attempt, call, from_conda
+from .tools import HELM, MDBOOK, ROOT, attempt, call, from_conda
 
 LICENSES = "THIRD-PARTY-LICENSES"
 work = tempfile.TemporaryDirectory()
-OUT = Path(work.name, "release")
+GIVEN = os.environ.get("MERIDIAN_RELEASE")
+OUT = Path(GIVEN).resolve() if GIVEN else Path(work.name, "release")
 
 
 def file(pattern: str) -> Path:
@@ -28,7 +32,6 @@ def unpacked(pattern: str) -> Path:
     return directory
 
 
-@claim
 def a_checkout_with_changes_is_refused() -> None:
     (CLONE / "stray").touch()
     refused = attempt(CLONE / "deploy/release", OUT)
@@ -36,12 +39,20 @@ def a_checkout_with_changes_is_refused() -> None:
     holds("not committed" in refused.stderr and not OUT.exists(), refused.stderr)
 
 
-@claim
-def one_command_builds_every_file_with_its_checksum() -> None:
+def one_command_builds_the_release() -> None:
     path = f"{os.environ['PATH']}:{from_conda(MDBOOK)}:{from_conda(HELM)}"
     call(
         CLONE / "deploy/release", OUT, env=os.environ | BUILDER | base_images() | {"PATH": path}, seconds=BUILD_SECONDS
     )
+
+
+if not GIVEN:
+    claim(a_checkout_with_changes_is_refused)
+    claim(one_command_builds_the_release)
+
+
+@claim
+def every_file_has_its_checksum() -> None:
     equal(call("sha256sum", "--check", "SHA256SUMS", cwd=OUT).count(": OK"), 6)
     holds((unpacked("*-manual.tar.gz") / "index.html").exists(), "the manual has a first page")
     holds((unpacked("*-chart.tgz") / "Chart.yaml").exists(), "the chart has its description")
@@ -71,8 +82,21 @@ def the_archive_runs_the_tour_and_starts_on_a_bare_debian() -> None:
         holds((tree / name).stat().st_size > 0, f"the archive has {name}")
     mount = f"--volume={tree}:/opt:ro"
     version = call("docker", "run", "--rm", "--network=none", mount, bases.debian(), "/opt/meridian", "--version")
-    holds(PREBUILT or call("git", "rev-parse", "HEAD", cwd=CLONE)[:12] in version, f"{version} names the commit")
+    holds(PREBUILT or call("git", "rev-parse", "HEAD", cwd=ROOT)[:12] in version, f"{version} names the commit")
     call(sys.executable, "-m", "tour", tree / "meridian")
+
+
+@claim
+def the_image_and_the_installed_package_run_the_program_of_the_archive() -> None:
+    version = call(unpacked("meridian-*[0-9]-linux-*.tar.gz") / "meridian", "--version")
+    offline = ["docker", "run", "--rm", "--network=none"]
+
+    image = call("docker", "load", "--input", file("*-image-*")).split()[-1]
+    equal(call(*offline, image, "--version"), version)
+
+    machine = bases.with_packages("meridian-test/installer", "init-system-helpers passwd procps")
+    install = f"dpkg --install /opt/{file('*.deb').name} >&2 && meridian --version"
+    equal(call(*offline, f"--volume={OUT}:/opt:ro", machine, "sh", "-c", install), version)
 
 
 if __name__ == "__main__":
