@@ -8,14 +8,16 @@ use kms_sim::world::{Left, Start};
 
 /// Greatest number of events from the start of an exploration.
 const DEPTH: usize = 7;
+/// The same for starts with many possible events, which would take over a minute each. `.ci/run` explores them to `DEPTH`.
+const WIDE_DEPTH: usize = 6;
 /// Requests and faults among them. The rest is the work of the Regions and of the log.
 const LEFT: Left = Left { requests: 2, faults: 1 };
 
 #[expect(clippy::print_stderr, reason = "the test runner shows it with --nocapture, and when a test fails")]
-fn explored(start: Start) {
+fn explored(start: Start, usual_depth: usize) {
     let depth = match std::env::var_os("MERIDIAN_DEPTH") {
         Some(depth) => depth.to_str().and_then(|depth| depth.parse().ok()).expect("MERIDIAN_DEPTH is a number"),
-        None => DEPTH,
+        None => usual_depth,
     };
     let found = explore(start, LEFT, depth).unwrap_or_else(|broken| panic!("{broken}"));
     let end = if found.complete { "no further states" } else { "stopped there" };
@@ -28,35 +30,35 @@ fn explored(start: Start) {
 
 #[test]
 fn from_an_empty_cluster() {
-    explored(Start::Empty);
+    explored(Start::Empty, DEPTH);
 }
 
 #[test]
 fn from_two_regions_that_a_third_may_join() {
-    explored(Start::TwoRegions);
+    explored(Start::TwoRegions, DEPTH);
 }
 
 #[test]
 fn from_replicated_keys() {
-    explored(Start::Replicated);
+    explored(Start::Replicated, DEPTH);
 }
 
 #[test]
 fn from_a_rotation_in_progress() {
-    explored(Start::Rotating);
+    explored(Start::Rotating, WIDE_DEPTH);
 }
 
 #[test]
 fn from_a_region_that_is_being_removed() {
-    explored(Start::Leaving);
+    explored(Start::Leaving, WIDE_DEPTH);
 }
 
 #[test]
 fn from_a_lost_disk() {
-    explored(Start::DiskLost);
+    explored(Start::DiskLost, DEPTH);
 }
 
 #[test]
 fn from_a_replica_whose_waiting_period_is_over() {
-    explored(Start::Deleting);
+    explored(Start::Deleting, WIDE_DEPTH);
 }
