@@ -6,5 +6,6 @@ mod installed;
 mod one_command;
 mod promotion;
 mod ready;
+mod verdict;
 mod walk;
 mod whole_region;

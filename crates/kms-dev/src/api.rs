@@ -46,6 +46,11 @@ impl Api {
         Ok(Self { http: http_client(), url: cluster.front_door.clone(), user_agent, credentials })
     }
 
+    /// Sends the calls to one node instead, so that no fault for clients strikes them.
+    pub(crate) fn at_node(self, address: std::net::SocketAddr) -> Self {
+        Self { url: format!("http://{address}"), ..self }
+    }
+
     /// Calls an operation of KMS.
     ///
     /// # Errors

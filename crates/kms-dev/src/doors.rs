@@ -6,9 +6,12 @@
 //! The client's address is not forwarded. The doors listen only on loopback, so client and door have the same address,
 //! and a header that Regions trust would let every client choose its `aws:SourceIp`.
 
+mod grpc;
+
+use super::record::{Leg, aws};
 use super::scope;
 use super::supervisor::{ProcessState, Route};
-use super::traffic::{Effect, ServerError, Traffic};
+use super::traffic::{Effect, SILENCE_MAX, ServerError, Traffic};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http::header::{HOST, HeaderValue};
@@ -40,14 +43,18 @@ const CONNECTIONS_MAX: usize = 1024;
 const BODY_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for a request's body, and the front door's for a Region's response; longer than the Regions' own limit.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
-/// Longest time that a request stays without an answer before its connection is closed. SDKs give up earlier.
-const SILENCE_MAX: Duration = Duration::from_secs(300);
 /// Longest wait for a connection to a Region on this machine.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest time to the head of the first request on a connection.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time between requests on a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const LIMITS: ListenerLimits = ListenerLimits {
+    name: "door",
+    permits: CONNECTIONS_MAX,
+    strangers: CONNECTIONS_MAX,
+    timeouts: Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT },
+};
 /// Headers that apply to one connection only (RFC 9110 §7.6.1).
 const HOP_BY_HOP: [&str; 5] = ["connection", "keep-alive", "proxy-connection", "te", "upgrade"];
 
@@ -76,9 +83,18 @@ pub(crate) struct Doors {
     open: BTreeMap<Option<RegionName>, JoinSet<()>>,
 }
 
+/// Where a port leads.
+#[derive(Clone, Debug)]
+enum Door {
+    Front,
+    Region(RegionName),
+    /// It only records what the agent at this address answers. Faults strike the agent's own calls.
+    Agent(SocketAddr),
+}
+
 /// The address of each Region's API and the state of its process.
 #[derive(Debug)]
-struct Routes {
+pub(crate) struct Routes {
     regions: watch::Receiver<Vec<Route>>,
     traffic: Arc<Traffic>,
     client: Http,
@@ -97,9 +113,15 @@ impl Doors {
     pub(crate) fn open(&mut self, region: Option<RegionName>, listener: std::net::TcpListener) -> std::io::Result<()> {
         listener.set_nonblocking(true)?;
         let mut task = JoinSet::new();
-        task.spawn(accept_loop(TcpListener::from_std(listener)?, region.clone(), Arc::clone(&self.routes)).boxed());
+        let door = region.clone().map_or(Door::Front, Door::Region);
+        task.spawn(accept_loop(TcpListener::from_std(listener)?, door, self.routes()).boxed());
         self.open.insert(region, task);
         Ok(())
+    }
+
+    /// Returns what further doors need.
+    pub(crate) fn routes(&self) -> Arc<Routes> {
+        Arc::clone(&self.routes)
     }
 
     /// Closes the door of a Region.
@@ -108,13 +130,11 @@ impl Doors {
     }
 }
 
-async fn accept_loop(listener: TcpListener, door: Option<RegionName>, routes: Arc<Routes>) {
-    let timeouts = Timeouts { first: FIRST_REQUEST_TIMEOUT, idle: IDLE_TIMEOUT };
-    let limits = ListenerLimits { name: "door", permits: CONNECTIONS_MAX, strangers: CONNECTIONS_MAX, timeouts };
+async fn accept_loop(listener: TcpListener, door: Door, routes: Arc<Routes>) {
     // Ends when the door is dropped.
     let never = CancellationToken::new();
     let names = HeaderNames::of_aws().await;
-    let connections = listen::accept(listener, limits, &never, |socket, _, usage| {
+    let connections = listen::accept(listener, LIMITS, &never, |socket, _, usage| {
         let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
         async move {
             let socket = Box::new(Guarded::new(socket, Arc::clone(&usage)));
@@ -124,7 +144,7 @@ async fn accept_loop(listener: TcpListener, door: Option<RegionName>, routes: Ar
                 let (door, routes, names) = (door.clone(), Arc::clone(&routes), names.clone());
                 let (close, in_use) = (close.clone(), usage.begin());
                 Box::pin(async move {
-                    let Some(mut answer) = routes.answer(door.as_ref(), request).await else {
+                    let Some(mut answer) = routes.answer(&door, request).await else {
                         close.cancel();
                         return std::future::pending().await;
                     };
@@ -141,40 +161,67 @@ async fn accept_loop(listener: TcpListener, door: Option<RegionName>, routes: Ar
 }
 
 impl Routes {
+    /// Serves a door to an agent among `tasks`, and returns its address.
+    pub(crate) async fn open_for_agent(
+        self: &Arc<Self>,
+        agent: SocketAddr,
+        tasks: &mut JoinSet<()>,
+    ) -> std::io::Result<SocketAddr> {
+        let listener = TcpListener::bind(crate::ports::loopback(0)).await?;
+        let address = listener.local_addr()?;
+        tasks.spawn(accept_loop(listener, Door::Agent(agent), Arc::clone(self)).boxed());
+        Ok(address)
+    }
+
+    /// Returns the Regions whose processes run.
+    pub(crate) fn running(&self) -> Vec<Route> {
+        self.regions.borrow().iter().filter(|route| route.state == ProcessState::Running).cloned().collect()
+    }
+
     /// Answers a request: with the Region's response, or in the form of AWS for a client of that service. `None` closes
     /// the connection without an answer.
-    async fn answer(&self, door: Option<&RegionName>, request: Request<Incoming>) -> Option<Response<Bytes>> {
-        let (head, body) = request.into_parts();
+    async fn answer(&self, door: &Door, request: Request<Incoming>) -> Option<Response<Bytes>> {
+        let (mut head, body) = request.into_parts();
         let body = match read(body).await {
             Ok(body) => body,
             Err(error) => return Some(refusal(&head, error)),
         };
         let Some(route) = self.choose(door, &head) else {
             let error = WireError::RegionUnavailable("No Region is running.".to_owned());
-            return door.is_none().then(|| refusal(&head, error));
+            return matches!(door, Door::Front).then(|| refusal(&head, error));
         };
-        let call = self.traffic.begin(&route.region, &head, &body);
-        let mut answer = None;
-        let (mut is_sent, mut is_answered) = (true, true);
-        for (effect, ended) in &call.strikes {
-            match effect {
-                Effect::Delay { ms } => tokio::time::sleep(Duration::from_millis(*ms)).await,
-                Effect::Throttle => answer = Some(WireError::Throttled),
-                Effect::Fail { error: ServerError::Internal } => answer = Some(WireError::InternalFailure),
-                Effect::Fail { error: ServerError::Unavailable } => answer = Some(WireError::ServiceUnavailable),
-                Effect::LoseAnswers => is_answered = false,
-                Effect::Silence => {
-                    let _ended = timeout(SILENCE_MAX, ended.cancelled()).await;
-                    is_sent = false;
+
+        let record = &self.traffic.record;
+        let leg = match door {
+            Door::Front => Leg::ToFrontDoor,
+            Door::Region(_) => Leg::ToRegion,
+            Door::Agent(agent) => {
+                let entry = record.begin(&route.region, false, || aws::arrival(Leg::ToAgent, &head, &body));
+                if let Some(index) = entry.index {
+                    head.headers.insert(aws::CALL_HEADER, index.into());
                 }
+                let answer = self.forward(door, &Route { api: *agent, ..route }, &head, body).await;
+                entry.answer(answer.as_ref());
+                return answer;
             }
-        }
-        let answer = match answer {
-            Some(error) => Some(refusal(&head, error)),
-            None if !is_sent => None,
-            None => self.forward(door, &route, &head, body).await.filter(|_| is_answered),
         };
-        call.end(answer.as_ref());
+
+        let strikes = self.traffic.strike(&route.region, aws::operation_of(&head, &body));
+        let entry = record.begin(&route.region, !strikes.is_empty(), || aws::arrival(leg, &head, &body));
+        let answer = match strikes.wait().await {
+            None | Some(Effect::Delay { .. }) => self.forward(door, &route, &head, body).await,
+            Some(Effect::Throttle) => Some(refusal(&head, WireError::Throttled)),
+            Some(Effect::Fail { error: ServerError::Internal }) => Some(refusal(&head, WireError::InternalFailure)),
+            Some(Effect::Fail { error: ServerError::Unavailable }) => {
+                Some(refusal(&head, WireError::ServiceUnavailable))
+            }
+            Some(Effect::Silence) => None,
+            Some(Effect::LoseAnswers) => {
+                self.forward(door, &route, &head, body).await;
+                None
+            }
+        };
+        entry.answer(answer.as_ref());
         answer
     }
 
@@ -182,7 +229,7 @@ impl Routes {
     /// front door like a load balancer.
     async fn forward(
         &self,
-        door: Option<&RegionName>,
+        door: &Door,
         Route { region, api, state }: &Route,
         head: &Parts,
         body: Bytes,
@@ -191,7 +238,7 @@ impl Routes {
             return Some(refusal(head, WireError::MalformedHttpRequest));
         };
         let response = exchange(&self.client, Request::from_parts(readdressed, body));
-        if door.is_some() {
+        if !matches!(door, Door::Front) {
             return timeout(SILENCE_MAX, response).await.ok()?.ok();
         }
         let problem = match state {
@@ -209,10 +256,10 @@ impl Routes {
 
     /// Returns the Region of the door. At the front door, returns the requested Region, or if that does not exist the
     /// first running one, which answers with AWS's error.
-    fn choose(&self, door: Option<&RegionName>, head: &Parts) -> Option<Route> {
+    fn choose(&self, door: &Door, head: &Parts) -> Option<Route> {
         let regions = self.regions.borrow();
         let named = |wanted: &str| regions.iter().find(|route| route.region.as_str() == wanted);
-        if let Some(door) = door {
+        if let Door::Region(door) = door {
             return named(door.as_str()).cloned();
         }
         let requested = scope::region_of(&head.headers, head.uri.query()).and_then(|wanted| named(&wanted));

@@ -55,6 +55,7 @@ impl Environment {
         };
         let path = |path: &Path| path.display().to_string();
         let regions: Vec<&str> = cluster.regions.iter().map(|known| known.region.as_str()).collect();
+        let principal = cluster.principal_files();
         let fixed = [
             ("AWS_ENDPOINT_URL", cluster.front_door.clone()),
             ("AWS_ACCESS_KEY_ID", access_key),
@@ -65,6 +66,8 @@ impl Environment {
             ("MERIDIAN_CA", path(&cluster.ca)),
             ("MERIDIAN_OPERATOR_CERT", path(&cluster.operator_cert)),
             ("MERIDIAN_OPERATOR_KEY", path(&cluster.operator_key)),
+            ("MERIDIAN_PRINCIPAL_CERT", path(&principal.cert)),
+            ("MERIDIAN_PRINCIPAL_KEY", path(&principal.key)),
             ("MERIDIAN_REGIONS", regions.join(",")),
         ];
         let mut set: Vec<_> = fixed.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();

@@ -27,6 +27,7 @@ mod marker;
 mod members;
 mod partition;
 mod ready;
+mod record;
 mod relay;
 mod scope;
 mod source;
@@ -120,6 +121,7 @@ pub struct Running {
     /// Whether this start has applied a seed.
     pub is_seeded: bool,
     traffic: Arc<Traffic>,
+    routes: Arc<doors::Routes>,
 }
 
 /// What happens while a cluster runs.
@@ -182,7 +184,7 @@ async fn with_data(options: &DevOptions, data: &mut DataDir, owner: Owner, sessi
     runtime_file::write(base_port, &described)?;
 
     let faults = Faults::new(Arc::clone(&traffic), latency);
-    let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic };
+    let running = Running { base_port, cluster: described, is_seeded: seed.is_some(), traffic, routes: doors.routes() };
     let shutdown = owner.shutdown.clone();
     let work = async {
         if let Some(seed) = seed {

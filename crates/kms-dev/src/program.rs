@@ -23,19 +23,19 @@ pub struct Launch {
     pub input: Stdio,
     /// Its standard output.
     pub output: Stdio,
+    /// Its standard error.
+    pub errors: Stdio,
     /// Whether it reads from the terminal, which only the process group of this process may do. Otherwise it gets a
     /// group of its own, and all processes that it starts end with it.
     pub is_interactive: bool,
 }
 
-/// A running program.
+/// A running program. It is killed when this is dropped.
 #[derive(Debug)]
 pub struct Program {
     child: Child,
     /// Its process group, if it has its own.
     group: Option<Pid>,
-    /// Its command line, for people.
-    pub(crate) line: String,
 }
 
 impl Launch {
@@ -46,7 +46,7 @@ impl Launch {
     pub fn start(self, environment: &Environment) -> io::Result<Program> {
         let (name, arguments) = self.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(name);
-        command.args(arguments).stdin(self.input).stdout(self.output).kill_on_drop(true);
+        command.args(arguments).stdin(self.input).stdout(self.output).stderr(self.errors).kill_on_drop(true);
         for name in environment.unset {
             command.env_remove(name);
         }
@@ -56,8 +56,7 @@ impl Launch {
         }
         let cannot = |error: io::Error| io::Error::new(error.kind(), format!("cannot run {}: {error}", name.display()));
         let child = command.spawn().map_err(cannot)?;
-        let words: Vec<_> = self.command.iter().map(|word| word.to_string_lossy()).collect();
-        Ok(Program { group: pid_of(&child).filter(|_| !self.is_interactive), child, line: words.join(" ") })
+        Ok(Program { group: pid_of(&child).filter(|_| !self.is_interactive), child })
     }
 }
 
@@ -74,7 +73,7 @@ impl Program {
     ///
     /// # Errors
     /// As [`Self::wait`].
-    pub async fn stop(mut self) -> io::Result<ExitStatus> {
+    pub async fn stop(&mut self) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         let all_ended = async {
             drop(self.child.wait().await);
@@ -85,6 +84,8 @@ impl Program {
         if tokio::time::timeout(GRACE, all_ended).await.is_err() {
             self.signal(Signal::KILL);
         }
+        // The system may now give the group's number to another process.
+        self.group = None;
         self.child.wait().await
     }
 
@@ -96,6 +97,17 @@ impl Program {
             (None, None) => Ok(()),
         };
     }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        self.signal(Signal::KILL);
+    }
+}
+
+/// Returns the command that runs a line in the shell.
+pub(crate) fn in_shell(line: &str) -> Vec<OsString> {
+    ["sh", "-c", line].map(OsString::from).into()
 }
 
 /// Returns the exit code as a shell reports it: 128 and the number of the signal for a program that one has ended.

@@ -51,6 +51,29 @@ impl RuntimeFile {
         })
     }
 
+    /// Returns the cluster with the administrator's certificate for the data plane.
+    pub(crate) fn for_principal(&self) -> anyhow::Result<Cluster> {
+        Ok(Cluster { tls: self.principal_files(), ..self.for_operator()? })
+    }
+
+    pub(crate) fn principal_files(&self) -> TlsFiles {
+        let [cert, key] = ["principal-meridian.pem", "principal-meridian-key.pem"].map(|name| self.data_dir.join(name));
+        TlsFiles { ca: self.ca.clone(), cert, key }
+    }
+
+    /// Returns the administrator and the users of the seed, each with its name, its access key ID and its secret.
+    ///
+    /// # Errors
+    /// Fails when their files cannot be read.
+    pub fn users(&self) -> anyhow::Result<Vec<[String; 3]>> {
+        let administrator = self.first_principal()?;
+        let name = administrator.arn.rsplit('/').next().unwrap_or_default().to_owned();
+
+        let mut users = crate::seed::credentials::all(&self.data_dir)?;
+        users.push([name, administrator.access_key, administrator.secret_key.expose().to_owned()]);
+        Ok(users)
+    }
+
     /// Returns the first principal of the principals file, which is the administrator by default.
     pub(crate) fn first_principal(&self) -> anyhow::Result<Principal> {
         load_principals(&self.principals_file, None)?.into_iter().next().context("the principals file is empty")

@@ -1,15 +1,26 @@
-//! Scenarios: timed faults and operators' actions while a user's program runs, and a verdict from its calls.
+//! Scenarios: timed faults and operators' actions while a user's program runs, and a verdict from its requests.
 
+mod catalogue;
+mod diagnosis;
+mod evidence;
 mod file;
+mod observed;
+mod probe;
+mod refusals;
 mod report;
+mod requests;
 mod run;
+mod subject;
+mod uses;
 mod verdict;
 
 #[cfg(test)]
 mod tests;
 
-pub use report::Report;
+pub use probe::Probe;
+pub use report::{Report, ReportDirectory, Summary};
 pub use run::{Conditions, conduct};
+pub use subject::{Mode, Subject};
 
 use crate::chaos_socket::ChaosRequest;
 use crate::seed::Placement;
@@ -20,7 +31,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// The built-in scenarios: the name and the text of each.
-pub const BUILT_IN: [(&str, &str); 7] = [
+pub const BUILT_IN: [(&str, &str); 8] = [
     ("region-outage", include_str!("../scenarios/region-outage.toml")),
     ("frozen-region", include_str!("../scenarios/frozen-region.toml")),
     ("brownout", include_str!("../scenarios/brownout.toml")),
@@ -28,6 +39,7 @@ pub const BUILT_IN: [(&str, &str); 7] = [
     ("partition", include_str!("../scenarios/partition.toml")),
     ("rotation-during-outage", include_str!("../scenarios/rotation-during-outage.toml")),
     ("lost-disk", include_str!("../scenarios/lost-disk.toml")),
+    ("cold-start", include_str!("../scenarios/cold-start.toml")),
 ];
 
 /// A scenario that has been checked for one cluster.
@@ -43,7 +55,7 @@ pub struct Scenario {
     expect: Expect,
 }
 
-/// A fault with its time, which counts from the program's first call.
+/// A fault with its time, which counts from the beginning of the scenario.
 #[derive(Clone, Debug)]
 struct Timed {
     at: Duration,
@@ -62,12 +74,18 @@ enum Action {
     Promote { key: String, to: RegionName },
     /// Rotates a key, without waiting for a Region that is out of reach at the time.
     Rotate { key: String, without: Option<RegionName> },
+    /// Stops the program, and starts it again.
+    Restart,
 }
 
 /// What the program's calls must show.
 #[derive(Clone, Debug)]
 struct Expect {
+    /// Longest time for a request with its repetitions, or for a probe.
     longest_gap: Duration,
+    /// Longest time from a start of the program to its first successful probe.
+    start_within: Duration,
+    lost_requests: usize,
     failed_calls: Option<usize>,
     retries: Option<usize>,
     /// The only Regions that it may call.
@@ -100,6 +118,11 @@ impl Scenario {
         };
         file::parse(&source, name.file_stem().unwrap_or_default().to_string_lossy().into_owned(), setting)
     }
+
+    /// Returns the time of the first step. Nothing that ends earlier is judged.
+    fn first_step(&self) -> Duration {
+        self.faults.iter().map(|timed| timed.at).chain(self.actions.iter().map(|(at, _)| *at)).min().unwrap_or_default()
+    }
 }
 
 /// Returns the text of a built-in scenario.
@@ -120,7 +143,23 @@ pub fn description_of(text: &str) -> String {
     table.get("description").and_then(toml::Value::as_str).unwrap_or_default().to_owned()
 }
 
+impl Action {
+    /// Returns its name in the file.
+    const fn name(&self) -> &'static str {
+        match self {
+            Self::Leave { .. } | Self::Promote { .. } => "promote",
+            Self::Rotate { .. } => "rotate",
+            Self::Restart => "restart",
+        }
+    }
+}
+
 impl Timed {
+    /// Returns when the scenario wants the fault in force.
+    fn period(&self) -> std::ops::Range<Duration> {
+        self.at..self.at + self.length
+    }
+
     /// Returns the Region that the fault strikes, if it is one Region.
     fn region(&self) -> Option<&str> {
         match &self.fault {

@@ -1,9 +1,6 @@
-//! The calls of clients to the Regions' AWS APIs: the faults that strike them, and a record of them for scenarios.
+//! The faults that strike clients' calls to a Region.
 
-use bytes::Bytes;
-use http::header::USER_AGENT;
-use http::request::Parts;
-use http::{HeaderMap, Response};
+use crate::record::Record;
 use kms_aws::StsOperation;
 use kms_types::{KmsOperation, RegionName};
 use parking_lot::Mutex;
@@ -11,17 +8,12 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::time::Duration;
-use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// Longest delay of a call.
 pub const DELAY_MS_MAX: u64 = 120_000;
-/// Most recorded calls. They take about 200 MB.
-pub(crate) const CALLS_MAX: usize = 2_000_000;
-/// The operation of a call that is neither of KMS nor of STS.
-const OTHER: &str = "other operations";
-/// Calls with this user agent only check whether a Region answers, and do not count as a program's.
-const PROBE: &[u8] = b"meridian-probe";
+/// Longest time that a request stays without an answer before its connection is closed. SDKs give up earlier.
+pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(300);
 
 /// A fault between clients and one Region.
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
@@ -139,40 +131,11 @@ impl fmt::Display for CallFault {
     }
 }
 
-/// A call as an endpoint saw it. Times count from the first recorded call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Call {
-    pub(crate) region: RegionName,
-    pub(crate) operation: &'static str,
-    pub(crate) began: Duration,
-    pub(crate) ended: Duration,
-    pub(crate) outcome: Outcome,
-    /// Whether the SDK has marked it as a repeated attempt.
-    pub(crate) is_retry: bool,
-    /// Whether a fault for clients has struck it.
-    pub(crate) is_struck: bool,
-}
-
-/// How a call ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// The client still waits.
-    Pending,
-    Succeeded,
-    /// With an error of the caller, which another attempt would get too.
-    Refused(String),
-    /// With throttling, a server error or no answer.
-    Failed(String),
-}
-
 /// What the doors share: the faults in force, and the record.
 #[derive(Debug, Default)]
 pub(crate) struct Traffic {
     rules: Mutex<Vec<Rule>>,
-    /// `None` unless a scenario runs.
-    calls: Mutex<Option<Vec<Call>>>,
-    first_at: std::sync::OnceLock<Instant>,
-    has_begun: CancellationToken,
+    pub(crate) record: Record,
 }
 
 #[derive(Debug)]
@@ -183,15 +146,9 @@ struct Rule {
     ended: CancellationToken,
 }
 
-/// A call in progress. If it is dropped without an end, the client has given up.
+/// What happens to one call, each effect with the end of its fault. Delays come first.
 #[derive(Debug)]
-pub(crate) struct Passing<'a> {
-    /// What happens to it, each with the end of its fault. Only the last one can be other than a delay.
-    pub(crate) strikes: Vec<(Effect, CancellationToken)>,
-    traffic: &'a Traffic,
-    /// Its place in the record.
-    index: Option<usize>,
-}
+pub(crate) struct Strikes(Vec<(Effect, CancellationToken)>);
 
 impl Traffic {
     /// Puts a fault in force until the returned value is dropped.
@@ -203,31 +160,9 @@ impl Traffic {
         ended.drop_guard()
     }
 
-    /// Begins to record calls.
-    pub(crate) fn record(&self) {
-        *self.calls.lock() = Some(Vec::new());
-    }
-
-    /// Waits for the first recorded call.
-    pub(crate) async fn first_call(&self) {
-        self.has_begun.cancelled().await;
-    }
-
-    /// Returns the time since the first recorded call.
-    pub(crate) fn now(&self) -> Duration {
-        self.first_at.get().map(Instant::elapsed).unwrap_or_default()
-    }
-
-    /// Ends the recording. Returns the calls in the order of their beginning, and the time of the end.
-    pub(crate) fn finish(&self) -> (Vec<Call>, Duration) {
-        let (mut calls, now) = (self.calls.lock().take().unwrap_or_default(), self.now());
-        calls.iter_mut().filter(|call| call.outcome == Outcome::Pending).for_each(|call| call.ended = now);
-        (calls, now)
-    }
-
-    /// Decides what happens to a call that has arrived, and records it.
-    pub(crate) fn begin(&self, region: &RegionName, head: &Parts, body: &[u8]) -> Passing<'_> {
-        let (operation, mut strikes) = (operation_of(head, body), Vec::new());
+    /// Decides what happens to a call that has arrived.
+    pub(crate) fn strike(&self, region: &RegionName, operation: &str) -> Strikes {
+        let mut strikes = Vec::new();
         let applies = |rule: &&mut Rule| {
             !rule.ended.is_cancelled() && rule.fault.region == region.as_str() && rule.fault.covers(operation)
         };
@@ -238,81 +173,35 @@ impl Traffic {
             }
         }
         strikes.sort_by_key(|(effect, _)| !matches!(effect, Effect::Delay { .. }));
-        let delays = strikes.iter().filter(|(effect, _)| matches!(effect, Effect::Delay { .. })).count();
-        strikes.truncate(delays + 1);
-        let is_probe = head.headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(PROBE));
-        let mut record = self.calls.lock();
-        let index = record.as_mut().filter(|calls| !is_probe && calls.len() < CALLS_MAX).map(|calls| {
-            let began = self.first_at.get_or_init(Instant::now).elapsed();
-            self.has_begun.cancel();
-            let (region, is_retry, is_struck) = (region.clone(), is_retry(&head.headers), !strikes.is_empty());
-            calls.push(Call { region, operation, began, ended: began, outcome: Outcome::Pending, is_retry, is_struck });
-            calls.len() - 1
-        });
-        Passing { strikes, traffic: self, index }
+        Strikes(strikes)
     }
 }
 
-impl Passing<'_> {
-    /// Records the answer that the client gets, if there is one.
-    pub(crate) fn end(mut self, answer: Option<&Response<Bytes>>) {
-        self.settle(|| {
-            answer.map_or_else(|| Outcome::Failed("no answer: the connection was closed".into()), outcome_of)
-        });
+impl Strikes {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    fn settle(&mut self, outcome: impl FnOnce() -> Outcome) {
-        let Some(index) = self.index.take() else { return };
-        let outcome = outcome();
-        if let Some(call) = self.traffic.calls.lock().as_mut().and_then(|calls| calls.get_mut(index)) {
-            (call.outcome, call.ended) = (outcome, self.traffic.now());
+    /// Waits for the delays, and for the end of a silence. Returns the first effect that is no delay.
+    pub(crate) async fn wait(self) -> Option<Effect> {
+        for (effect, ended) in self.0 {
+            match effect {
+                Effect::Delay { ms } => tokio::time::sleep(Duration::from_millis(ms)).await,
+                Effect::Silence => {
+                    let _ended = tokio::time::timeout(SILENCE_MAX, ended.cancelled()).await;
+                    return Some(effect);
+                }
+                Effect::Throttle | Effect::Fail { .. } | Effect::LoseAnswers => return Some(effect),
+            }
         }
+        None
     }
 }
 
-impl Drop for Passing<'_> {
-    fn drop(&mut self) {
-        self.settle(|| Outcome::Failed("no answer: the program stopped waiting".to_owned()));
-    }
-}
-
-fn known_operation(name: &str) -> Option<&'static str> {
+/// Returns the name of an operation of KMS or STS.
+pub(crate) fn known_operation(name: &str) -> Option<&'static str> {
     let of_sts = || StsOperation::ALL.map(StsOperation::name).into_iter().find(|known| *known == name);
     KmsOperation::parse(name).map(KmsOperation::name).or_else(of_sts)
-}
-
-/// Returns the operation that `X-Amz-Target` names, or `Action` in a form or a query.
-fn operation_of(head: &Parts, body: &[u8]) -> &'static str {
-    let name = match head.headers.get("x-amz-target") {
-        Some(target) => target.to_str().ok().and_then(|target| target.strip_prefix("TrentService.")),
-        None => {
-            let forms = [str::from_utf8(body).ok(), head.uri.query()].into_iter().flatten();
-            forms.flat_map(|form| form.split('&')).find_map(|pair| pair.strip_prefix("Action="))
-        }
-    };
-    name.and_then(known_operation).unwrap_or(OTHER)
-}
-
-/// Reads `amz-sdk-request: attempt=2; max=3`, which the AWS SDKs send.
-fn is_retry(headers: &HeaderMap) -> bool {
-    let value = headers.get("amz-sdk-request").and_then(|value| value.to_str().ok()).unwrap_or_default();
-    value.split(';').filter_map(|part| part.trim().strip_prefix("attempt=")).any(|attempt| attempt != "1")
-}
-
-fn outcome_of(answer: &Response<Bytes>) -> Outcome {
-    let status = answer.status();
-    if status.is_success() {
-        return Outcome::Succeeded;
-    }
-    let body = String::from_utf8_lossy(answer.body());
-    let between = |before, after| Some(body.split_once(before)?.1.split_once(after)?.0);
-    let code = between("\"__type\":\"", "\"").or_else(|| between("<Code>", "<")).unwrap_or("error");
-    let text = format!("{code} ({})", status.as_u16());
-    if status.is_server_error() || code.starts_with("Throttling") {
-        Outcome::Failed(text)
-    } else {
-        Outcome::Refused(text)
-    }
 }
 
 #[cfg(test)]

@@ -24,8 +24,11 @@ pub fn write(directory: &Path, texts: &[(&str, &str)]) -> anyhow::Result<Option<
     replace(directory, &texts.iter().map(|(name, _)| *name).collect::<Vec<_>>(), texts)
 }
 
-/// Moves the files with these names away, and writes `texts`, which may be fewer.
-pub(crate) fn replace(directory: &Path, names: &[&str], texts: &[(&str, &str)]) -> anyhow::Result<Option<PathBuf>> {
+/// Moves the files with these names away, and writes `texts`, which may be fewer. Returns where those files are now.
+///
+/// # Errors
+/// Fails when a file cannot be moved or written.
+pub fn replace(directory: &Path, names: &[&str], texts: &[(&str, &str)]) -> anyhow::Result<Option<PathBuf>> {
     let failed = || format!("cannot write the report to {}", directory.display());
     std::fs::create_dir_all(directory).with_context(failed)?;
     // Two runs can end together. A file system without locks loses only that protection.

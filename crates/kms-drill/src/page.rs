@@ -17,10 +17,16 @@ pub struct Page {
     pub title: String,
     /// The result in a few words.
     pub verdict: (Tone, String),
+    /// Whether it is appended to another page, and so has no head of its own.
+    pub is_appended: bool,
+    /// What the reader must see first.
+    pub alerts: Vec<Alert>,
     /// Labelled values below the heading.
     pub facts: Vec<(&'static str, String)>,
     /// Up to four large numbers, each with its meaning.
     pub figures: Vec<(String, String)>,
+    /// Tables above the timeline.
+    pub overview: Vec<Section>,
     /// The timeline. Its steps are also listed.
     pub chart: Chart,
     /// What the legend calls the shaded periods.
@@ -51,8 +57,20 @@ pub enum Tone {
     Untried,
 }
 
+/// A finding that stands out.
+#[derive(Clone, Debug)]
+pub struct Alert {
+    /// Its colour.
+    pub tone: Tone,
+    /// What has happened.
+    pub heading: String,
+    /// The details, such as the cause and the repair.
+    pub lines: Vec<String>,
+}
+
 /// A heading with a paragraph and a table.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Template)]
+#[template(path = "section.html")]
 pub struct Section {
     /// The heading.
     pub heading: String,

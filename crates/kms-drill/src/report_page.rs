@@ -14,6 +14,9 @@ use std::time::Duration;
 pub(crate) fn of(report: &Report, signer: &RegionName) -> Page {
     let region = report.outage.as_ref().map(|outage| outage.region.as_str()).unwrap_or_default();
     Page {
+        is_appended: false,
+        alerts: Vec::new(),
+        overview: Vec::new(),
         title: match report.drill {
             "region-loss" => format!("Loss of the Region {region}"),
             "restore" => format!("Loss of the disk of {region}"),

@@ -1,6 +1,11 @@
 //! The choice of a Region, for the agent and the Kubernetes plugin: their order, and when the next one is asked.
 //!
-//! The callers decide what makes a Region usable, and which answers count as failures.
+//! The callers decide what makes a Region usable, and which answers count as failures. [`Use`] and [`Cause`] give all
+//! tools the same words for what does not fail over.
+
+mod uses;
+
+pub use uses::{Cause, Use};
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;

@@ -22,6 +22,7 @@ const AFTER: Duration = Duration::from_secs(3);
 /// Without this time after the last fault, a program would have no chance to recover.
 const AFTER_MIN: Duration = Duration::from_secs(1);
 const LONGEST_GAP: Duration = Duration::from_secs(5);
+const START_WITHIN: Duration = Duration::from_secs(10);
 const LATENCY_MS_MAX: u64 = 10_000;
 const KIB_MAX: u64 = 10_000_000;
 
@@ -40,7 +41,7 @@ const FAULTS: [(&str, &[&str]); 12] = [
     ("silence", &["region", "operations", "share", "random_seed"]),
     ("lose-answers", &["region", "operations", "share", "random_seed"]),
 ];
-const ACTIONS: [(&str, &[&str]); 2] = [("promote", &["region", "key", "to"]), ("rotate", &["key"])];
+const ACTIONS: [(&str, &[&str]); 3] = [("promote", &["region", "key", "to"]), ("rotate", &["key"]), ("restart", &[])];
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -79,6 +80,8 @@ struct Step {
 #[serde(default, deny_unknown_fields)]
 struct Expectations {
     longest_gap: Option<Text>,
+    start_within: Option<Text>,
+    lost_requests: usize,
     failed_calls: Option<usize>,
     retries: Option<usize>,
     regions: Option<Vec<Text>>,
@@ -112,11 +115,13 @@ pub(super) fn parse(source: &Source, name: String, setting: Setting<'_>) -> Chec
     }
     faults.sort_by_key(|timed| timed.at);
     actions.sort_by_key(|(at, _)| *at);
-    let Expectations { longest_gap, failed_calls, retries, regions, returns } = file.expect;
+    let Expectations { longest_gap, start_within, lost_requests, failed_calls, retries, regions, returns } =
+        file.expect;
     let longest_gap = longest_gap.map_or(Ok(LONGEST_GAP), |gap| reader.time(&gap, Duration::from_millis(1)))?;
+    let start_within = start_within.map_or(Ok(START_WITHIN), |time| reader.time(&time, Duration::from_millis(1)))?;
     let regions = regions.map(|regions| regions.iter().map(|name| reader.region(Some(name))).collect()).transpose()?;
     let after = file.after.map_or(Ok(AFTER), |after| reader.time(&after, AFTER_MIN))?;
-    let expect = Expect { longest_gap, failed_calls, retries, regions, returns };
+    let expect = Expect { longest_gap, start_within, lost_requests, failed_calls, retries, regions, returns };
     Ok(Scenario { name, description: file.description, faults, actions, after, expect })
 }
 
@@ -190,8 +195,12 @@ impl Reader<'_> {
             return Err(self.source.mistake(fault, "a step has either a `fault` or an `action`"));
         }
         let at = self.time(&step.at, Duration::ZERO)?;
-        if self.kind(step, name, &ACTIONS, "")? == "rotate" {
-            let in_force = faults.iter().filter(|timed| (timed.at..timed.at + timed.length).contains(&at));
+        let kind = self.kind(step, name, &ACTIONS, "")?;
+        if kind == "restart" {
+            return Ok((at, Action::Restart));
+        }
+        if kind == "rotate" {
+            let in_force = faults.iter().filter(|timed| timed.period().contains(&at));
             let lost = in_force.filter(|timed| !matches!(timed.fault, ChaosRequest::Calls(_))).find_map(Timed::region);
             let (key, holders) = self.key(table)?;
             let without = lost.filter(|lost| holders.iter().any(|holder| holder == lost));

@@ -1,25 +1,33 @@
 //! The report of a scenario: as JSON for programs, as the drills' page for people, and as JUnit XML for CI.
 
-use super::Scenario;
-use super::verdict::{Ending, Observed, Return};
+mod directory;
+mod junit;
+mod page;
+mod summary;
+
+pub use directory::ReportDirectory;
+pub use summary::Summary;
+
+use super::observed::{Observed, Return};
+use super::uses::UseFigures;
+use super::verdict::{self, Judgement};
+use super::{Scenario, Subject};
+use crate::record::Outcome;
 use crate::runtime_file::RuntimeFile;
-use crate::traffic::Outcome;
-use kms_client::text::{counted, grouped, time};
-use kms_drill::directory;
 use kms_drill::figures::{Course, RegionFigures};
 use kms_drill::journal::Step;
-use kms_drill::page::{Page, Tone};
+use kms_drill::page::{Alert, Tone};
 use kms_drill::samples::{Sample, Samples, Work};
-use kms_drill::timeline::{Chart, Period};
-use kms_drill::verdict::{Promise, millis, seconds};
+use kms_drill::timeline::Period;
+use kms_drill::verdict::{Promise, millis};
 use serde::Serialize;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
 
+/// Most uses whose losses are explained above the table of all uses.
+const LOSSES_SHOWN: usize = 3;
 /// Version of the report.
 const FORMAT: u32 = 1;
 
-/// The whole report. Members are only added. Times count from the program's first call.
+/// The whole report. Members are only added. Times count from the beginning of the scenario.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     format: u32,
@@ -33,11 +41,25 @@ pub struct Report {
     duration_ms: u64,
     /// Whether every expectation was tried and kept.
     pub passed: bool,
+    /// `Passed`, `Failed` or `Not proven`.
+    pub verdict: &'static str,
     /// Each expectation with its finding.
     pub expectations: Vec<Promise>,
     /// Absent if the program still ran at the end.
     exit_code: Option<u8>,
+    /// The longest wait of any use. Idle time does not count.
     longest_gap_ms: u64,
+    /// Requests to KMS from the first step on.
+    requests: usize,
+    lost_requests: usize,
+    uses: Vec<UseFigures>,
+    probe: Option<ProbeFigures>,
+    /// How often the program was started.
+    runs: usize,
+    failed_runs: usize,
+    /// What the verdict assumes, or cannot see.
+    pub notes: Vec<String>,
+    /// Calls that have reached a Region, also from the agent.
     calls: u64,
     failed_calls: u64,
     /// Calls that an SDK has marked as repeated attempts.
@@ -56,14 +78,19 @@ pub struct Report {
     course: Course,
 }
 
-impl Report {
-    /// The file with the page.
-    pub const PAGE: &'static str = "scenario.html";
+#[derive(Clone, Debug, Serialize)]
+struct ProbeFigures {
+    /// The URL or the command.
+    target: String,
+    probes: usize,
+    failed: usize,
+}
 
+impl Report {
     pub(super) fn of(
         scenario: &Scenario,
         cluster: &RuntimeFile,
-        command: String,
+        subject: &Subject,
         seen: &Observed,
         steps: Vec<Step>,
     ) -> Self {
@@ -78,26 +105,38 @@ impl Report {
         let figures = |(name, samples): &(String, Samples)| {
             RegionFigures::of(name, faults.iter().all(|period| period.region != *name), samples)
         };
-        let expectations = seen.judge(scenario);
+
+        let Judgement { expectations, uses, notes } = verdict::judge(scenario, seen);
+        let probe = subject.probe.as_ref().zip(seen.probes.as_ref()).map(|(target, probes)| ProbeFigures {
+            target: target.to_string(),
+            probes: probes.len(),
+            failed: probes.iter().filter(|probe| probe.error.is_some()).count(),
+        });
+
         let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or_default();
         let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
         Self {
             format: FORMAT,
             scenario: scenario.name.clone(),
             description: scenario.description.clone(),
-            command,
+            command: subject.line(),
             version: env!("CARGO_PKG_VERSION"),
             started_at_ms: now.saturating_sub(millis(seen.ended)),
             duration_ms: millis(seen.ended),
             passed: expectations.iter().all(|expectation| expectation.kept),
+            verdict: word_for(tone_of(&expectations)),
             expectations,
-            exit_code: match seen.ending {
-                Ending::Exited(code) => Some(code),
-                Ending::Stopped => None,
-            },
-            longest_gap_ms: millis(seen.longest_gap().length()),
-            calls: count(seen.calls.iter().filter(|call| call.outcome != Outcome::Pending).count()),
-            failed_calls: count(seen.failed()),
+            exit_code: seen.exits.last().filter(|exit| !exit.is_stopped).map(|exit| exit.code),
+            longest_gap_ms: uses.iter().map(|usage| usage.longest_wait_ms).max().unwrap_or_default(),
+            requests: uses.iter().map(|usage| usage.requests).sum(),
+            lost_requests: verdict::lost(&uses),
+            uses,
+            probe,
+            runs: seen.exits.len(),
+            failed_runs: seen.exits.iter().filter(|exit| exit.is_failure()).count(),
+            notes,
+            calls: count(seen.to_regions().filter(|call| call.outcome != Outcome::Pending).count()),
+            failed_calls: count(seen.to_regions().filter_map(|call| call.error()).count()),
             retries: count(seen.retries()),
             regions_used: seen.regions().into_iter().map(ToString::to_string).collect(),
             came_back: seen.came_back().filter(|(_, it)| *it != Return::NeverLeft).map(|(_, it)| it != Return::NotYet),
@@ -109,98 +148,52 @@ impl Report {
         }
     }
 
-    /// Returns the verdict: `Passed`, `Failed` or `Not proven`.
+    /// Returns the uses that have lost the most requests, each with its cause and its repair.
     #[must_use]
-    pub fn verdict(&self) -> (Tone, &'static str) {
-        if self.passed {
-            (Tone::Kept, "Passed")
-        } else if self.expectations.iter().any(Promise::is_broken) {
-            (Tone::Broken, "Failed")
-        } else {
-            (Tone::Untried, "Not proven")
-        }
+    pub fn losses(&self) -> Vec<Alert> {
+        let tone = if tone_of(&self.expectations) == Tone::Broken { Tone::Broken } else { Tone::Untried };
+        let alert = |usage: &UseFigures| {
+            let diagnosis = usage.diagnosis.as_ref()?;
+            let lines = vec![diagnosis.cause.clone(), format!("Repair: {}", diagnosis.repair)];
+            Some(Alert { tone, heading: usage.loss_in_words(), lines })
+        };
+        self.uses.iter().filter_map(alert).take(LOSSES_SHOWN).collect()
     }
 
-    /// Writes the three files. Returns where an earlier report in this directory is now.
-    ///
-    /// # Errors
-    /// Fails when a file cannot be written.
-    pub fn save(&self, directory: &Path) -> anyhow::Result<Option<PathBuf>> {
-        let (json, page) = (serde_json::to_string_pretty(self)? + "\n", self.page().to_string());
-        directory::write(directory, &[("scenario.json", &json), (Self::PAGE, &page), ("junit.xml", &self.junit())])
-    }
-
-    fn page(&self) -> Page {
-        let (tone, verdict) = self.verdict();
-        let length = |ms| seconds(Duration::from_millis(ms));
-        let used = if self.regions_used.is_empty() { "none".to_owned() } else { self.regions_used.join(", ") };
-        let facts = [
-            ("Scenario", self.description.clone()),
-            ("Program", self.command.clone()),
-            ("Begun", format!("{}, for {}", time(self.started_at_ms), length(self.duration_ms))),
-            ("Came back", self.return_in_words.clone()),
-        ];
-        Page {
-            title: format!("Scenario {}", self.scenario),
-            verdict: (tone, verdict.to_owned()),
-            facts: facts.into_iter().filter(|(_, value)| !value.is_empty()).collect(),
-            figures: vec![
-                (length(self.longest_gap_ms), "longest time without a successful call".to_owned()),
-                (grouped(self.failed_calls), format!("failed of {} calls", grouped(self.calls))),
-                (grouped(self.retries), "retries by the SDK".to_owned()),
-                (counted(self.regions_used.len(), "Region"), format!("used: {used}")),
-            ],
-            chart: Chart {
-                duration_ms: self.duration_ms,
-                course: self.course.clone(),
-                steps: self.steps.clone(),
-                outages: self.faults.clone(),
-                ..Chart::default()
-            },
-            outage_label: "fault",
-            promises_heading: "Expectations",
-            promises: self.expectations.clone(),
-            regions: self.regions.clone(),
-            footer: format!(
-                "Written by Meridian {} from the calls that reached the AWS endpoints of its development cluster. An \
-                 answer counts as slow after 250 ms.",
-                self.version
-            ),
-            ..Page::default()
+    /// Returns the expectations that decide against a pass: the broken ones, or else the first that was not tried.
+    fn objections(&self) -> Vec<&Promise> {
+        let broken: Vec<_> = self.expectations.iter().filter(|expectation| expectation.is_broken()).collect();
+        if !broken.is_empty() {
+            return broken;
         }
+        self.expectations.iter().filter(|expectation| !expectation.kept).take(1).collect()
     }
+}
 
-    /// Returns one test case for each expectation. One that was not tried is a failure too, because CI systems count a
-    /// skipped case as a pass.
-    pub(super) fn junit(&self) -> String {
-        let escape = |text: &str| quick_xml::escape::escape(text.replace(char::is_control, " ")).into_owned();
-        let (name, tests) = (escape(&self.scenario), self.expectations.len());
-        let failures = self.expectations.iter().filter(|expectation| !expectation.kept).count();
-        let time = Duration::from_millis(self.duration_ms).as_secs_f64();
-        let mut text = format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n  \
-             <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"0\" time=\"{time}\">\n"
-        );
-        for expectation in &self.expectations {
-            let finding = escape(&expectation.finding);
-            let result = if expectation.kept {
-                format!("<system-out>{finding}</system-out>")
-            } else {
-                format!("<failure type=\"{}\" message=\"{finding}\"/>", expectation.word())
-            };
-            let case = escape(&expectation.promise);
-            text += &format!("    <testcase classname=\"{name}\" name=\"{case}\">{result}</testcase>\n");
-        }
-        text + "  </testsuite>\n</testsuites>\n"
+fn tone_of(expectations: &[Promise]) -> Tone {
+    if expectations.iter().any(Promise::is_broken) {
+        Tone::Broken
+    } else if expectations.iter().all(|expectation| expectation.kept) {
+        Tone::Kept
+    } else {
+        Tone::Untried
+    }
+}
+
+const fn word_for(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Kept => "Passed",
+        Tone::Broken => "Failed",
+        Tone::Untried => "Not proven",
     }
 }
 
 /// Returns the calls to a Region that have ended.
 fn samples(seen: &Observed, region: &str) -> Samples {
     let mut samples = Samples::default();
-    for call in seen.calls.iter().filter(|call| call.region.as_str() == region && call.outcome != Outcome::Pending) {
+    for call in seen.to_regions().filter(|call| call.region.as_str() == region && call.outcome != Outcome::Pending) {
         let (began, took) = (call.began, call.ended.saturating_sub(call.began));
-        let error = call.error().map(|error| format!("{} in {region}: {error}", call.operation));
+        let error = call.error().map(|error| format!("{} in {region}: {error}", call.usage.operation));
         samples.add(Sample { work: Work::Api, began, took, is_answered: error.is_none() }, error);
     }
     samples

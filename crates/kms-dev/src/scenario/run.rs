@@ -1,134 +1,247 @@
 //! Carries out the steps of a scenario while a program runs, and records what happens.
 
-use super::verdict::{Ending, Observed};
-use super::{Action, Report, Scenario, Timed};
+use super::catalogue::Catalogue;
+use super::observed::Observed;
+use super::subject::{Cues, Runner, WAIT_MAX};
+use super::{Action, Report, Scenario, Subject, Timed, uses};
 use crate::chaos_socket::{self, ChaosReply, ChaosRequest};
+use crate::environment::Environment;
 use crate::faults::in_words;
-use crate::program::{Program, exit_code};
+use crate::program::Program;
+use crate::runtime_file::RuntimeFile;
 use crate::{RESTART_TIMEOUT, Running, ready};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use futures::FutureExt as _;
-use kms_client::{Client, Cluster};
+use kms_client::Client;
 use kms_drill::journal::{Journal, Watcher};
 use kms_drill::steps::{self, Actor, DrilledKey};
 use kms_drill::verdict::millis;
-use kms_tls::TlsFiles;
 use parking_lot::Mutex;
-use std::ops::Range;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Longest time for an operator's action.
 const ACTION_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time between two checks for unserved requests after the last step.
+const POLL_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a run needs besides its scenario.
+/// What a run needs besides its scenario and its program.
 #[expect(missing_debug_implementations, reason = "a watcher has no `Debug`")]
-pub struct Conditions {
-    /// Longest wait for the program's first call.
+pub struct Conditions<'a> {
+    /// Longest wait for the program's first call, or for its first successful probe.
     pub first_call_within: Duration,
+    /// The agent that is to be the program's endpoint.
+    pub agent: Option<SocketAddr>,
+    /// Returns the program's environment for these addresses.
+    pub environment: &'a dyn Fn(&RuntimeFile) -> anyhow::Result<Environment>,
     /// Cancelled to interrupt the run.
     pub shutdown: CancellationToken,
     /// Gets each step when it happens.
     pub watcher: Arc<dyn Watcher>,
 }
 
-/// Starts a program with `start`, runs a scenario from its first call on, and judges it. The program has ended when
-/// this returns.
+/// Runs a program through a scenario, and judges it. The program has ended when this returns.
 ///
 /// # Errors
 /// Fails when the program cannot be started, or the run is interrupted.
 pub async fn conduct(
     scenario: &Scenario,
+    subject: &Subject,
     running: &Running,
-    conditions: Conditions,
-    start: impl FnOnce() -> anyhow::Result<Program>,
+    conditions: Conditions<'_>,
 ) -> anyhow::Result<Report> {
-    let run = Run::new(scenario, running, conditions.watcher)?;
-    running.traffic.record();
-    let mut program = start()?;
-    let course = async {
-        tokio::select! {
-            status = program.wait() => status.map(|status| (Ending::Exited(exit_code(status)), None)),
-            done = run.steps(conditions.first_call_within).boxed_local() => {
-                Ok((Ending::Stopped, done.err().map(|problem| format!("{problem:#}"))))
-            }
-        }
-    };
-    let outcome = conditions.shutdown.run_until_cancelled(course).await;
-    let (calls, ended) = running.traffic.finish();
-    let line = program.line.clone();
-    program.stop().await?;
-    let (ending, problem) = outcome.context("interrupted, so there is no verdict")??;
-    let Run { actor: Actor { journal, .. }, faults, actions, .. } = run;
-    match ending {
-        Ending::Exited(code) => journal.step_at(ended, "exit", format!("The program ends with exit code {code}.")),
-        Ending::Stopped => journal.step_at(ended, "end", "The program gets SIGTERM."),
+    let record = &running.traffic.record;
+    for [name, access_key, _secret] in running.cluster.users()? {
+        record.name_caller(access_key, format!("user/{name}"));
     }
-    let mut observed =
-        Observed { calls, faults: faults.into_inner(), actions: actions.into_inner(), problem, ended, ending };
-    observed.date_back(scenario);
-    Ok(Report::of(scenario, &running.cluster, line, &observed, journal.steps()))
+    let mut doors = JoinSet::new();
+    let environment = (conditions.environment)(&open_doors(running, conditions.agent, &mut doors).await?)?;
+
+    let seen = Mutex::new(Observed {
+        faults: vec![None; scenario.faults.len()],
+        probes: subject.probe.is_some().then(Vec::new),
+        ..Observed::default()
+    });
+    let journal = Arc::new(Journal::new(conditions.watcher));
+    let actor = Actor {
+        operator: Client::new(running.cluster.for_operator()?)?,
+        principal: Client::new(running.cluster.for_principal()?)?,
+        journal: Arc::clone(&journal),
+    };
+    let runner = Runner {
+        subject,
+        environment: &environment,
+        expect: &scenario.expect,
+        record,
+        seen: &seen,
+        cues: Cues::default(),
+    };
+    let run = Run { scenario, running, actor, runner, first_call_within: conditions.first_call_within };
+
+    let mut program = None;
+    let outcome = conditions.shutdown.run_until_cancelled(run.course(&mut program).boxed_local()).await;
+    let (calls, ended) = record.finish();
+    run.runner.stop(&mut program, ended).await?;
+    outcome.context("interrupted, so there is no verdict")??;
+
+    let mut seen = Observed { calls, ended, ..std::mem::take(&mut *seen.lock()) };
+    seen.catalogue.update(running).await?;
+    seen.date_back(scenario);
+    match seen.exits.last() {
+        Some(exit) if exit.is_stopped => journal.step_at(exit.at, "end", "The program gets SIGTERM."),
+        Some(exit) => journal.step_at(exit.at, "exit", format!("The program ends with exit code {}.", exit.code)),
+        None => {}
+    }
+    Ok(Report::of(scenario, &running.cluster, subject, &seen, journal.steps()))
+}
+
+/// Opens the doors that only a scenario has. Returns the cluster's addresses as the program gets them.
+async fn open_doors(
+    running: &Running,
+    agent: Option<SocketAddr>,
+    tasks: &mut JoinSet<()>,
+) -> anyhow::Result<RuntimeFile> {
+    let mut addresses = running.cluster.clone();
+    for region in &mut addresses.regions {
+        region.grpc = running.routes.open_grpc(&running.cluster, region, tasks).await?.to_string();
+    }
+    if let Some(agent) = agent {
+        addresses.front_door = format!("http://{}", running.routes.open_for_agent(agent, tasks).await?);
+    }
+    Ok(addresses)
 }
 
 struct Run<'a> {
     scenario: &'a Scenario,
     running: &'a Running,
     actor: Actor,
-    /// As in [`Observed`].
-    faults: Mutex<Vec<Option<Range<Duration>>>>,
-    actions: Mutex<Vec<Duration>>,
+    runner: Runner<'a>,
+    first_call_within: Duration,
 }
 
-impl<'a> Run<'a> {
-    fn new(scenario: &'a Scenario, running: &'a Running, watcher: Arc<dyn Watcher>) -> anyhow::Result<Self> {
-        let (cluster, directory) = (running.cluster.for_operator()?, &running.cluster.data_dir);
-        let [cert, key] = ["principal-meridian.pem", "principal-meridian-key.pem"].map(|name| directory.join(name));
-        let principal = Cluster { tls: TlsFiles { ca: cluster.tls.ca.clone(), cert, key }, ..cluster.clone() };
-        let journal = Arc::new(Journal::new(watcher));
-        let actor = Actor { operator: Client::new(cluster)?, principal: Client::new(principal)?, journal };
-        let faults = Mutex::new(vec![None; scenario.faults.len()]);
-        Ok(Self { scenario, running, actor, faults, actions: Mutex::default() })
-    }
+impl Run<'_> {
+    /// Runs the program beside the steps, for as long as it is to be watched.
+    async fn course(&self, program: &mut Option<Program>) -> anyhow::Result<()> {
+        self.runner.prepare().await?;
+        let mut catalogue = Catalogue::default();
+        catalogue.update(self.running).await?;
+        self.runner.seen.lock().catalogue = catalogue;
 
-    async fn steps(&self, first_call_within: Duration) -> anyhow::Result<()> {
-        if timeout(first_call_within, self.running.traffic.first_call()).await.is_err() {
-            self.actor.journal.say(&format!("The program has made no call within {}.", in_words(first_call_within)));
-            return Ok(());
+        // A fault at 0 s must strike the first call.
+        for (index, timed) in self.scenario.faults.iter().enumerate().filter(|(_, timed)| timed.at.is_zero()) {
+            self.cause(index, timed).await?;
         }
-        self.actor.journal.begin();
-        self.actor.journal.step_at(Duration::ZERO, "first call", "The program makes its first call.");
-        let faults = self.scenario.faults.iter().enumerate().map(|(index, timed)| self.fault(index, timed));
-        tokio::try_join!(futures::future::try_join_all(faults), self.act())?;
-        sleep(self.scenario.after).await;
+        if self.scenario.faults.iter().any(|timed| timed.at.is_zero()) {
+            self.begin("start", "The program starts.");
+        }
+
+        tokio::select! {
+            ended = self.runner.run(program).boxed_local() => ended?,
+            problem = self.steps().boxed_local() => self.runner.seen.lock().problem = Some(problem),
+        }
         Ok(())
     }
 
-    fn now(&self) -> Duration {
-        self.running.traffic.now()
+    /// Takes all steps. Returns only with a problem, because otherwise the program's side ends the run.
+    async fn steps(&self) -> String {
+        if timeout(self.first_call_within, self.await_beginning()).await.is_err() {
+            let within = in_words(self.first_call_within);
+            if self.runner.subject.probe.is_none() {
+                self.actor.journal.say(&format!("The program has made no call within {within}."));
+                return "It made no call, so no step began.".to_owned();
+            }
+            let error = self.runner.cues.probe_error.lock().clone().unwrap_or_else(|| "no answer".to_owned());
+            return format!("The probe did not succeed within {within}, so no step began: {error}.");
+        }
+
+        let faults = self.scenario.faults.iter().enumerate().map(|(index, timed)| self.fault(index, timed));
+        if let Err(error) = tokio::try_join!(futures::future::try_join_all(faults), self.act()) {
+            return format!("A step could not be carried out: {error:#}");
+        }
+        self.await_open_requests().await;
+
+        self.runner.cues.is_over.cancel();
+        sleep(WAIT_MAX).await;
+        "The program did not end within an hour after the last step.".to_owned()
     }
 
-    /// Causes a fault at its time, and returns when its Region serves again.
-    async fn fault(&self, index: usize, timed: &Timed) -> anyhow::Result<()> {
-        let (journal, cluster) = (&self.actor.journal, &self.running.cluster);
-        sleep(timed.at.saturating_sub(self.now())).await;
+    async fn await_beginning(&self) {
+        if self.runner.record.has_begun() {
+            return;
+        }
+        if self.runner.subject.probe.is_some() {
+            self.runner.cues.is_up.cancelled().await;
+            self.begin("first probe", "The probe succeeds for the first time.");
+        } else {
+            self.runner.record.first_call().await;
+            self.begin("first call", "The program makes its first call.");
+        }
+    }
+
+    fn begin(&self, name: &str, text: &str) {
+        self.runner.record.start_clock();
+        self.actor.journal.begin();
+        self.actor.journal.step_at(Duration::ZERO, name, text);
+    }
+
+    /// Watches the program after the last step, and then until each request of the steps is served or out of time.
+    async fn await_open_requests(&self) {
+        let steps_ended = self.now();
+        sleep(self.scenario.after).await;
+
+        let catalogue = self.runner.seen.lock().catalogue.clone();
+        let deadline =
+            || self.runner.record.read(|calls| uses::last_deadline(self.scenario, calls, &catalogue, steps_ended));
+        while deadline().is_some_and(|deadline| self.now() <= deadline) {
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.runner.record.now()
+    }
+
+    /// Puts a fault in force. The cluster ends it.
+    async fn cause(&self, index: usize, timed: &Timed) -> anyhow::Result<()> {
         let request = ChaosRequest::Timed { fault: Box::new(timed.fault.clone()), ms: millis(timed.length) };
-        if let ChaosReply::Refused { message } = chaos_socket::call(&cluster.control_socket, &request).await? {
+        if let ChaosReply::Refused { message } =
+            chaos_socket::call(&self.running.cluster.control_socket, &request).await?
+        {
             bail!(message);
         }
+
         let began = self.now();
-        if let Some(period) = self.faults.lock().get_mut(index) {
+        if let Some(period) = self.runner.seen.lock().faults.get_mut(index) {
             *period = Some(began..began + timed.length);
         }
-        journal.step_at(began, timed.name, timed.fault.describe().unwrap_or_default());
+        self.actor.journal.step_at(began, timed.name, timed.fault.describe().unwrap_or_default());
+        Ok(())
+    }
+
+    /// Causes a fault at its time, unless it was due at the start. Returns when its Region serves again.
+    async fn fault(&self, index: usize, timed: &Timed) -> anyhow::Result<()> {
+        if !timed.at.is_zero() {
+            sleep(timed.at.saturating_sub(self.now())).await;
+            self.cause(index, timed).await?;
+        }
         sleep(timed.length).await;
-        let Some(region) = cluster.regions.iter().find(|it| timed.fault.process() == Some(&it.region)) else {
+
+        let journal = &self.actor.journal;
+        let Some(stopped) =
+            self.running.cluster.regions.iter().find(|known| timed.fault.process() == Some(&known.region))
+        else {
             journal.step_at(self.now(), &format!("{} ends", timed.name), format!("The fault `{}` ends.", timed.name));
             return Ok(());
         };
-        let (name, is_ready) = (&region.region, ready::wait_ready(region.ops.parse()?, RESTART_TIMEOUT).await);
-        ensure!(is_ready, "Region {name} did not become ready again");
+        let name = &stopped.region;
+        ensure!(
+            ready::wait_ready(stopped.ops.parse()?, RESTART_TIMEOUT).await,
+            "Region {name} did not become ready again"
+        );
         journal.step_at(self.now(), "back", format!("Region {name} serves again."));
         Ok(())
     }
@@ -138,7 +251,9 @@ impl<'a> Run<'a> {
         let Actor { operator, journal, .. } = &self.actor;
         for (at, action) in &self.scenario.actions {
             sleep(at.saturating_sub(self.now())).await;
-            let (began, until) = (self.now(), Instant::now() + ACTION_TIMEOUT);
+            let began = self.now();
+            let until = Instant::now() + ACTION_TIMEOUT;
+
             match action {
                 Action::Leave { from, to } => {
                     steps::leave(&self.actor, from, to, until).await.map_err(|reason| anyhow!(reason))?;
@@ -154,8 +269,12 @@ impl<'a> Run<'a> {
                     rotated.map_err(|reason| anyhow!(reason))?;
                     journal.step("rotated", format!("{name} encrypts with new material."));
                 }
+                Action::Restart => {
+                    self.runner.restart().await;
+                    journal.step("restart", "The program was stopped, and starts again.");
+                }
             }
-            self.actions.lock().push(began);
+            self.runner.seen.lock().actions.push(began..self.now());
         }
         Ok(())
     }

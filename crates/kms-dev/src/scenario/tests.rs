@@ -1,9 +1,9 @@
-//! Claims about scenario files and verdicts.
+//! Claims about scenario files.
 
-use super::verdict::{Ending, Observed};
+mod verdicts;
+
 use super::*;
 use crate::seed::Seed;
-use crate::traffic::{Call, Outcome};
 
 const US: &str = "us-east-1";
 const EU: &str = "eu-west-1";
@@ -75,84 +75,4 @@ fn no_damage_to_a_file_causes_a_panic() {
             }
         }
     }
-}
-
-/// A call every 100 ms during these seconds.
-fn calls(region: &str, operation: &'static str, seconds: std::ops::Range<u64>, outcome: &Outcome) -> Vec<Call> {
-    let call = |tenth| Call {
-        region: RegionName::parse(region).unwrap(),
-        operation,
-        began: Duration::from_millis(tenth * 100),
-        ended: Duration::from_millis(tenth * 100 + 5),
-        outcome: outcome.clone(),
-        is_retry: false,
-        is_struck: false,
-    };
-    (seconds.start * 10..seconds.end * 10).map(call).collect()
-}
-
-fn good(region: &str, seconds: std::ops::Range<u64>) -> Vec<Call> {
-    calls(region, "Decrypt", seconds, &Outcome::Succeeded)
-}
-
-fn bad(region: &str, seconds: std::ops::Range<u64>) -> Vec<Call> {
-    calls(region, "Decrypt", seconds, &Outcome::Failed("503".to_owned()))
-}
-
-/// Returns the findings of the expectations that are not kept, for a run that ends at this second.
-fn faults_of(text: &str, parts: &[Vec<Call>], ended: u64, ending: Ending) -> Vec<String> {
-    let (scenario, ended) = (parse(text).unwrap(), Duration::from_secs(ended));
-    let mut calls = parts.concat();
-    calls.sort_by_key(|call| call.began);
-    let faults = scenario.faults.iter().map(|it| (it.at < ended).then(|| it.at..it.at + it.length)).collect();
-    let observed = Observed { calls, faults, actions: Vec::new(), problem: None, ended, ending };
-    let promises = observed.judge(&scenario).into_iter().filter(|promise| !promise.kept);
-    promises.map(|promise| format!("{}: {}", promise.word(), promise.finding)).collect()
-}
-
-#[test]
-fn a_program_that_fails_over_passes_unless_more_is_expected() {
-    let parts = [good(US, 0..2), bad(US, 2..3), good(EU, 3..15)];
-    assert_eq!(faults_of(KILL, &parts, 15, Ending::Stopped), [""; 0]);
-    assert_eq!(faults_of(KILL, &parts, 15, Ending::Exited(3)), ["broken: It ended with exit code 3."]);
-    let strict = format!("{KILL}[expect]\nfailed_calls = 9\nretries = 0\nregions = ['us-east-1']\nreturns = true");
-    assert_eq!(
-        faults_of(&strict, &parts, 15, Ending::Stopped),
-        [
-            "broken: It had 10.",
-            "broken: It called us-east-1, eu-west-1.",
-            "broken: It was not back in us-east-1 at the end."
-        ]
-    );
-}
-
-#[test]
-fn an_outage_is_found_however_the_program_hides_it() {
-    let first = |parts: &[Vec<Call>], ended, ending| {
-        faults_of(KILL, parts, ended, ending).into_iter().find(|it| it.starts_with("broken")).unwrap()
-    };
-    let waits = [good(US, 0..2), bad(US, 2..12), good(US, 12..15)];
-    assert!(first(&waits, 15, Ending::Stopped).starts_with("broken: The longest time without one was 10"));
-    let health_check = calls(EU, "ListKeys", 0..15, &Outcome::Succeeded);
-    let hangs = vec![Call { ended: Duration::from_secs(12), ..good(US, 2..3).swap_remove(0) }];
-    for hidden in [waits.concat(), hangs] {
-        let found = first(&[hidden, health_check.clone()], 15, Ending::Stopped);
-        assert!(found.starts_with("broken: The longest time without a successful Decrypt was 10"), "{found}");
-    }
-    assert_eq!(first(&[good(US, 0..2), bad(US, 2..3)], 3, Ending::Exited(0)), "broken: Decrypt did not succeed again.");
-    let no_replica = calls(EU, "Decrypt", 2..4, &Outcome::Refused("NotFoundException".to_owned()));
-    assert!(first(&[good(US, 0..2), no_replica], 4, Ending::Exited(0)).starts_with("broken: No call succeeded after"));
-}
-
-#[test]
-fn a_fault_that_has_met_no_call_proves_nothing() {
-    let first = |text, parts: &[Vec<Call>], ended, ending| faults_of(text, parts, ended, ending).swap_remove(0);
-    assert_eq!(first(KILL, &[], 0, Ending::Stopped), "not tried: It made no call, so no step began.");
-    assert_eq!(first(KILL, &[good(US, 0..1)], 1, Ending::Exited(0)), "not tried: It ended before `kill` at 2 s.");
-    let sleeps = [good(US, 0..1), good(US, 13..15)];
-    assert_eq!(first(KILL, &sleeps, 15, Ending::Stopped), "not tried: It made no call during `kill` at 2 s.");
-    assert!(first(KILL, &[good(EU, 0..15)], 15, Ending::Stopped).starts_with("not tried: It never called us-east-1"));
-    let of_signatures = "[[step]]\nat = '2s'\nfault = 'fail'\nfor = '10s'\noperations = ['Sign']";
-    let found = first(of_signatures, &[good(US, 0..15)], 15, Ending::Stopped);
-    assert_eq!(found, "not tried: `fail` at 2 s struck none of its calls.");
 }

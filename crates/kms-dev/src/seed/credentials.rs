@@ -12,10 +12,17 @@ pub(crate) fn file(directory: &Path) -> PathBuf {
 
 /// Returns a user's access key ID and secret.
 pub(crate) fn find(directory: &Path, user: &str) -> anyhow::Result<Option<(String, String)>> {
-    let (text, heading) = (read(directory)?, format!("[{user}]"));
-    let mut values = text.lines().skip_while(|line| *line != heading).skip(1).map(|line| line.split_once(" = "));
-    let mut next = || Some(values.next()??.1.to_owned());
-    Ok(next().zip(next()))
+    Ok(all(directory)?.into_iter().find(|[name, ..]| name == user).map(|[_, id, secret]| (id, secret)))
+}
+
+/// Returns the name, the access key ID and the secret of each user.
+pub(crate) fn all(directory: &Path) -> anyhow::Result<Vec<[String; 3]>> {
+    let profile = |lines: &[&str]| {
+        let [heading, id, secret] = lines else { return None };
+        let name = heading.strip_prefix('[')?.strip_suffix(']')?;
+        Some([name, id.split_once(" = ")?.1, secret.split_once(" = ")?.1].map(str::to_owned))
+    };
+    Ok(read(directory)?.lines().collect::<Vec<_>>().windows(3).filter_map(profile).collect())
 }
 
 /// Adds a user's profile.

@@ -1,6 +1,7 @@
 //! `meridian chaos`: faults in a running development cluster, and scenarios that test a program.
 
 mod run;
+mod verdict;
 
 use super::cluster;
 use super::confirm::confirm;
@@ -48,7 +49,7 @@ pub(crate) struct ChaosArgs {
 #[derive(Debug, Subcommand)]
 enum ChaosCommand {
     /// Run a program in a cluster of its own, cause the faults of a scenario, and judge the program's calls.
-    Run(run::RunArgs),
+    Run(Box<run::RunArgs>),
     /// List the built-in scenarios, or print one.
     Scenarios {
         /// The scenario to print.
@@ -187,7 +188,7 @@ enum Request {
 
 pub(crate) fn run(args: ChaosArgs) -> anyhow::Result<()> {
     let command = match args.command {
-        ChaosCommand::Run(scenario) => return run::run(scenario, args.port.unwrap_or(0), args.output),
+        ChaosCommand::Run(scenario) => return run::run(&scenario, args.port.unwrap_or(0), args.output),
         ChaosCommand::Scenarios { name } => return run::show(name.as_deref(), args.output),
         ChaosCommand::Request(command) => command,
     };

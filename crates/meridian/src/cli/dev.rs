@@ -197,17 +197,28 @@ pub(super) fn with_cluster<T>(
     options: &DevOptions,
     session: impl AsyncFnOnce(Running, CancellationToken) -> anyhow::Result<T>,
 ) -> anyhow::Result<Option<T>> {
+    with_signals(async |signals| run_cluster(options, signals, session).await)
+}
+
+/// Sets this process up for development clusters, once, and does its work.
+pub(super) fn with_signals<T>(work: impl AsyncFnOnce(signals::Signals) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let _log = logging::Log::start(&LogConfig { format: LogFormat::Text, filter: "warn".to_owned() }, None)?;
-    super::server_runtime()?.block_on(async {
-        let signals = signals::listen()?;
-        let owner = Owner {
-            shutdown: signals.shutdown.clone(),
-            reloads: signals.reloads,
-            unblock: |port| unblock(port).boxed(),
-            note: output::note,
-        };
-        kms_dev::run(options, owner, async |running| session(running, signals.shutdown).await).await
-    })
+    super::server_runtime()?.block_on(async { work(signals::listen()?).await })
+}
+
+/// Runs one cluster within [`with_signals`]. Returns `None` if a signal has ended its start.
+pub(super) async fn run_cluster<T>(
+    options: &DevOptions,
+    signals: signals::Signals,
+    session: impl AsyncFnOnce(Running, CancellationToken) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    let owner = Owner {
+        shutdown: signals.shutdown.clone(),
+        reloads: signals.reloads,
+        unblock: |port| unblock(port).boxed(),
+        note: output::note,
+    };
+    kms_dev::run(options, owner, async |running| session(running, signals.shutdown).await).await
 }
 
 /// Lets a cluster start whose directory is a copy, or whose stores were all deleted. Its owner has asked for that start.
@@ -256,7 +267,8 @@ async fn run_program(
     shutdown: CancellationToken,
 ) -> anyhow::Result<u8> {
     let is_interactive = std::io::stdin().is_terminal();
-    let launch = Launch { command, input: Stdio::inherit(), output: Stdio::inherit(), is_interactive };
+    let launch =
+        Launch { command, input: Stdio::inherit(), output: Stdio::inherit(), errors: Stdio::inherit(), is_interactive };
     let mut program = match launch.start(environment) {
         Ok(program) => program,
         Err(error) => {

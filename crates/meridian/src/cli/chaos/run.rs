@@ -1,26 +1,28 @@
 //! `meridian chaos run`: a scenario against a user's program, in a development cluster of its own.
 
+use super::verdict::{print, print_summary};
 use crate::cli::cluster::length_of_time;
 use crate::cli::dev::{self, ProgramArgs};
 use crate::cli::drill::Terminal;
+use crate::cli::signals::Signals;
 use crate::exit::{Exit, Failure, Reported};
 use crate::output::{self, Format};
-use anyhow::Context as _;
 use clap::Args;
 use futures::FutureExt as _;
 use kms_agent::{AccessKey, Agent, Endpoint, Sources};
 use kms_crypto::SecretAccessKey;
-use kms_dev::environment::Environment;
-use kms_dev::program::Launch;
-use kms_dev::scenario::{self, BUILT_IN, Conditions, Report, Scenario, Setting};
+use kms_dev::scenario::{
+    self, BUILT_IN, Conditions, Mode, Probe, Report, ReportDirectory, Scenario, Setting, Subject, Summary,
+};
 use kms_dev::seed::Seed;
 use kms_dev::{DEFAULT_REGIONS, DevOptions, Running};
 use kms_types::RegionName;
 use serde_json::json;
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::IsTerminal as _;
-use std::net::Ipv4Addr;
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,13 +35,17 @@ use tokio_util::sync::CancellationToken;
 Examples:
   meridian chaos run region-outage -- python app.py
   meridian chaos run region-outage --agent -- python plain.py
-  meridian chaos run frozen-region --seed keys.toml --report out -- ./server
+  meridian chaos run region-outage --probe http://127.0.0.1:8000/orders -- ./service
+  meridian chaos run region-outage --repeat -- ./job
+  meridian chaos run throttling --wait -- pytest
+  meridian chaos run all --seed keys.toml --report out -- python app.py
   meridian chaos scenarios brownout > mine.toml && meridian chaos run mine.toml -- python app.py
 
-The steps begin at the program's first call. The program should keep calling, once a second or more
-often, and gets SIGTERM at the end. The exit code is 0 only if it has passed.")]
+The steps begin at the program's first call, or at its first successful probe. It passes if every
+request is served in time, in any Region. It gets SIGTERM at the end, except with --wait or --repeat.
+The exit code is 0 only if it has passed.")]
 pub(super) struct RunArgs {
-    /// A built-in scenario, or a file. `meridian chaos scenarios` lists the former.
+    /// A built-in scenario, `all` for each of them, or a file. `meridian chaos scenarios` lists the built-in ones.
     #[arg(value_name = "SCENARIO")]
     scenario: PathBuf,
     /// Keys, users and roles that the cluster starts with [default: alias/app in every Region].
@@ -56,7 +62,19 @@ pub(super) struct RunArgs {
     /// Put `meridian agent` between the program and the Regions.
     #[arg(long)]
     agent: bool,
-    /// Longest wait for the program's first call.
+    /// Judge the program by its own answers: a URL must answer with 2xx, and a shell command must exit with 0.
+    #[arg(long, value_name = "URL|COMMAND", value_parser = Probe::parse)]
+    probe: Option<Probe>,
+    /// The program is a job: start it again whenever it ends. Every run must succeed.
+    #[arg(long, conflicts_with = "wait")]
+    repeat: bool,
+    /// The program is a test suite: wait for its exit code, for up to an hour after the last step.
+    #[arg(long)]
+    wait: bool,
+    /// A shell command that runs first, without faults, for example to encrypt what the program reads.
+    #[arg(long, value_name = "COMMAND")]
+    setup: Option<String>,
+    /// Longest wait for the program's first call, or for its first successful probe.
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = length_of_time)]
     first_call_within: Duration,
     /// The program and its arguments.
@@ -64,83 +82,136 @@ pub(super) struct RunArgs {
     command: Vec<OsString>,
 }
 
-/// Runs a scenario. `port` is the cluster's base port, or 0 for a free one.
-pub(super) fn run(args: RunArgs, port: u16, format: Format) -> anyhow::Result<()> {
+/// Runs one scenario, or all. `port` is the cluster's base port, or 0 for a free one.
+pub(super) fn run(args: &RunArgs, port: u16, format: Format) -> anyhow::Result<()> {
+    let name = args.scenario.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    let directory = args.report.as_deref().map(|path| ReportDirectory::begin(path, name)).transpose()?;
+    if let Some(earlier) = directory.as_ref().and_then(|directory| directory.earlier.as_ref()) {
+        output::note(format_args!("The earlier report is now in {}.", earlier.display()));
+    }
+
+    let has_passed = judge(args, port, format, directory.as_ref());
+    match (&directory, &has_passed) {
+        (Some(directory), Ok(_)) => output::note(format_args!("The report is {}.", directory.page().display())),
+        (Some(directory), Err(error)) => directory.save_error(&format!("{error:#}"))?,
+        (None, _) => {}
+    }
+    if has_passed? { Ok(()) } else { Err(Reported(Exit::Failed).into()) }
+}
+
+/// Prints and saves the report. Returns whether the program has passed.
+fn judge(args: &RunArgs, port: u16, format: Format, directory: Option<&ReportDirectory>) -> anyhow::Result<bool> {
     let default = || DEFAULT_REGIONS.into_iter().filter_map(|name| RegionName::parse(name).ok()).collect();
-    let regions: Vec<RegionName> = dev::checked_regions(args.regions)?.unwrap_or_else(default);
+    let regions: Vec<RegionName> = dev::checked_regions(args.regions.clone())?.unwrap_or_else(default);
     let seed = args.seed.as_deref().map_or_else(Seed::of_scenarios, Seed::read)?;
     seed.check(&regions)?;
     args.program.check(Some(&seed))?;
+
     let wanted = args.program.region.as_deref();
     let region = regions.iter().find(|region| wanted.is_none_or(|wanted| wanted == region.as_str()));
     let region = region.ok_or_else(|| Failure::usage("--region must name one of the cluster's Regions"))?;
     let setting = Setting { regions: &regions, region, keys: &seed.placements(&regions) };
-    let scenario = Scenario::find(&args.scenario, setting)?;
-    args.report.as_deref().map(kms_drill::directory::check).transpose()?;
+    let options =
+        DevOptions { base_port: port, regions: Some(regions.clone()), seed: Some(seed), ..DevOptions::default() };
+    let trial = Trial { args, subject: args.subject(format), options };
 
-    let launch = Launch {
-        command: args.command,
-        // A background process group that reads from the terminal is stopped.
-        input: if std::io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() },
-        output: if format == Format::Json { std::io::stderr().into() } else { Stdio::inherit() },
-        is_interactive: false,
-    };
-    let options = DevOptions { base_port: port, regions: Some(regions), seed: Some(seed), ..DevOptions::default() };
-    let report = dev::with_cluster(&options, async |running: Running, shutdown| {
-        let mut environment = args.program.environment(&running.cluster, running.base_port)?;
-        let _agent = if args.agent { Some(start_agent(&running, &mut environment).await?) } else { None };
-        let conditions =
-            Conditions { first_call_within: args.first_call_within, shutdown, watcher: Arc::new(Terminal) };
-        scenario::conduct(&scenario, &running, conditions, || Ok(launch.start(&environment)?)).await
-    })?;
-    let report = report.ok_or_else(|| Failure::failed("interrupted, so there is no verdict"))?;
-    print(&report, format)?;
-    if let Some(directory) = &args.report {
-        if let Some(earlier) = report.save(directory)? {
-            output::note(format_args!("The earlier report is now in {}.", earlier.display()));
-        }
-        output::note(format_args!("The report is {}.", directory.join(Report::PAGE).display()));
+    if args.scenario == Path::new(Summary::NAME) {
+        let summary = dev::with_signals(async |signals| trial.run_all(setting, signals.shutdown).await)?;
+        print_summary(&summary, format)?;
+        directory.map(|directory| directory.save_summary(&summary)).transpose()?;
+        return Ok(summary.passed);
     }
-    if report.passed { Ok(()) } else { Err(Reported(Exit::Failed).into()) }
+
+    let scenario = Scenario::find(&args.scenario, setting)?;
+    let report = dev::with_signals(async |signals| trial.run(&scenario, signals).boxed_local().await)?;
+    print(&report, format)?;
+    directory.map(|directory| directory.save(&report)).transpose()?;
+    Ok(report.passed)
 }
 
-/// Starts an agent with the program's access key and all Regions, and makes it the program's endpoint. It serves until the
-/// returned task is dropped.
-async fn start_agent(running: &Running, environment: &mut Environment) -> anyhow::Result<JoinSet<()>> {
-    let variable = |wanted: &str| {
-        let found = environment.set.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.clone());
-        found.with_context(|| format!("the program's environment has no {wanted}"))
-    };
-    let (id, secret) = (variable("AWS_ACCESS_KEY_ID")?, SecretAccessKey::new(variable("AWS_SECRET_ACCESS_KEY")?));
-    let mut sources = Sources { access_keys: vec![AccessKey { id, secret }], ..Sources::default() };
+impl RunArgs {
+    fn subject(&self, format: Format) -> Subject {
+        let mode = match (self.repeat, self.wait) {
+            (true, _) => Mode::Repeat,
+            (false, true) => Mode::Wait,
+            (false, false) => Mode::Service,
+        };
+        Subject {
+            command: self.command.clone(),
+            mode,
+            probe: self.probe.clone(),
+            setup: self.setup.clone(),
+            // A background process group that reads from the terminal is stopped.
+            input: if std::io::stdin().is_terminal() { Stdio::null } else { Stdio::inherit },
+            output: if format == Format::Json { || std::io::stderr().into() } else { Stdio::inherit },
+        }
+    }
+}
+
+/// A program, and the cluster that it gets for each scenario.
+struct Trial<'a> {
+    args: &'a RunArgs,
+    subject: Subject,
+    options: DevOptions,
+}
+
+impl Trial<'_> {
+    async fn run(&self, scenario: &Scenario, signals: Signals) -> anyhow::Result<Report> {
+        let report = dev::run_cluster(&self.options, signals, async |running: Running, shutdown| {
+            let mut tasks = JoinSet::new();
+            let conditions = Conditions {
+                first_call_within: self.args.first_call_within,
+                agent: if self.args.agent { Some(start_agent(&running, &mut tasks).await?) } else { None },
+                environment: &|addresses| self.args.program.environment(addresses, running.base_port),
+                shutdown,
+                watcher: Arc::new(Terminal),
+            };
+            scenario::conduct(scenario, &self.subject, &running, conditions).await
+        });
+        Ok(report.await?.ok_or_else(|| Failure::failed("interrupted, so there is no verdict"))?)
+    }
+
+    /// Runs one scenario after another, because the program may need its port or its files for itself.
+    async fn run_all(&self, setting: Setting<'_>, shutdown: CancellationToken) -> anyhow::Result<Summary> {
+        let mut reports = Vec::new();
+        let mut not_run = BTreeMap::new();
+        for (name, _) in BUILT_IN {
+            let scenario = match Scenario::find(Path::new(name), setting) {
+                Ok(scenario) => scenario,
+                Err(unfit) => {
+                    not_run.insert(name, unfit.to_string());
+                    continue;
+                }
+            };
+
+            output::note(format_args!("Scenario {name}"));
+            let signals = Signals { shutdown: shutdown.clone(), reloads: mpsc::channel(1).1 };
+            match self.run(&scenario, signals).boxed_local().await {
+                Ok(report) => reports.push(report),
+                Err(error) if reports.is_empty() || shutdown.is_cancelled() => return Err(error),
+                Err(error) => drop(not_run.insert(name, format!("{error:#}"))),
+            }
+        }
+        Ok(Summary::new(reports, not_run))
+    }
+}
+
+/// Starts an agent among `tasks`, with all Regions and every access key that the program can get. Returns its address.
+async fn start_agent(running: &Running, tasks: &mut JoinSet<()>) -> anyhow::Result<SocketAddr> {
+    let mut sources = Sources::default();
+    for [_name, id, secret] in running.cluster.users()? {
+        sources.access_keys.push(AccessKey { id, secret: SecretAccessKey::new(secret) });
+    }
     for known in &running.cluster.regions {
         let endpoint = Endpoint::new(RegionName::parse(&known.region)?, &format!("http://{}", known.api));
         sources.endpoints.push(endpoint.map_err(Failure::failed)?);
     }
+
     let config = kms_agent::Config { listen: (Ipv4Addr::LOCALHOST, 0).into(), sources, patience: kms_agent::PATIENCE };
     let agent = Agent::open(config).boxed().await?;
-    environment.set.retain(|(name, _)| name != "AWS_ENDPOINT_URL");
-    environment.set.push(("AWS_ENDPOINT_URL".to_owned(), format!("http://{}", agent.address())));
-    let mut task = JoinSet::new();
-    task.spawn(agent.run(mpsc::channel(1).1, CancellationToken::new()).boxed());
-    Ok(task)
-}
-
-fn print(report: &Report, format: Format) -> anyhow::Result<()> {
-    if format == Format::Json {
-        return output::json(report);
-    }
-    let rows = report.regions.iter().map(|it| vec![it.region.clone(), it.calls().to_string(), it.failed().to_string()]);
-    output::line(format_args!("\n{}\n", output::table(&["REGION", "CALLS", "FAILED"], rows)));
-    let errors = report.regions.iter().flat_map(|region| &region.errors);
-    output::lines(errors.map(|error| format!("{} × {}", error.count, error.message)));
-    output::line(format_args!("Retries by the SDK: {}. {}\n", report.retries, report.return_in_words));
-    for expectation in &report.expectations {
-        let word = if expectation.kept { expectation.word().to_owned() } else { expectation.word().to_uppercase() };
-        output::line(format_args!("{word:<9}  {}. {}", expectation.promise, expectation.finding));
-    }
-    output::line(format_args!("\n{}: {}", report.verdict().1, report.scenario));
-    Ok(())
+    let address = agent.address();
+    tasks.spawn(agent.run(mpsc::channel(1).1, CancellationToken::new()).boxed());
+    Ok(address)
 }
 
 /// Lists the built-in scenarios, or prints the file of one.

@@ -1,0 +1,73 @@
+//! Says why a request was lost, and what repairs that.
+
+use super::catalogue::Catalogue;
+use super::requests::Request;
+use crate::faults::in_words;
+use crate::record::{Leg, Outcome};
+use kms_failover::Cause;
+use kms_types::RegionName;
+use serde::Serialize;
+use std::time::Duration;
+
+const FAIL_OVER: &str = "Repeat a failed call in another Region, or put the agent in front (--agent).";
+
+/// Why requests were lost.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub(super) struct Diagnosis {
+    pub(super) cause: String,
+    pub(super) repair: String,
+}
+
+impl Diagnosis {
+    fn new(cause: String, repair: &str) -> Self {
+        Self { cause, repair: repair.to_owned() }
+    }
+}
+
+impl From<Cause> for Diagnosis {
+    fn from(cause: Cause) -> Self {
+        Self { cause: cause.to_string(), repair: cause.repair() }
+    }
+}
+
+/// Explains a lost request, which `home` would have served. The key comes first, because no change of the program helps then.
+pub(super) fn diagnose(request: &Request<'_>, home: &RegionName, catalogue: &Catalogue, limit: Duration) -> Diagnosis {
+    let last = request.last();
+    let region = &request.first.region;
+    let within = in_words(limit);
+
+    // A throttled call needs no other Region, only a repetition.
+    if request.repetitions.is_empty() && matches!(&last.outcome, Outcome::Failed(error) if error.is_throttling()) {
+        let cause = format!("{region} throttled the call, and no repetition was seen.");
+        return Diagnosis::new(cause, "Let the SDK retry, or repeat the call in another Region.");
+    }
+    if let Some(cause) = request.first.usage.keys.iter().find_map(|key| catalogue.obstacle(key, home)) {
+        return cause.into();
+    }
+
+    if request.calls().any(|call| call.ended.saturating_sub(call.began) > limit) {
+        let repair = "Give the client a shorter timeout, and then call another Region. The agent (--agent) does both.";
+        return Diagnosis::new(format!("A call to {region} hung for more than {within}."), repair);
+    }
+    if let Outcome::Refused(error) = &last.outcome
+        && (request.length() <= limit || last.answered_by != *home)
+    {
+        return Cause::Refused { region: last.answered_by.to_string(), code: error.code.clone() }.into();
+    }
+
+    let Some(error) = request.calls().find_map(|call| call.error()) else {
+        return Diagnosis::new(format!("The program ended while it waited for {region}."), FAIL_OVER);
+    };
+    if last.leg == Leg::ToAgent {
+        let repair = "The agent's error message has the reason. Changes of keys, for example, belong to one Region.";
+        return Diagnosis::new(format!("The agent could not fail over from {region}: {error}."), repair);
+    }
+    if request.calls().all(|call| call.region == *region) {
+        return Diagnosis::new(
+            format!("The call failed in {region} with {error}, and went to no other Region."),
+            FAIL_OVER,
+        );
+    }
+    let repair = "Shorten the timeouts and the pauses between attempts, and try every Region that has the key.";
+    Diagnosis::new(format!("The call went to other Regions, but none served it within {within}."), repair)
+}

@@ -1,0 +1,68 @@
+//! Prints the verdict of `meridian chaos run`.
+
+use crate::output::{self, Format};
+use kms_dev::scenario::{Report, Summary};
+use kms_drill::page::Section;
+
+/// Most uses in the terminal. The report has all.
+const USES_SHOWN: usize = 20;
+
+pub(super) fn print(report: &Report, format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::json(report);
+    }
+
+    let rows = report
+        .regions
+        .iter()
+        .map(|region| vec![region.region.clone(), region.calls().to_string(), region.failed().to_string()]);
+    output::line(format_args!("\n{}\n", output::table(&["REGION", "CALLS", "FAILED"], rows)));
+    let errors = report.regions.iter().flat_map(|region| &region.errors);
+    output::lines(errors.map(|error| format!("{} × {}", error.count, error.message)));
+    output::line(format_args!("Retries by the SDK: {}. {}", report.retries, report.return_in_words));
+    output::lines(report.notes.iter().map(|note| format!("Note: {note}")));
+
+    print_uses(report.table_of_uses());
+    for expectation in &report.expectations {
+        let word = if expectation.kept { expectation.word().to_owned() } else { expectation.word().to_uppercase() };
+        output::line(format_args!("{word:<9}  {}. {}", expectation.promise, expectation.finding));
+    }
+
+    for loss in report.losses() {
+        output::line(format_args!("\n{}", loss.heading));
+        output::lines(loss.lines.iter().map(|line| format!("  {line}")));
+    }
+    output::line(format_args!("\n{}: {}", report.verdict, report.scenario));
+    Ok(())
+}
+
+pub(super) fn print_summary(summary: &Summary, format: Format) -> anyhow::Result<()> {
+    if format == Format::Json {
+        return output::json(summary);
+    }
+
+    output::lines(summary.notes().iter().map(|note| format!("Note: {note}")));
+    print_table(summary.table());
+    output::line(format_args!("{}: {}", summary.verdict, Summary::NAME));
+    Ok(())
+}
+
+fn print_uses(mut uses: Section) {
+    let hidden = uses.rows.len().saturating_sub(USES_SHOWN);
+    uses.rows.truncate(USES_SHOWN);
+
+    // The causes are too wide for a terminal's table, and follow the expectations.
+    uses.columns.pop();
+    uses.rows.iter_mut().for_each(|row| row.truncate(uses.columns.len()));
+
+    print_table(uses);
+    if hidden > 0 {
+        output::line(format_args!("{hidden} more uses are in the report (--report).\n"));
+    }
+}
+
+fn print_table(table: Section) {
+    let header: Vec<String> = table.columns.iter().map(|column| column.to_uppercase()).collect();
+    let header: Vec<&str> = header.iter().map(String::as_str).collect();
+    output::line(format_args!("\n{}\n", output::table(&header, table.rows)));
+}
