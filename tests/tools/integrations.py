@@ -32,6 +32,7 @@ def run(binary: Path, _prefix: Path) -> None:
             holds(in_replica, f"{tool} has called {EU}")
             equal(used[tool] | in_replica, named_actions(tool), f"the actions that {tool} needs")
         PAGE.follow("Vault's AWS secrets engine")
+    PAGE.follow("Chaos-test Vault and sops")
     PAGE.check_complete()
 
 

@@ -1,0 +1,13 @@
+"""A job that encrypts five records, and ends. With --flawed it skips a record after an error, without a retry."""
+
+import sys
+from functools import partial
+
+from regions import Regions
+from tally import Tally
+
+kms = Regions(fails_over="--flawed" not in sys.argv)
+tally = Tally()
+
+for number in range(5):
+    tally.attempt(partial(kms.call, "encrypt", KeyId="alias/app", Plaintext=f"record {number}"))

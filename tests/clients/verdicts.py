@@ -1,0 +1,148 @@
+"""Compares verdicts with what programs have counted themselves. `scenarios` runs these checks."""
+
+import itertools
+import re
+import shlex
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from harness.checks import equal, holds
+from harness.page import blocks
+from harness.scenario import ROOT, Shell
+
+# The README's own command uses port 8000 meanwhile.
+PORTS = itertools.count(8001)
+RESTART = """step = [{at = "1s", fault = "fail", for = "9s"}, {at = "2s", action = "restart"}]
+after = "1s"
+expect.start_within = "6s"
+"""
+EACH_FAULT = """after = "1s"
+step = [
+  {at = "1s", fault = "throttle", for = "1s"},
+  {at = "2s", fault = "lose-answers", for = "1s"},
+  {at = "3s", fault = "pause", for = "3s"},
+  {at = "7s", fault = "kill", for = "2s"},
+]
+"""
+GRPC_CLIENT = """
+import os, sys, time, grpc
+from meridian.kms.v1 import kms_pb2, kms_pb2_grpc
+
+files = (open(os.environ[f"MERIDIAN_{name}"], "rb").read() for name in ("CA", "PRINCIPAL_KEY", "PRINCIPAL_CERT"))
+credentials = grpc.ssl_channel_credentials(*files)
+channels = [grpc.secure_channel(os.environ[f"MERIDIAN_GRPC_{region}"], credentials) for region in sys.argv[1:]]
+
+def is_served(channel, request):
+    try:
+        return kms_pb2_grpc.KmsStub(channel).Encrypt(request, timeout=1).ciphertext_blob
+    except grpc.RpcError as error:
+        print(error.code(), flush=True)
+
+while True:
+    request = kms_pb2.EncryptRequest(key_id="alias/app", plaintext=os.urandom(8))
+    served = int(any(is_served(channel, request) for channel in channels))
+    print(f"The program served {served} and lost {1 - served}.", flush=True)
+    time.sleep(0.1)
+"""
+ROLE_SEED = 'key = [{aliases = ["alias/app"]}]\nrole = [{name = "billing"}]'
+# Its role may decrypt by a grant, which exists in the Regions of the arguments.
+GRANTEE = """
+import sys, time, boto3
+
+role = "arn:aws:iam::111122223333:role/billing"
+encrypted = boto3.client("kms").encrypt(KeyId="alias/app", Plaintext=b"x")
+for region in sys.argv[1:]:
+    key = encrypted["KeyId"].split("/")[1]
+    boto3.client("kms", region).create_grant(KeyId=key, GranteePrincipal=role, Operations=["Decrypt"])
+session = boto3.client("sts").assume_role(RoleArn=role, RoleSessionName="test")["Credentials"]
+kms = boto3.Session(session["AccessKeyId"], session["SecretAccessKey"], session["SessionToken"]).client("kms")
+
+while True:
+    try:
+        kms.decrypt(CiphertextBlob=encrypted["CiphertextBlob"])
+        print("The program served 1 and lost 0.", flush=True)
+    except kms.exceptions.ClientError:
+        print("The program served 0 and lost 1.", flush=True)
+    time.sleep(0.2)
+"""
+
+
+def commands_of_examples() -> dict[str, list[str]]:
+    """Returns the arguments of `chaos run` for each program, as its page has them."""
+    (block,) = blocks(ROOT / "examples/README.md", "sh")
+    return {line.rpartition("/")[2]: shlex.split(line)[3:] for line in block.splitlines()}
+
+
+def agrees(report: dict[str, Any], is_flawed: bool) -> None:
+    counts = re.findall(r"The program served \d+ and lost (\d+)\.", report["printed"])
+    lost = sum(map(int, counts))
+    holds(counts and (lost > 0) == is_flawed, f"only a flawed program loses work: {report['printed']}")
+    equal(report["verdict"], "Failed" if lost else "Passed", str(report["expectations"]))
+
+    # Around SIGTERM, a program that still fails can lose a few more requests, which are not judged.
+    judged = report["probe"]["failed"] if report["probe"] else report["lost_requests"]
+    holds(judged <= lost <= judged + 3, f"the program counts {lost} losses, and the report {judged}")
+
+
+def on_own_port(shell: Shell, arguments: list[str]) -> dict[str, Any]:
+    shell.environment["PORT"] = port = str(next(PORTS))
+    return shell.judge(*(word.replace("8000", port) for word in arguments))
+
+
+def example(binary: Path, name: str, is_flawed: bool) -> None:
+    report = on_own_port(Shell(binary), commands_of_examples()[name] + ["--flawed"] * is_flawed)
+    agrees(report, is_flawed)
+    if name == "cache.py" and not is_flawed:
+        holds("no call" in report["expectations"][0]["finding"], "the report says that the cache has served")
+
+
+def first_command_of_readme(binary: Path) -> None:
+    line = blocks(ROOT / "README.md", "sh")[0].splitlines()[1]
+    agrees(Shell(binary).judge(*shlex.split(line, comments=True)[3:]), is_flawed=False)
+
+
+def restart(binary: Path, name: str, verdict: str) -> None:
+    report = on_own_port(Shell(binary, {"mine.toml": RESTART}), ["mine.toml", *commands_of_examples()[name][1:]])
+    equal((report["verdict"], report["runs"]), (verdict, 2), str(report["expectations"]))
+
+
+def grpc_client(binary: Path, is_flawed: bool) -> None:
+    shell = Shell(binary, {"mine.toml": EACH_FAULT, "client.py": GRPC_CLIENT})
+    protoc = f"python -m grpc_tools.protoc -I {shlex.quote(str(ROOT / 'proto'))} --python_out . --grpc_python_out ."
+    # The generated package would otherwise share its directory with the cluster's runtime files.
+    setup = f"mkdir stubs && cd stubs && {protoc} meridian/kms/v1/kms.proto"
+    shell.environment["PYTHONPATH"] = "stubs"
+
+    regions = ["US_EAST_1"] if is_flawed else ["US_EAST_1", "EU_WEST_1"]
+    report = shell.judge("mine.toml", "--setup", setup, "--", "python", "client.py", *regions)
+    agrees(report, is_flawed)
+    equal([(use["caller"], use["key"]) for use in report["uses"]], [("principal meridian", "alias/app")])
+    for code in ("RESOURCE_EXHAUSTED", "DEADLINE_EXCEEDED", "UNAVAILABLE"):
+        holds(code in report["printed"], f"the client has seen {code}")
+
+
+def grantee_behind_agent(binary: Path, is_flawed: bool) -> None:
+    outage = 'after = "1s"\nstep = [{at = "4s", fault = "kill", for = "6s"}]'
+    shell = Shell(binary, {"mine.toml": outage, "seed.toml": ROLE_SEED, "client.py": GRANTEE})
+    regions = ["us-east-1"] if is_flawed else ["us-east-1", "eu-west-1", "ap-southeast-1"]
+    report = shell.judge("mine.toml", "--agent", "--seed=seed.toml", "--", "python", "client.py", *regions)
+    agrees(report, is_flawed)
+    if is_flawed:
+        found = [report["uses"][0][member] for member in ("caller", "key", "cause")]
+        equal(found, ["role/billing", "alias/app", "eu-west-1 refuses the call with AccessDeniedException."])
+
+
+def checks(binary: Path) -> dict[str, Callable[[], None]]:
+    found = {
+        "the README's first command": partial(first_command_of_readme, binary),
+        "a restart of the service": partial(restart, binary, "service.py", "Passed"),
+        "a restart empties the cache": partial(restart, binary, "cache.py", "Failed"),
+    }
+    for form, is_flawed in [("sound", False), ("flawed", True)]:
+        found[f"a {form} gRPC client"] = partial(grpc_client, binary, is_flawed)
+        found[f"a {form} grantee"] = partial(grantee_behind_agent, binary, is_flawed)
+        for name in commands_of_examples():
+            found[f"the {form} {name}"] = partial(example, binary, name, is_flawed)
+    return found
