@@ -35,6 +35,9 @@ pub(super) fn print(plan: &Plan, done: Option<&Findings>, format: Format) -> any
     for (_, text, names) in revocable {
         output::line(format_args!("  {} {text}: {}.", names.len(), named(&names, CHECKED_MAX)));
     }
+    if !done && plan.options.new_cluster {
+        output::line("If the cluster has kept its authority, repeat later revocations of operators and certificates.");
+    }
     Ok(())
 }
 
