@@ -8,6 +8,8 @@ use std::sync::LazyLock;
 
 /// Longest name that is kept of a key or a caller; that of the longest alias.
 const NAME_CHARS_MAX: usize = 256;
+/// The AWS Encryption SDK puts a new public key into the context for each attempt.
+const SIGNING_KEY: &str = "aws-crypto-public-key";
 
 /// What a call asks for.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,6 +33,12 @@ impl Content {
         let first = key.or(source).or_else(|| key_of_blob(members.get("CiphertextBlob")?.as_str()?));
 
         let contexts = ["EncryptionContext", "SourceEncryptionContext", "DestinationEncryptionContext"];
+        for member in contexts {
+            if let Some(Value::Object(context)) = members.get_mut(member) {
+                context.remove(SIGNING_KEY);
+            }
+        }
+
         Self {
             keys: first.into_iter().chain(destination).collect(),
             context: digest(contexts.map(|member| members.get(member))),
@@ -75,8 +83,8 @@ mod tests {
     #[test]
     fn a_repetition_may_differ_in_its_region_its_grant_tokens_and_the_order_of_its_members() {
         let first = content(r#"{"KeyId": "mrk-1", "Plaintext": "eA==", "EncryptionContext": {"a": "1", "b": "2"}}"#);
-        let repeated = r#"{"EncryptionContext": {"b": "2", "a": "1"}, "Plaintext": "eA==", "GrantTokens": ["t"],
-            "KeyId": "arn:aws:kms:eu-west-1:111122223333:key/mrk-1"}"#;
+        let repeated = r#"{"EncryptionContext": {"b": "2", "a": "1", "aws-crypto-public-key": "new"}, "Plaintext": "eA==",
+            "GrantTokens": ["t"], "KeyId": "arn:aws:kms:eu-west-1:111122223333:key/mrk-1"}"#;
         assert_eq!(content(repeated), first);
 
         let other = content(&repeated.replace("eA==", "eQ=="));

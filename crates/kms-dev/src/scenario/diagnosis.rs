@@ -59,7 +59,7 @@ pub(super) fn diagnose(request: &Request<'_>, home: &RegionName, catalogue: &Cat
         return Diagnosis::new(format!("The program ended while it waited for {region}."), FAIL_OVER);
     };
     if last.leg == Leg::ToAgent {
-        let repair = "The agent's error message has the reason. Changes of keys, for example, belong to one Region.";
+        let repair = "Read the agent's error message. It cannot fail over a change, or a key that no other Region has.";
         return Diagnosis::new(format!("The agent could not fail over from {region}: {error}."), repair);
     }
     if request.calls().all(|call| call.region == *region) {

@@ -55,6 +55,11 @@ fn of_fault(timed: &Timed, period: Option<&Range<Duration>>, seen: &Observed) ->
         return Some(format!("{step} began only at {}.", seconds(period.start)));
     }
 
+    let mut starts = seen.probes.iter().flatten().filter(|probe| probe.is_start && probe.error.is_none());
+    if starts.any(|start| period.contains(&start.during.start) && start.during.end > period.end) {
+        return Some(format!("It was started during {step}, but served its probe only after that fault."));
+    }
+
     let during: Vec<&Call> = seen.to_regions().filter(|call| is_during(call, period)).collect();
     let is_probed = seen.probes.iter().flatten().any(|probe| !probe.is_start && period.contains(&probe.during.start));
     if during.is_empty() && !is_probed {

@@ -13,6 +13,9 @@ use std::fmt;
 use std::process::Stdio;
 use std::time::Duration;
 
+/// The shell's exit code for an unknown command.
+const NOT_FOUND: u8 = 127;
+
 /// A question to the program under test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Probe {
@@ -90,6 +93,7 @@ async fn run(line: &str, environment: &Environment) -> anyhow::Result<()> {
         is_interactive: false,
     };
     let status = launch.start(environment)?.wait().await?;
+    ensure!(exit_code(status) != NOT_FOUND, "the shell did not find the command");
     ensure!(status.success(), "exit code {}", exit_code(status));
     Ok(())
 }

@@ -6,16 +6,17 @@
 use super::requests::Request;
 use super::{Action, Scenario, Timed};
 use crate::chaos_socket::ChaosRequest;
-use crate::record::{Call, Outcome};
+use crate::record::{Call, Leg, Outcome};
 use kms_failover::Use;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The answer to a call with `DryRun` that would have succeeded.
 const DRY_RUN: &str = "DryRunOperationException";
-/// Errors about the data of one call. A use can have them beside its successes.
-const WRONG_INPUT: [&str; 4] =
-    ["InvalidCiphertextException", "KMSInvalidSignatureException", "KMSInvalidMacException", "ValidationException"];
+/// Errors about the data of one call, which every Region gives for the same call.
+const MALFORMED: [&str; 2] = ["InvalidCiphertextException", "ValidationException"];
+/// Errors about the data of one call, unless an alias names another key.
+const NOT_VERIFIED: [&str; 2] = ["KMSInvalidSignatureException", "KMSInvalidMacException"];
 
 /// What the program gets without a fault.
 #[derive(Debug, Default)]
@@ -82,10 +83,16 @@ impl<'a> Baseline<'a> {
             return true;
         }
 
+        // The agent repeats a call faithfully. A program's own failover may drop the context, for example.
+        let is_malformed = MALFORMED.contains(&error.code.as_str());
+        if is_malformed && has_stayed && call.leg == Leg::ToAgent {
+            return true;
+        }
+
         let Some(contexts) = self.refused.get(&(&*call.usage, error.code.as_str())) else { return false };
         let is_always_refused =
             contexts.contains(&call.context) && !self.served.contains(&(&*call.usage, call.context));
-        WRONG_INPUT.contains(&error.code.as_str()) || is_always_refused
+        is_malformed || NOT_VERIFIED.contains(&error.code.as_str()) || is_always_refused
     }
 }
 

@@ -9,11 +9,15 @@ use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+/// A failover follows its failure within this time. A door may also notice a client's hang-up this much later than its next call.
+const AT_ONCE: Duration = Duration::from_millis(80);
+
 /// How to read a loop: a call that the program makes again although it has succeeded. After a failure, the next such call may
 /// be a repetition or a new request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reading {
-    /// It is a repetition only if it goes to a Region that the request has not tried.
+    /// It is a repetition only if it looks like a failover: it goes at once to a Region that the request has not tried, and
+    /// that the loop does not call anyway.
     Strict,
     /// It is a repetition.
     Lenient,
@@ -58,14 +62,11 @@ impl<'a> Request<'a> {
             Outcome::Succeeded | Outcome::Pending => None,
             // A program may ask the next Region before it hangs up.
             Outcome::Abandoned if !self.is_of_loop => Some(last.began),
-            Outcome::Abandoned => Some(last.began.max(last.ended.saturating_sub(HANG_UP))),
+            Outcome::Abandoned => Some(last.began.max(last.ended.saturating_sub(AT_ONCE))),
             Outcome::Refused(_) | Outcome::Failed(_) | Outcome::Closed => Some(last.ended),
         }
     }
 }
-
-/// A door may notice that a client has hung up this much later than the client's next call.
-const HANG_UP: Duration = Duration::from_millis(250);
 
 /// Returns the requests of the program. `is_final` says whether an unsuccessful request needs no repetition.
 pub(super) fn group<'a>(
@@ -109,27 +110,37 @@ fn invocations<'a>(calls: &[&'a Call]) -> Vec<Request<'a>> {
     requests
 }
 
-/// Appends each invocation to the request that has failed last before it, if it can repeat one.
+/// Unsuccessful requests, by `open_since` and a serial number. A dead Region can leave very many.
+type Open<'a> = BTreeMap<(Duration, usize), Request<'a>>;
+
+/// Appends each invocation to an unsuccessful request that it repeats.
 fn join_repetitions<'a>(
     invocations: Vec<Request<'a>>,
     reading: Reading,
     is_final: &dyn Fn(&Request<'a>) -> bool,
 ) -> Vec<Request<'a>> {
+    let usual_regions = usual_regions(&invocations);
     let mut finished = Vec::new();
-    // By the Regions that they have tried, then by `open_since`. A dead Region can leave very many.
-    let mut open: BTreeMap<BTreeSet<&RegionName>, BTreeMap<(Duration, usize), Request<'a>>> = BTreeMap::new();
+    // By the Regions that they have tried.
+    let mut open: BTreeMap<BTreeSet<&RegionName>, Open<'a>> = BTreeMap::new();
 
     for (number, next) in invocations.into_iter().enumerate() {
         let region = &next.first.region;
-        let needs_new_region = next.is_of_loop && reading == Reading::Strict;
-        let latest = open
-            .iter_mut()
-            .filter(|(tried, _)| !(needs_new_region && tried.contains(region)))
-            .filter_map(|(tried, requests)| {
-                let place = *requests.range(..(next.first.began, number)).next_back()?.0;
-                Some((place, tried, requests))
-            })
-            .max_by_key(|(place, ..)| *place);
+        let began = next.first.began;
+        let must_be_failover = next.is_of_loop && reading == Reading::Strict;
+
+        let candidates = open.iter_mut().filter_map(|(tried, requests)| {
+            let (place, _) = if !must_be_failover {
+                requests.range(..(began, number)).next_back()?
+            } else if tried.contains(region) || usual_regions.contains(region) {
+                return None;
+            } else {
+                let mut recent = requests.range((began.saturating_sub(AT_ONCE * 2), 0)..(began, number));
+                recent.find(|(_, request)| began <= request.last().ended + AT_ONCE)?
+            };
+            Some((*place, tried, requests))
+        });
+        let latest = candidates.max_by_key(|(place, ..)| *place);
         let repeated = latest.and_then(|(place, tried, requests)| Some((requests.remove(&place)?, tried.clone())));
 
         let (request, mut tried) = match repeated {
@@ -149,4 +160,11 @@ fn join_repetitions<'a>(
 
     finished.extend(open.into_values().flat_map(BTreeMap::into_values));
     finished
+}
+
+/// Returns the Regions that a loop has called repeatedly before anything went wrong. A single call may only warm a client up.
+fn usual_regions<'a>(invocations: &[Request<'a>]) -> BTreeSet<&'a RegionName> {
+    let undisturbed = invocations.iter().map(|request| request.first).take_while(|call| call.has_succeeded());
+    let mut called = BTreeSet::new();
+    undisturbed.map(|call| &call.region).filter(|region| !called.insert(*region)).collect()
 }

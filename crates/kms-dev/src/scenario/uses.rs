@@ -43,7 +43,8 @@ impl UseFigures {
     pub(super) fn loss_in_words(&self) -> String {
         let requests = counted(self.requests, &format!("{} request", self.operation));
         let key = if self.key.is_empty() { String::new() } else { format!(" with {}", self.key) };
-        format!("{} lost {} of {requests}{key}.", self.caller, self.lost)
+        let bound = if self.identical_calls && self.lost > 1 { "up to " } else { "" };
+        format!("{} lost {bound}{} of {requests}{key}.", self.caller, self.lost)
     }
 }
 

@@ -5,7 +5,7 @@ use super::requests::Reading;
 use super::uses::{self, UseFigures};
 use super::{Expect, Scenario, evidence};
 use crate::faults::in_words;
-use crate::record::Leg;
+use crate::record::{Leg, Outcome};
 use kms_client::text::counted;
 use kms_drill::verdict::{Promise, seconds};
 use kms_types::RegionName;
@@ -63,6 +63,9 @@ fn judge_requests(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> 
     if !is_kept && lost(&uses::count(scenario, seen, Reading::Lenient)) <= allowed {
         let finding = format!("It lost {share}, unless later identical calls repeated them. Judge it with --probe.");
         return Promise::not_tried(promise, finding);
+    }
+    if is_kept && !seen.of_program().any(|call| call.has_succeeded()) {
+        return Promise::not_tried(promise, "None of its calls has succeeded.");
     }
     Promise::judged(promise, is_kept, format!("It lost {share}."))
 }
@@ -146,9 +149,18 @@ fn notes(scenario: &Scenario, seen: &Observed, uses: &[UseFigures]) -> Vec<Strin
         if uses.iter().any(|usage| usage.identical_calls) {
             notes.push(
                 "A loop of identical calls cannot be told from repetitions. Here such a call counts as a repetition if it \
-                 goes to another Region, although another worker may have made it. --probe judges the program by its \
-                 own answers.".to_owned());
+                 goes to another Region at once. --probe judges the program by its own answers.".to_owned());
         }
+
+        let is_refused = seen.of_program().any(|call| matches!(call.outcome, Outcome::Refused(_)));
+        let has_ended_well = seen.exits.last().is_some_and(|exit| exit.code == 0 && !exit.is_stopped);
+        if lost(uses) > 0 && is_refused && has_ended_well {
+            notes.push(
+                "If a test expects one of these refusals, allow for it with `lost_requests` in the scenario."
+                    .to_owned(),
+            );
+        }
+
         let is_killed = seen.exits.last().is_some_and(Exit::is_killed);
         if is_killed && seen.calls.last().is_some_and(|call| call.ended < scenario.first_step()) {
             notes.push("If the program works from a cache, judge it with --probe.".to_owned());

@@ -29,7 +29,7 @@ impl Report {
         Section {
             heading: "Uses".to_owned(),
             text: if self.uses.is_empty() { "The program made no call.".to_owned() } else { String::new() },
-            columns: vec!["Caller", "Key", "Operation", "Requests", "Lost", "Longest wait", "Cause"],
+            columns: vec!["Caller", "Key", "Operation", "Requests", "Lost", "Longest gap", "Cause"],
             rows: self.uses.iter().map(row).collect(),
         }
     }
@@ -88,7 +88,7 @@ impl Report {
         let used = if self.regions_used.is_empty() { "none".to_owned() } else { self.regions_used.join(", ") };
         vec![
             judged,
-            (length(self.longest_gap_ms), "longest wait of a use".to_owned()),
+            (length(self.longest_gap_ms), "longest time that a use was unserved".to_owned()),
             (grouped(self.retries), "retries by the SDK".to_owned()),
             (counted(self.regions_used.len(), "Region"), format!("used: {used}")),
         ]

@@ -158,6 +158,10 @@ fn a_loop_of_identical_calls_passes_only_with_a_failover_for_each_failure() {
     assert_eq!(verdict(&two_workers[..3]), "not tried");
     assert_eq!(verdict(&two_workers), "kept");
     assert!(judged(KILL, &two_workers, |_| {}).notes[0].contains("--probe"));
+
+    assert_eq!(verdict(&[failed(US, 3_000, 0), ok(EU, 3_105, 0)]), "not tried", "it may have dropped the record");
+    let worker_in_each_region = [ok(EU, 10, 0), ok(EU, 1_000, 0), failed(US, 3_000, 0), ok(EU, 3_010, 0)];
+    assert_eq!(verdict(&worker_in_each_region), "not tried");
 }
 
 #[test]
@@ -179,6 +183,7 @@ fn a_refusal_is_lost_unless_the_program_also_gets_it_without_the_fault() {
     let tampered = |region, at| refused(region, at, at, "InvalidCiphertextException");
     assert_eq!(verdict(&[tampered(US, 100), tampered(EU, 3_000)]), "kept");
     assert_eq!(verdict(&[tampered(EU, 3_000)]), "broken");
+    assert_eq!(verdict(&[Call { leg: Leg::ToAgent, ..tampered(EU, 3_000) }]), "kept");
 
     let answer_lost = Call { outcome: Outcome::Closed, ..ok(US, 3_000, 1) };
     assert_eq!(verdict(&[answer_lost, refused(US, 3_100, 1, "AlreadyExistsException")]), "broken");
@@ -233,6 +238,12 @@ fn a_fault_that_has_met_no_call_proves_nothing() {
     assert!(lack(KILL, &[], |seen| seen.faults[0] = None).contains("It ended before `kill` at 2 s."));
     assert!(lack(KILL, &[ok(US, 13_000, 1)], |_| {}).contains("It made no call during `kill` at 2 s."));
     assert!(lack(KILL, &[], |seen| seen.calls = vec![ok(EU, 3_000, 1)]).contains("It never called us-east-1"));
+
+    let starts_late = |seen: &mut Observed| {
+        seen.probes = Some(vec![Probed { during: ms(5_000)..ms(12_500), is_start: true, error: None }])
+    };
+    assert!(lack(KILL, &[failed(US, 6_000, 1)], starts_late).contains("served its probe only after that fault"));
+    assert!(lack(KILL, &[], |seen| seen.calls = vec![refused(US, 3_000, 1, DENIED)]).contains("None of its calls"));
 
     let of_signatures = "[[step]]\nat = '2s'\nfault = 'fail'\nfor = '10s'\noperations = ['Sign']";
     assert!(lack(of_signatures, &[ok(US, 3_000, 1)], |_| {}).contains("`fail` at 2 s struck none of its calls."));
