@@ -3,7 +3,7 @@
 use super::catalogue::Catalogue;
 use super::observed::Observed;
 use super::subject::{Cues, Runner, WAIT_MAX};
-use super::{Action, Report, Scenario, Subject, Timed, uses};
+use super::{Action, Mode, Report, Scenario, Subject, Timed, uses};
 use crate::chaos_socket::{self, ChaosReply, ChaosRequest};
 use crate::environment::Environment;
 use crate::faults::in_words;
@@ -58,8 +58,12 @@ pub async fn conduct(
     for [name, access_key, _secret] in running.cluster.users()? {
         record.name_caller(access_key, format!("user/{name}"));
     }
+
     let mut doors = JoinSet::new();
-    let environment = (conditions.environment)(&open_doors(running, conditions.agent, &mut doors).await?)?;
+    let addresses = open_doors(running, conditions.agent, &mut doors).await?;
+    let mut environment = (conditions.environment)(&addresses)?;
+    // Vault's seal ignores `AWS_ENDPOINT_URL`, and would call AWS.
+    environment.set.push(("AWS_KMS_ENDPOINT".to_owned(), addresses.front_door));
 
     let seen = Mutex::new(Observed {
         faults: vec![None; scenario.faults.len()],
@@ -165,6 +169,9 @@ impl Run<'_> {
         self.await_open_requests().await;
 
         self.runner.cues.is_over.cancel();
+        if self.runner.subject.mode != Mode::Service {
+            self.actor.journal.say("The steps are over. Waiting for the program to end.");
+        }
         sleep(WAIT_MAX).await;
         "The program did not end within an hour after the last step.".to_owned()
     }
