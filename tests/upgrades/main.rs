@@ -40,7 +40,7 @@ fn main() -> ExitCode {
                 if level >= restored::FOLDERS_FROM {
                     runtime.block_on(successor::gets_no_access(binary, level));
                     say("upgrades: a deleted replica in the released data gives no access to its successor");
-                    runtime.block_on(outdated::undoes_no_request(binary, level < successor::STAMPS_FROM));
+                    runtime.block_on(outdated::undoes_no_request(binary, level));
                     say("upgrades: a stale folder and an older copy undo no request that the cluster knows of");
                 }
                 say(&format!("upgrades: {} passed", version.name));

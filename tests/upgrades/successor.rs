@@ -7,6 +7,8 @@ use std::path::Path;
 
 /// The first format level whose backups have stamps.
 pub(crate) const STAMPS_FROM: u64 = 8;
+/// The first one at which a restore records when its replica began, so that no later restore has to ask.
+const LINEAGE_FROM: u64 = 9;
 
 /// Checks that no data of a released version with this format level gives a successor the access of a deleted replica.
 pub(crate) async fn gets_no_access(released: &Path, level: u64) {
@@ -25,7 +27,7 @@ pub(crate) async fn gets_no_access(released: &Path, level: u64) {
         restart(&mut new).await;
         assert_eq!(backups.access_to_successor(&new).await, 0, "{first}, then {second}");
     }
-    after_an_earlier_restore(&backups, released, level >= STAMPS_FROM).await;
+    after_an_earlier_restore(&backups, released, level).await;
     after_a_restore_of_the_deleted_replica(&backups, released, level < STAMPS_FROM).await;
 }
 
@@ -33,6 +35,7 @@ pub(crate) async fn gets_no_access(released: &Path, level: u64) {
 async fn after_a_restore_of_the_deleted_replica(backups: &DeletedReplica, released: &Path, asks: bool) {
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
+    cluster.until_settled().await;
     drop(backups.restore(released, &cluster, "deleted", &[]).await.done());
     restart(&mut cluster).await;
     drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
@@ -43,30 +46,35 @@ async fn after_a_restore_of_the_deleted_replica(backups: &DeletedReplica, releas
     }
 }
 
-/// The released version has restored the successor, and has not recorded its beginning.
-async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, has_stamps: bool) {
+/// The released version has restored the successor.
+async fn after_an_earlier_restore(backups: &DeletedReplica, released: &Path, level: u64) {
+    let asks = level < LINEAGE_FROM;
     let mut cluster = Installed::make_with(released, &REGIONS, &[]);
     cluster.start_all().await;
+    cluster.until_settled().await;
     drop(backups.restore(released, &cluster, "successor", &[]).await.done());
     let key = backups.key.as_str().unwrap();
-    let refused =
-        backups.restore(binary::meridian(), &cluster, "deleted", &["--replicated-again", &format!("{key}@1")]).await;
-    assert!(refused.code == 1 && refused.stderr.contains("runs an earlier version"), "{refused:?}");
+    if asks {
+        let refused = backups
+            .restore(binary::meridian(), &cluster, "deleted", &["--replicated-again", &format!("{key}@1")])
+            .await;
+        assert!(refused.code == 1 && refused.stderr.contains("runs an earlier version"), "{refused:?}");
+    }
 
     restart(&mut cluster).await;
-    restore(backups, &cluster, "deleted", true).await;
+    restore(backups, &cluster, "deleted", asks).await;
     drop(cluster.cli(&["upgrade", "finish", "--yes"]).await.done());
-    restore(backups, &cluster, "deleted", true).await;
+    restore(backups, &cluster, "deleted", asks).await;
     cluster.kill(EU);
     std::fs::remove_dir_all(cluster.data_dir(EU)).unwrap();
     cluster.start_again(EU).await;
     assert_eq!(backups.access_to_successor(&cluster).await, 0, "after a lost disk");
     // The store no longer knows which aliases and grants it had.
-    restore(backups, &cluster, "deleted", true).await;
+    restore(backups, &cluster, "deleted", asks).await;
     restart(&mut cluster).await;
     assert_eq!(backups.access_to_successor(&cluster).await, 0);
 
-    if has_stamps {
+    if asks && level >= STAMPS_FROM {
         drop(backups.restore(binary::meridian(), &cluster, "deleted", &["--same-replica", key]).await.done());
         restart(&mut cluster).await;
         assert_eq!(backups.access_to_successor(&cluster).await, 4, "the other answer merges everything");
