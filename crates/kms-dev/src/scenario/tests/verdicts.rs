@@ -183,7 +183,8 @@ fn a_refusal_is_lost_unless_the_program_also_gets_it_without_the_fault() {
     let tampered = |region, at| refused(region, at, at, "InvalidCiphertextException");
     assert_eq!(verdict(&[tampered(US, 100), tampered(EU, 3_000)]), "kept");
     assert_eq!(verdict(&[tampered(EU, 3_000)]), "broken");
-    assert_eq!(verdict(&[Call { leg: Leg::ToAgent, ..tampered(EU, 3_000) }]), "kept");
+    let to_agent = Call { leg: Leg::ToAgent, answered_by: name(EU), ..tampered(US, 3_000) };
+    assert_eq!(verdict(&[to_agent, Call { leg: Leg::FromAgent(1), ..tampered(EU, 3_000) }]), "kept");
 
     let answer_lost = Call { outcome: Outcome::Closed, ..ok(US, 3_000, 1) };
     assert_eq!(verdict(&[answer_lost, refused(US, 3_100, 1, "AlreadyExistsException")]), "broken");
