@@ -20,7 +20,7 @@ const ADMIN: Need = Need::Right(Rights::Admin);
 
 /// Services with one need, and their methods that have it.
 const TABLE: &[(&str, Need, &[&str])] = &[
-    ("meridian.cluster.v1.Access", READ, &["ExplainAccess"]),
+    ("meridian.cluster.v1.Access", READ, &["ExplainAccess", "ReplayCalls"]),
     ("meridian.cluster.v1.Audit", READ, &["SearchAudit", "TailAudit", "ReportMirror"]),
     ("meridian.cluster.v1.Audit", READ, &["ReadAuditEvidence", "ListAuditFiles", "ReadAuditFile"]),
     ("meridian.cluster.v1.Audit", ADMIN, &["ArchiveAudit"]),
@@ -36,6 +36,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Drills", FAILOVER, &["SignReport", "CreateDrillUser", "PutDrillPolicy", "DeleteDrillUser"]),
     ("meridian.cluster.v1.Failover", READ, &["PlanPromotions"]),
     ("meridian.cluster.v1.Failover", FAILOVER, &["PromoteKeys"]),
+    ("meridian.cluster.v1.Failover", ADMIN, &["DisableEverywhere"]),
     (
         "meridian.cluster.v1.Identity",
         READ,
@@ -61,6 +62,7 @@ const TABLE: &[(&str, Need, &[&str])] = &[
         ],
     ),
     ("meridian.cluster.v1.Inspection", READ, &["Poll", "FindKeys", "InspectKey", "ListAliases"]),
+    ("meridian.cluster.v1.Inspection", READ, &["ListKeyProperties", "ListKeyAccess"]),
     ("meridian.cluster.v1.Members", Need::Anyone, &["ListAddresses"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
     ("meridian.cluster.v1.Members", ADMIN, &["AddMember", "ReplaceMember", "RemoveMember", "ListFingerprints"]),

@@ -1,5 +1,7 @@
 //! `meridian keys`: the keys of a Region, and one key with its Regions, materials and rotation.
 
+mod disable;
+
 use super::cluster::ClusterArgs;
 use super::describe;
 use crate::output::{self, Fit, Format};
@@ -44,6 +46,7 @@ enum KeysCommand {
         /// Key ID, key ARN, alias name or alias ARN.
         key: String,
     },
+    Disable(disable::DisableArgs),
 }
 
 pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
@@ -69,6 +72,7 @@ pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
                 describe::print(&described);
                 Ok(())
             }
+            KeysCommand::Disable(asked) => disable::run(&client, &asked, args.output).await,
         }
     })
 }
