@@ -4,7 +4,7 @@ use kms_types::{AccountId, AliasName, KeyArn, KeyId, RegionName};
 use std::collections::BTreeMap;
 
 /// Aliases in memory. None is forgotten for a further one, because it could then fail over to another key.
-const ALIASES_MAX: usize = 4096;
+pub(crate) const ALIASES_MAX: usize = 4096;
 
 /// An alias as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,11 +16,34 @@ pub(crate) struct Alias {
     pub(crate) account: Option<AccountId>,
 }
 
+/// Another Region's use of an alias.
 #[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting<'a> {
+    /// The key that it has used.
+    pub(crate) used: &'a KeyArn,
+    /// Whether home holds that key, if that is known.
+    pub(crate) is_held_at_home: Option<bool>,
+    /// Whether home is failing, so that it cannot confirm its own alias.
+    pub(crate) is_home_away: bool,
+}
+
+/// Why a [`Sighting`] does not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mismatch {
+    OtherKey,
+    /// It would count if home held the key.
+    Unverified,
+    /// The agent may have seen the alias, and had no room for it.
+    NoRoom,
+}
+
+#[derive(Clone, Debug)]
 struct Seen {
     /// Absent if only a change of the alias was seen. The entry then counts for every account.
     account: Option<AccountId>,
     key: KeyId,
+    /// The Regions whose alias has agreed with home's, each with its present key.
+    followers: BTreeMap<RegionName, KeyId>,
 }
 
 impl Seen {
@@ -43,32 +66,55 @@ impl Aliases {
         seen.filter(|seen| seen.may_be_of(alias.account)).map(|seen| seen.key).collect()
     }
 
-    /// Records the key of an alias. Its own Region always has the last word.
-    pub(crate) fn record(&mut self, alias: &Alias, account: Option<AccountId>, key: KeyId) {
+    /// Records the key of an alias at home. Returns whether it was another one before.
+    pub(crate) fn record(&mut self, alias: &Alias, account: Option<AccountId>, key: KeyId) -> bool {
         let name = (alias.home.clone(), alias.name.clone());
         if self.seen.len() >= ALIASES_MAX && !self.seen.contains_key(&name) {
             self.has_overflowed = true;
-            return;
+            return false;
         }
-        let seen = self.seen.entry(name).or_default();
-        seen.retain(|seen| !seen.may_be_of(account));
-        seen.push(Seen { account, key });
+
+        let all = self.seen.entry(name).or_default();
+        let former = all.extract_if(.., |seen| seen.may_be_of(account)).last();
+        let has_moved = former.as_ref().is_some_and(|former| former.key != key);
+        let mut followers = former.map(|former| former.followers).unwrap_or_default();
+        followers.retain(|_, theirs| *theirs == key);
+        all.push(Seen { account, key, followers });
+        has_moved
     }
 
-    /// Checks the key that another Region has used for an alias, and records it. The error is for the program.
-    pub(crate) fn admit(&mut self, alias: &Alias, used: &KeyArn) -> Result<(), String> {
-        let (name, key) = (&alias.name, used.key_id);
-        match self.keys(&Alias { account: Some(used.account), ..alias.clone() }).first() {
-            Some(seen) if *seen != key => Err(format!("{name} is the key {key} there, but was last seen as {seen}")),
-            _ if !key.is_multi_region() => Err(format!("{name} is a single-Region key there")),
-            None if self.has_overflowed => {
-                Err(format!("the agent has seen over {ALIASES_MAX} aliases, and not {name}"))
+    /// Checks the key that another Region has used for an alias, and records it.
+    ///
+    /// The key that home has last used counts. Another key must be held by home. It counts if the alias is new to the
+    /// agent, or if the alias has moved there in every Region that agreed with home.
+    pub(crate) fn admit(&mut self, alias: &Alias, sighting: Sighting<'_>) -> Result<(), Mismatch> {
+        let KeyArn { region, account, key_id, .. } = sighting.used;
+        let held_at_home = match sighting.is_held_at_home {
+            _ if !key_id.is_multi_region() => Err(Mismatch::OtherKey),
+            Some(true) => Ok(()),
+            Some(false) => Err(Mismatch::OtherKey),
+            None => Err(Mismatch::Unverified),
+        };
+
+        let mut all = self.seen.get_mut(&(alias.home.clone(), alias.name.clone())).into_iter().flatten();
+        let Some(seen) = all.find(|seen| seen.may_be_of(Some(*account))) else {
+            if self.has_overflowed {
+                return Err(Mismatch::NoRoom);
             }
-            _ => {
-                self.record(alias, Some(used.account), key);
-                Ok(())
-            }
+            held_at_home?;
+            self.record(alias, Some(*account), *key_id);
+            return Ok(());
+        };
+        if seen.key != *key_id && !seen.followers.contains_key(region) {
+            return Err(Mismatch::OtherKey);
         }
+
+        seen.followers.insert(region.clone(), *key_id);
+        if seen.key == *key_id && sighting.is_held_at_home != Some(false) {
+            return Ok(());
+        }
+        let has_moved_everywhere = sighting.is_home_away && seen.followers.values().all(|theirs| theirs == key_id);
+        if has_moved_everywhere { held_at_home } else { Err(Mismatch::OtherKey) }
     }
 }
 
@@ -77,37 +123,85 @@ mod tests {
     use super::*;
     use kms_types::Partition;
 
+    const EU: &str = "eu-west-1";
+    const AP: &str = "ap-southeast-1";
+
     fn alias(name: &str) -> Alias {
         let name = AliasName::parse(&format!("alias/{name}")).unwrap();
         Alias { home: RegionName::parse("us-east-1").unwrap(), name, account: None }
     }
 
-    fn arn(account: &str, key_id: KeyId) -> KeyArn {
-        let (region, account) = (RegionName::parse("eu-west-1").unwrap(), AccountId::parse(account).unwrap());
-        KeyArn { partition: Partition::Aws, region, account, key_id }
+    fn key(region: &str, number: u8) -> KeyArn {
+        KeyArn {
+            partition: Partition::Aws,
+            region: RegionName::parse(region).unwrap(),
+            account: AccountId::parse("111122223333").unwrap(),
+            key_id: KeyId::multi_region([number; 16]),
+        }
+    }
+
+    fn during_outage(used: &KeyArn) -> Sighting<'_> {
+        Sighting { used, is_held_at_home: Some(true), is_home_away: true }
     }
 
     #[test]
-    fn another_region_must_use_the_multi_region_key_that_was_last_seen_in_that_account() {
-        let [one, two] = [1, 2].map(|id| arn("111122223333", KeyId::multi_region([id; 16])));
-        let (mut aliases, app) = (Aliases::default(), alias("app"));
-        let single = arn("111122223333", KeyId::single_region([3; 16]));
-        assert!(aliases.admit(&app, &single).unwrap_err().contains("single-Region"));
-        assert_eq!(aliases.admit(&app, &one), Ok(()));
-        assert!(aliases.admit(&app, &two).unwrap_err().contains("last seen as"));
-        assert_eq!(aliases.admit(&app, &arn("444455556666", two.key_id)), Ok(()));
-        assert_eq!(aliases.admit(&app, &one), Ok(()));
-        aliases.record(&app, None, two.key_id);
-        assert!(aliases.admit(&app, &one).unwrap_err().contains("last seen as"));
-        assert_eq!(aliases.admit(&app, &two), Ok(()));
+    fn a_new_alias_needs_a_key_that_home_holds_and_then_keeps_it() {
+        let mut aliases = Aliases::default();
+        let mut admit = |used: KeyArn, is_held_at_home| {
+            aliases.admit(&alias("app"), Sighting { is_held_at_home, ..during_outage(&used) })
+        };
+
+        assert_eq!(
+            admit(KeyArn { key_id: KeyId::single_region([3; 16]), ..key(EU, 1) }, None),
+            Err(Mismatch::OtherKey)
+        );
+        assert_eq!(admit(key(EU, 1), Some(false)), Err(Mismatch::OtherKey));
+        assert_eq!(admit(key(EU, 1), None), Err(Mismatch::Unverified));
+        assert_eq!(admit(key(EU, 1), Some(true)), Ok(()));
+        assert_eq!(admit(key(AP, 2), Some(true)), Err(Mismatch::OtherKey));
+        assert_eq!(
+            admit(KeyArn { account: AccountId::parse("444455556666").unwrap(), ..key(AP, 2) }, Some(true)),
+            Ok(())
+        );
+        assert_eq!(admit(key(AP, 1), None), Ok(()));
+    }
+
+    #[test]
+    fn an_alias_that_has_moved_in_every_region_fails_over_until_home_contradicts() {
+        let mut aliases = Aliases::default();
+        let app = alias("app");
+        aliases.record(&app, None, key(EU, 1).key_id);
+        for region in [EU, AP] {
+            assert_eq!(aliases.admit(&app, during_outage(&key(region, 1))), Ok(()));
+        }
+
+        let moved = key(EU, 2);
+        assert_eq!(aliases.admit(&app, during_outage(&moved)), Err(Mismatch::OtherKey));
+        assert_eq!(aliases.admit(&app, during_outage(&key(AP, 2))), Ok(()));
+        assert_eq!(aliases.admit(&app, during_outage(&moved)), Ok(()));
+        assert_eq!(
+            aliases.admit(&app, Sighting { is_home_away: false, ..during_outage(&moved) }),
+            Err(Mismatch::OtherKey)
+        );
+        assert_eq!(
+            aliases.admit(&app, Sighting { is_held_at_home: Some(false), ..during_outage(&moved) }),
+            Err(Mismatch::OtherKey)
+        );
+
+        aliases.record(&app, None, key(EU, 1).key_id);
+        assert_eq!(aliases.admit(&app, during_outage(&moved)), Err(Mismatch::OtherKey));
     }
 
     #[test]
     fn an_alias_that_found_no_room_does_not_fail_over() {
-        let (mut aliases, key) = (Aliases::default(), arn("111122223333", KeyId::multi_region([1; 16])));
-        (0..=ALIASES_MAX).for_each(|name| aliases.record(&alias(&name.to_string()), None, key.key_id));
+        let mut aliases = Aliases::default();
+        let used = key(EU, 1);
+        for name in 0..=ALIASES_MAX {
+            aliases.record(&alias(&name.to_string()), None, used.key_id);
+        }
+
         assert_eq!(aliases.seen.len(), ALIASES_MAX);
-        assert_eq!(aliases.admit(&alias("0"), &key), Ok(()));
-        assert!(aliases.admit(&alias(&ALIASES_MAX.to_string()), &key).unwrap_err().contains("4096 aliases"));
+        assert_eq!(aliases.admit(&alias("0"), during_outage(&used)), Ok(()));
+        assert_eq!(aliases.admit(&alias(&ALIASES_MAX.to_string()), during_outage(&used)), Err(Mismatch::NoRoom));
     }
 }

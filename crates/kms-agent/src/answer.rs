@@ -3,40 +3,103 @@
 use crate::credentials::element;
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kms_aws::KEY_REGIONS;
+use kms_service::KeyRegions;
 use kms_types::{KeyArn, KeyRef, RegionName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub(crate) type Answer = Response<Bytes>;
 
-/// Code and message of an error of KMS or STS.
-#[derive(Debug)]
-pub(crate) struct Refusal {
-    pub(crate) code: String,
-    pub(crate) message: String,
-    /// Whether the Region throttles or fails. Every other error is its decision about the request.
-    pub(crate) is_failure: bool,
+/// What an answer means, by its status and its error code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Meaning {
+    /// A success, or a dry run that would have succeeded.
+    Allowed,
+    /// The Region, or a proxy before it, throttles or fails.
+    Failure,
+    /// The caller may use the key, but the ciphertext, signature or MAC is wrong.
+    WrongData,
+    /// The request is malformed.
+    Malformed,
+    /// The request's own signature or its date is wrong.
+    BadSignature,
+    /// The access key or its session is not valid.
+    BadCredentials,
+    /// The key's state forbids its use by any caller.
+    KeyUnusable,
+    /// The key or the alias does not exist for this caller.
+    NotFound,
+    /// The ciphertext belongs to another key than the named one.
+    IncorrectKey,
+    /// Any other refusal.
+    Denied,
 }
 
-impl Refusal {
-    /// Returns `None` for a success.
-    pub(crate) fn of(answer: &Answer) -> Option<Self> {
-        let (status, body) = (answer.status(), answer.body());
-        if status.is_success() {
-            return None;
-        }
-        let json: Value = serde_json::from_slice(body).unwrap_or_default();
-        let code = json["__type"].as_str().or(json["Error"]["Code"].as_str()).or_else(|| element(body, "Code"));
-        let code = code.map_or_else(|| format!("status {}", status.as_u16()), str::to_owned);
-        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS || code.starts_with("Throttling");
-        let is_failure = status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT || is_throttled;
-        Some(Self { code, message: json["message"].as_str().unwrap_or_default().to_owned(), is_failure })
-    }
+/// An answer's meaning, with code and message if it is an error of KMS or STS.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    pub(crate) meaning: Meaning,
+    pub(crate) code: String,
+    pub(crate) message: String,
+}
 
-    /// Returns the ARN in `Key 'ARN' does not exist`.
-    pub(crate) fn missing_key(&self) -> Option<KeyArn> {
-        key_arn(self.message.split('\'').nth(1)?)
+impl Reading {
+    pub(crate) fn of(answer: &Answer) -> Self {
+        let status = answer.status();
+        if status.is_success() {
+            return Self { meaning: Meaning::Allowed, code: String::new(), message: String::new() };
+        }
+
+        let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+        let code =
+            json["__type"].as_str().or(json["Error"]["Code"].as_str()).or_else(|| element(answer.body(), "Code"));
+        let is_retried =
+            status.is_server_error() || [StatusCode::TOO_MANY_REQUESTS, StatusCode::REQUEST_TIMEOUT].contains(&status);
+        Self {
+            meaning: match code {
+                Some(code) if !is_retried => meaning_of(code),
+                // An error without a code comes from a proxy, and is no decision of the Region.
+                Some(_) | None => Meaning::Failure,
+            },
+            code: code.map_or_else(|| format!("status {}", status.as_u16()), str::to_owned),
+            message: json["message"].as_str().unwrap_or_default().to_owned(),
+        }
     }
+}
+
+fn meaning_of(code: &str) -> Meaning {
+    match code {
+        "DryRunOperationException" => Meaning::Allowed,
+        "Throttling" | "ThrottlingException" | "IDPCommunicationError" => Meaning::Failure,
+        "InvalidCiphertextException" | "KMSInvalidSignatureException" | "KMSInvalidMacException" => Meaning::WrongData,
+        "ValidationException" | "ValidationError" | "SerializationException" | "InvalidKeyUsageException" => {
+            Meaning::Malformed
+        }
+        "InvalidSignatureException" | "SignatureDoesNotMatch" => Meaning::BadSignature,
+        "UnrecognizedClientException" | "InvalidClientTokenId" => Meaning::BadCredentials,
+        "DisabledException" | "KMSInvalidStateException" => Meaning::KeyUnusable,
+        "NotFoundException" => Meaning::NotFound,
+        "IncorrectKeyException" => Meaning::IncorrectKey,
+        _ => Meaning::Denied,
+    }
+}
+
+/// Returns the keys that a Region has used, in the order of the request. Regions before version 0.5 report none.
+pub(crate) fn reported_keys(answer: &Answer) -> Vec<KeyRegions> {
+    let Some(Ok(text)) = answer.headers().get(KEY_REGIONS).map(|value| value.to_str()) else { return Vec::new() };
+    text.split(',').map(KeyRegions::parse).collect::<Option<_>>().unwrap_or_default()
+}
+
+/// Returns the key in an answer of `DescribeKey`.
+pub(crate) fn described_key(answer: &Answer) -> Option<KeyRegions> {
+    let json: Value = serde_json::from_slice(answer.body()).ok()?;
+    let arn = key_arn(json["KeyMetadata"]["Arn"].as_str()?)?;
+
+    let set = &json["KeyMetadata"]["MultiRegionConfiguration"];
+    let keys = set["ReplicaKeys"].as_array().into_iter().flatten().chain([&set["PrimaryKey"]]);
+    let regions = keys.filter_map(|key| RegionName::parse(key["Region"].as_str()?).ok());
+    Some(KeyRegions { regions: regions.chain([arn.region.clone()]).collect(), arn })
 }
 
 /// The members of answers with the ARNs of keys. The others may hold plaintext, and are not copied.
@@ -115,12 +178,13 @@ mod tests {
             (400, r#"{"__type":"ThrottlingException"}"#, ("ThrottlingException", true)),
             (400, "<ErrorResponse><Error><Code>Throttling</Code></Error></ErrorResponse>", ("Throttling", true)),
             (400, r#"{"Error":{"Code":"Throttling"}}"#, ("Throttling", true)),
+            (404, "no such site", ("status 404", true)),
             (502, "Bad Gateway", ("status 502", true)),
             (400, r#"{"__type":"DisabledException","message":"Throttling"}"#, ("DisabledException", false)),
             (403, "<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>", ("AccessDenied", false)),
         ] {
-            let refusal = Refusal::of(&Response::builder().status(status).body(body.into()).unwrap()).unwrap();
-            assert_eq!((refusal.code.as_str(), refusal.is_failure), expected);
+            let reading = Reading::of(&Response::builder().status(status).body(body.into()).unwrap());
+            assert_eq!((reading.code.as_str(), reading.meaning == Meaning::Failure), expected);
         }
     }
 }

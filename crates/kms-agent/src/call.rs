@@ -5,9 +5,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::request::Parts;
 use kms_aws::{Content, RequestKind, SignedRequest};
+use kms_failover::Cause;
 use kms_types::{AliasArn, AliasName, KeyArn, KeyId, KeyRef, KmsOperation, RegionName};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
+use std::hash::{BuildHasher as _, Hash, RandomState};
+use std::sync::LazyLock;
 
 /// What the agent may do with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +38,9 @@ pub(crate) struct Named {
     /// The member of the answer with the key's ARN.
     pub(crate) answered_in: &'static str,
     /// Absent if the request names no valid key.
-    key: Option<KeyRef>,
+    pub(crate) key: Option<KeyRef>,
+    /// Whether the key opens a ciphertext. That succeeds with the right key only.
+    pub(crate) is_source: bool,
 }
 
 /// The members of requests that name keys. A repeated member is an error, so the Region cannot read another key.
@@ -49,11 +55,42 @@ struct Members {
     target_key_id: Option<String>,
 }
 
-#[derive(Debug)]
+/// The other members that a policy or a grant can test.
+#[derive(Default, Deserialize, Hash)]
+#[serde(default, rename_all = "PascalCase")]
+struct Conditions {
+    #[serde(alias = "SourceEncryptionContext")]
+    encryption_context: Map<String, Value>,
+    destination_encryption_context: Map<String, Value>,
+    #[serde(alias = "SourceEncryptionAlgorithm", alias = "SigningAlgorithm", alias = "KeyPairSpec")]
+    encryption_algorithm: Value,
+    destination_encryption_algorithm: Value,
+    message_type: Value,
+    grant_tokens: Value,
+    /// Only its presence counts, because each attestation document is new.
+    #[serde(deserialize_with = "is_present")]
+    recipient: bool,
+}
+
+fn is_present<'de, D: serde::Deserializer<'de>>(member: D) -> Result<bool, D::Error> {
+    Ok(Option::<IgnoredAny>::deserialize(member)?.is_some())
+}
+
+/// Returns a digest under a secret key of this process, so that no caller can construct a collision.
+pub(crate) fn digest(value: impl Hash) -> u64 {
+    static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    KEY.hash_one(value)
+}
+
+#[derive(Clone, Debug)]
 pub(crate) struct Call {
     pub(crate) kind: Kind,
     pub(crate) operation: Option<KmsOperation>,
     pub(crate) keys: Vec<Named>,
+    /// The role that a request to STS assumes.
+    pub(crate) role: Option<String>,
+    /// A digest of everything beside caller, operation and keys that can change a Region's decision.
+    pub(crate) variant: u64,
     /// The alias that the request creates or updates, with its new key.
     pub(crate) new_alias: Option<(AliasName, KeyId)>,
 }
@@ -70,7 +107,33 @@ impl Call {
             (_, Some("sts")) => Kind::Sts,
             _ => Kind::Change,
         };
-        Self { kind, operation: None, keys: Vec::new(), new_alias: None }
+
+        let form =
+            form_urlencoded::parse(body).chain(form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()));
+        // SDKs choose a new name for each session.
+        let form: Vec<_> = form.filter(|(name, _)| name != "RoleSessionName").collect();
+        let role = form.iter().find(|(name, _)| name == "RoleArn").map(|(_, arn)| kms_failover::caller_name(arn));
+        Self { kind, operation: None, keys: Vec::new(), role, variant: digest(&form), new_alias: None }
+    }
+
+    /// Returns whether the operation means the same in every Region.
+    pub(crate) const fn is_portable(&self) -> bool {
+        !matches!(self.kind, Kind::Change | Kind::Query)
+    }
+
+    /// Returns whether a healthy Region can take seconds, as for an RSA key pair.
+    pub(crate) const fn is_slow(&self) -> bool {
+        use KmsOperation::{GenerateDataKeyPair, GenerateDataKeyPairWithoutPlaintext};
+        matches!(self.operation, Some(GenerateDataKeyPair | GenerateDataKeyPairWithoutPlaintext))
+    }
+
+    /// Returns the name of an operation that [is portable](Self::is_portable).
+    pub(crate) fn name(&self) -> &'static str {
+        match (self.operation, &self.role) {
+            (Some(operation), _) => operation.name(),
+            (None, Some(_)) => "AssumeRole",
+            (None, None) => "GetCallerIdentity",
+        }
     }
 
     fn of_kms(operation: KmsOperation, body: &[u8]) -> Self {
@@ -84,15 +147,17 @@ impl Call {
         };
         let members: Members = serde_json::from_slice(body).unwrap_or_default();
         let parse = |text: &Option<String>| KeyRef::parse(text.as_deref()?).ok();
+        let of_blob = members.ciphertext_blob.as_deref().and_then(key_of_blob);
         let or_of_blob = |text: &Option<String>| match text {
             Some(_) => parse(text),
-            None => key_of_blob(members.ciphertext_blob.as_deref()?),
+            None => of_blob.map(KeyRef::Id),
         };
-        let named = |member, answered_in, key| Named { member, answered_in, key };
+        let named = |member, answered_in, key| Named { member, answered_in, key, is_source: false };
+        let source = |member, key| Named { member, answered_in: member, key, is_source: true };
         let keys = match operation {
-            O::Decrypt => vec![named("KeyId", "KeyId", or_of_blob(&members.key_id))],
+            O::Decrypt => vec![source("KeyId", or_of_blob(&members.key_id))],
             O::ReEncrypt => vec![
-                named("SourceKeyId", "SourceKeyId", or_of_blob(&members.source_key_id)),
+                source("SourceKeyId", or_of_blob(&members.source_key_id)),
                 named("DestinationKeyId", "KeyId", parse(&members.destination_key_id)),
             ],
             _ if kind == Kind::WithKeys => vec![named("KeyId", "KeyId", parse(&members.key_id))],
@@ -106,69 +171,73 @@ impl Call {
             ) => Some((name, key_id)),
             _ => None,
         };
-        Self { kind, operation: Some(operation), keys, new_alias }
+
+        let variant = match serde_json::from_slice::<Conditions>(body) {
+            Ok(conditions) => digest((conditions, of_blob)),
+            Err(_unusual) => digest(body),
+        };
+        Self { kind, operation: Some(operation), keys, role: None, variant, new_alias }
     }
 
     /// Returns why a key keeps the call in its own Region, if one does.
-    pub(crate) fn bound_by_key(&self, home: &RegionName, aliases: &Aliases) -> Option<String> {
+    pub(crate) fn bound_by_key(&self, home: &RegionName, aliases: &Aliases) -> Option<Cause> {
         self.keys.iter().find_map(|named| match &named.key {
-            None => Some("The request names no valid key".to_owned()),
+            None => Some(Cause::NotRepeatable("it names no valid key".to_owned())),
             // Its own Region refuses such an ARN, so no other Region may serve it.
             Some(KeyRef::Arn(KeyArn { region, .. }) | KeyRef::AliasArn(AliasArn { region, .. })) if region != home => {
-                Some(format!("The request has an ARN of {region}"))
+                Some(Cause::NotRepeatable(format!("it has an ARN of {region}")))
             }
-            Some(KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. })) => {
-                (!key_id.is_multi_region()).then(|| format!("{key_id} is a single-Region key"))
-            }
-            Some(KeyRef::Alias(name) | KeyRef::AliasArn(AliasArn { name, .. })) => {
-                let seen = aliases.keys(&named.alias(home)?);
-                let is_single = !seen.is_empty() && !seen.iter().any(KeyId::is_multi_region);
-                is_single.then(|| format!("{name} is a single-Region key"))
-            }
+            Some(_) if named.key_id(home, aliases)?.is_multi_region() => None,
+            Some(_) => Some(Cause::NoReplica { key: named.name(), home: home.to_string(), is_multi_region: false }),
         })
     }
 
-    /// Returns the body for another Region. `exact` replaces the names of keys: a bare ID by the ARN with that ID, and an
-    /// alias by a key ID.
-    pub(crate) fn body_for(&self, region: &RegionName, body: &[u8], exact: Exact<'_>) -> Option<Vec<u8>> {
+    /// Returns the body for another Region. `exact` replaces the name of the first key.
+    pub(crate) fn body_for(&self, region: &RegionName, body: &[u8], exact: Option<&KeyRef>) -> Option<Vec<u8>> {
         if self.keys.is_empty() {
             return Some(body.to_vec());
         }
+
         let mut members: Map<String, Value> = serde_json::from_slice(body).ok()?;
         // Grants and their tokens belong to one Region, and every other one refuses a request with such a token.
         members.remove("GrantTokens");
-        for named in &self.keys {
-            let in_region = |arn: &KeyArn| KeyArn { region: region.clone(), ..arn.clone() }.to_string();
-            let name = match (named.key.as_ref()?, exact.for_alias) {
-                (KeyRef::Id(id), _) => exact.arns.iter().find(|it| it.key_id == *id).map_or(id.to_string(), in_region),
-                (KeyRef::Arn(arn), _) => in_region(arn),
-                (KeyRef::Alias(name), None) => name.to_string(),
-                (KeyRef::Alias(_), Some(key_id)) => key_id.to_string(),
-                (KeyRef::AliasArn(arn), None) => AliasArn { region: region.clone(), ..arn.clone() }.to_string(),
-                (KeyRef::AliasArn(arn), Some(key_id)) => in_region(&KeyArn {
-                    partition: arn.partition,
-                    region: region.clone(),
-                    account: arn.account,
-                    key_id,
-                }),
-            };
+        for (named, exact) in self.keys.iter().zip([exact, None]) {
             // This also names the key of a ciphertext. A Region without a replica then says so, instead of denying.
-            members.insert(named.member.to_owned(), name.into());
+            members.insert(named.member.to_owned(), name_in(region, exact.or(named.key.as_ref())?).into());
         }
         serde_json::to_vec(&members).ok()
     }
 }
 
-/// More exact names for the keys of a request.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Exact<'a> {
-    /// The ARNs of bare key IDs.
-    pub(crate) arns: &'a [KeyArn],
-    /// The key that replaces an alias.
-    pub(crate) for_alias: Option<KeyId>,
+/// Returns the name that a key has in a Region.
+pub(crate) fn name_in(region: &RegionName, key: &KeyRef) -> String {
+    match key {
+        KeyRef::Id(id) => id.to_string(),
+        KeyRef::Arn(arn) => KeyArn { region: region.clone(), ..arn.clone() }.to_string(),
+        KeyRef::Alias(name) => name.to_string(),
+        KeyRef::AliasArn(arn) => AliasArn { region: region.clone(), ..arn.clone() }.to_string(),
+    }
 }
 
 impl Named {
+    /// Returns the key ID, or the alias as the request has it.
+    pub(crate) fn name(&self) -> String {
+        match &self.key {
+            Some(KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. })) => key_id.to_string(),
+            Some(KeyRef::Alias(name)) => name.to_string(),
+            Some(KeyRef::AliasArn(arn)) => arn.to_string(),
+            None => String::new(),
+        }
+    }
+
+    /// Returns the key at home, unless the request has an alias that is new or was seen in several accounts.
+    pub(crate) fn key_id(&self, home: &RegionName, aliases: &Aliases) -> Option<KeyId> {
+        if let KeyRef::Id(key_id) | KeyRef::Arn(KeyArn { key_id, .. }) = self.key.as_ref()? {
+            return Some(*key_id);
+        }
+        if let [key_id] = aliases.keys(&self.alias(home)?)[..] { Some(key_id) } else { None }
+    }
+
     pub(crate) fn alias(&self, home: &RegionName) -> Option<Alias> {
         let (name, account) = match self.key.as_ref()? {
             KeyRef::Alias(name) => (name, None),
@@ -179,8 +248,8 @@ impl Named {
     }
 }
 
-fn key_of_blob(base64: &str) -> Option<KeyRef> {
-    Some(KeyRef::Id(kms_crypto::parse_header(&STANDARD.decode(base64).ok()?).ok()?.key_id))
+fn key_of_blob(base64: &str) -> Option<KeyId> {
+    Some(kms_crypto::parse_header(&STANDARD.decode(base64).ok()?).ok()?.key_id)
 }
 
 #[cfg(test)]
@@ -209,6 +278,7 @@ mod tests {
         let bound = |body: String| {
             Call::of_kms(KmsOperation::ReEncrypt, body.as_bytes())
                 .bound_by_key(&region("us-east-1"), &Aliases::default())
+                .map(|cause| cause.to_string())
         };
         let between = |from: &str, to: &str| bound(json!({"SourceKeyId": from, "DestinationKeyId": to}).to_string());
         assert_eq!(between(KEY, "alias/unseen"), None);
@@ -227,7 +297,7 @@ mod tests {
         let context = json!({"KeyId": arn("us-east-1")});
         let body = json!({"KeyId": arn("us-east-1"), "EncryptionContext": context, "GrantTokens": ["t"]}).to_string();
         let call = Call::of_kms(KmsOperation::Encrypt, body.as_bytes());
-        let sent = call.body_for(&region("eu-west-1"), body.as_bytes(), Exact::default()).unwrap();
+        let sent = call.body_for(&region("eu-west-1"), body.as_bytes(), None).unwrap();
         let expected = json!({"KeyId": arn("eu-west-1"), "EncryptionContext": context});
         assert_eq!(serde_json::from_slice::<Value>(&sent).unwrap(), expected);
     }

@@ -27,14 +27,27 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(45);
 /// Longest answer. A page of CloudTrail has up to 1 MiB of events, which JSON escapes.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
+/// Why a request has no answer.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoAnswer {
+    /// The Region accepts no connection.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The Region may have received the request.
+    #[error("{0}")]
+    Lost(String),
+}
+
 /// An open connection. Dropping it closes it.
 #[derive(Debug)]
 pub(crate) struct Connection(http1::SendRequest<Full<Bytes>>);
 
 impl Connection {
     /// Sends a request once. After an error, the Region may have received it.
-    pub(crate) async fn exchange(&mut self, request: Request<Bytes>) -> Result<Answer, String> {
-        let lost = |error: &(dyn std::error::Error + 'static)| format!("the answer was lost: {}", with_causes(error));
+    pub(crate) async fn exchange(&mut self, request: Request<Bytes>) -> Result<Answer, NoAnswer> {
+        let lost = |error: &(dyn std::error::Error + 'static)| {
+            NoAnswer::Lost(format!("the answer was lost: {}", with_causes(error)))
+        };
         self.0.ready().await.map_err(|error| lost(&error))?;
         let (head, body) =
             self.0.send_request(request.map(Full::new)).await.map_err(|error| lost(&error))?.into_parts();
@@ -67,7 +80,7 @@ impl Connections {
     }
 
     /// Opens a connection, and verifies the Region's certificate. The caller sets the deadline.
-    pub(crate) async fn open(&self) -> Result<Connection, String> {
+    pub(crate) async fn open(&self) -> Result<Connection, NoAnswer> {
         let opened = async {
             let (host, tls) = (self.endpoint.host(), self.tls.lock().clone());
             let addresses = lookup_host((host, self.endpoint.port())).await?;
@@ -85,11 +98,14 @@ impl Connections {
             drop(tokio::spawn(connection.map(drop).boxed()));
             io::Result::Ok(Connection(sender))
         };
-        opened.boxed().await.map_err(|error| format!("no connection to {}: {error}", self.endpoint.authority))
+        opened
+            .boxed()
+            .await
+            .map_err(|error| NoAnswer::Unreachable(format!("no connection to {}: {error}", self.endpoint.authority)))
     }
 
     /// Sends a request that may be repeated, on an idle connection if there is one.
-    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Answer, String> {
+    pub(crate) async fn send(&self, request: Request<Bytes>) -> Result<Answer, NoAnswer> {
         if let Some(mut connection) = self.take() {
             // The Region may have closed the connection just now, so an error says nothing about the Region yet.
             if let Ok(answer) = connection.exchange(request.clone()).await {

@@ -7,18 +7,61 @@ use std::collections::BTreeMap;
 
 /// Sessions in memory. A further one replaces the one that expires first.
 const SESSIONS_MAX: usize = 4096;
+/// Access keys in memory. A further one replaces the one that was read longest ago.
+const ACCESS_KEYS_MAX: usize = 1024;
 
-/// Secrets by access key ID. The session token stays in the program's requests, and only a Region checks it.
+/// The secret of an access key, and its owner.
+#[derive(Clone, Debug)]
+pub(crate) struct Known {
+    pub(crate) secret: SecretAccessKey,
+    /// A name that stays when the credentials are renewed: the role or the profile, or else the access key ID.
+    pub(crate) caller: String,
+    /// The principal's ARN, once a Region has reported it.
+    principal: Option<String>,
+}
+
+impl Known {
+    pub(crate) const fn new(secret: SecretAccessKey, caller: String) -> Self {
+        Self { secret, caller, principal: None }
+    }
+}
+
+/// Secrets by access key ID. Only a Region checks a session token.
 #[derive(Debug, Default)]
 pub(crate) struct Credentials {
-    pub(crate) access_keys: BTreeMap<String, SecretAccessKey>,
-    sessions: BTreeMap<String, (SecretAccessKey, Timestamp)>,
+    /// With the time at which each was last read.
+    access_keys: BTreeMap<String, (Known, Timestamp)>,
+    /// With their expiry.
+    sessions: BTreeMap<String, (Known, Timestamp)>,
 }
 
 impl Credentials {
-    pub(crate) fn secret(&self, access_key: &str, now: Timestamp) -> Option<SecretAccessKey> {
-        let session = || self.sessions.get(access_key).filter(|(_, expires)| *expires > now).map(|(secret, _)| secret);
-        self.access_keys.get(access_key).or_else(session).cloned()
+    pub(crate) fn find(&self, access_key: &str, now: Timestamp) -> Option<Known> {
+        let session = self.sessions.get(access_key).filter(|(_, expires)| *expires > now);
+        session.or_else(|| self.access_keys.get(access_key)).map(|(known, _)| known.clone())
+    }
+
+    pub(crate) fn principal(&self, access_key: &str) -> Option<String> {
+        self.sessions.get(access_key).or_else(|| self.access_keys.get(access_key))?.0.principal.clone()
+    }
+
+    pub(crate) fn set_principal(&mut self, access_key: &str, arn: &str) {
+        if let Some((known, _)) = self.sessions.get_mut(access_key).or_else(|| self.access_keys.get_mut(access_key)) {
+            known.principal = Some(arn.to_owned());
+        }
+    }
+
+    /// Adds access keys. The former ones stay, because an SDK reads its file only once.
+    pub(crate) fn add(&mut self, access_keys: impl IntoIterator<Item = (String, Known)>, now: Timestamp) {
+        for (id, known) in access_keys {
+            let principal = self.access_keys.remove(&id).and_then(|(former, _)| former.principal);
+            make_room(&mut self.access_keys, ACCESS_KEYS_MAX);
+            self.access_keys.insert(id, (Known { principal, ..known }, now));
+        }
+    }
+
+    pub(crate) fn forget_access_keys(&mut self) {
+        self.access_keys.clear();
     }
 
     /// Drops the expired sessions, and returns the number of the others.
@@ -28,14 +71,21 @@ impl Credentials {
     }
 
     /// Keeps the session in a successful answer of STS, if it has one.
-    pub(crate) fn learn(&mut self, answer: &[u8], now: Timestamp) {
+    pub(crate) fn learn(&mut self, answer: &[u8], role: Option<&str>, now: Timestamp) {
         let Some((access_key, secret, expires)) = in_xml(answer).or_else(|| in_json(answer)) else { return };
         let Ok(expires) = u64::try_from(expires.as_millisecond()) else { return };
-        if self.live_sessions(now) >= SESSIONS_MAX {
-            let first = self.sessions.iter().min_by_key(|(_, (_, expires))| *expires).map(|(id, _)| id.clone());
-            self.sessions.remove(&first.unwrap_or_default());
-        }
-        self.sessions.insert(access_key, (SecretAccessKey::new(secret), Timestamp::from_millis(expires)));
+        self.live_sessions(now);
+        make_room(&mut self.sessions, SESSIONS_MAX);
+        let known = Known::new(SecretAccessKey::new(secret), role.unwrap_or(&access_key).to_owned());
+        self.sessions.insert(access_key, (known, Timestamp::from_millis(expires)));
+    }
+}
+
+/// Removes the entry with the earliest time from a full map.
+fn make_room(secrets: &mut BTreeMap<String, (Known, Timestamp)>, limit: usize) {
+    if secrets.len() >= limit {
+        let first = secrets.iter().min_by_key(|(_, (_, time))| *time).map(|(id, _)| id.clone());
+        secrets.remove(&first.unwrap_or_default());
     }
 }
 
@@ -80,9 +130,9 @@ mod tests {
         let xml = "<R><AccessKeyId>X</AccessKeyId><SecretAccessKey>x</SecretAccessKey>\
                    <Expiration>1970-01-01T00:01:00Z</Expiration></R>";
         for answer in [xml.as_bytes(), &json(1, 60), b"<R><Arn>a</Arn></R>", b"{}"] {
-            known.learn(answer, second(0));
+            known.learn(answer, None, second(0));
         }
-        let secrets = |at| ["X", "K1"].map(|id| known.secret(id, second(at)).map(|it| it.expose().to_owned()));
+        let secrets = |at| ["X", "K1"].map(|id| known.find(id, second(at)).map(|it| it.secret.expose().to_owned()));
         assert_eq!(secrets(59), [Some("x".to_owned()), Some("j".to_owned())]);
         assert_eq!(secrets(60), [None, None]);
         assert_eq!([known.live_sessions(second(59)), known.live_sessions(second(60))], [2, 0]);
@@ -91,11 +141,11 @@ mod tests {
     #[test]
     fn the_session_that_expires_first_makes_room() {
         let mut known = Credentials::default();
-        let secret = SecretAccessKey::new(String::new());
+        let secret = Known::new(SecretAccessKey::new(String::new()), String::new());
         known.sessions.extend((1..SESSIONS_MAX).map(|id| (id.to_string(), (secret.clone(), second(99)))));
-        known.learn(&json(1, 50), second(0));
-        known.learn(&json(2, 60), second(0));
+        known.learn(&json(1, 50), None, second(0));
+        known.learn(&json(2, 60), None, second(0));
         assert_eq!(known.live_sessions(second(0)), SESSIONS_MAX);
-        assert_eq!(["K1", "K2"].map(|id| known.secret(id, second(0)).is_some()), [false, true]);
+        assert_eq!(["K1", "K2"].map(|id| known.find(id, second(0)).is_some()), [false, true]);
     }
 }

@@ -18,9 +18,9 @@ pub(crate) enum Condition {
     Usable,
     /// It is unreachable, returns errors, or has left a call unanswered.
     Failing,
-    /// It answers probes, but too late.
+    /// A probe takes longer than the agent's patience.
     Slow,
-    /// It has left a probe unanswered. Calls that can use no other Region end at once.
+    /// It has left a probe unanswered.
     Silent,
 }
 

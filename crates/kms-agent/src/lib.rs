@@ -6,15 +6,28 @@ mod call;
 mod connections;
 mod credentials;
 mod health;
+mod keychain;
+mod knowledge;
 mod metrics;
+mod own_credentials;
+mod process;
 mod profiles;
+mod refusals;
 mod region;
+mod rehearsal;
 mod relay;
+mod rules;
 mod server;
 mod settings;
+mod status;
+mod uses;
+mod work;
 
+pub use own_credentials::OwnCredentials;
 pub use settings::{AccessKey, Endpoint, Sources};
+pub use status::{STATUS_PATH, Status, UseStatus};
 
+use futures::FutureExt as _;
 use futures::future::join_all;
 use relay::Relay;
 use settings::Settings;
@@ -56,7 +69,7 @@ pub enum AgentError {
 pub struct Agent {
     listener: TcpListener,
     address: SocketAddr,
-    sources: Sources,
+    default_region: String,
     relay: Arc<Relay>,
 }
 
@@ -78,9 +91,17 @@ impl Agent {
             return Err(AgentError::Configuration(format!("the endpoint of {} is the agent itself", own.region)));
         }
         let regions: Vec<&str> = settings.regions.iter().map(|(endpoint, _)| endpoint.region.as_str()).collect();
-        let access_keys = settings.access_keys.len();
+        let access_keys = settings.secrets.access_keys.len();
         tracing::info!(%address, regions = regions.join(","), access_keys, "the agent is listening");
-        Ok(Self { listener, address, sources, relay: Arc::new(Relay::new(settings, patience)) })
+
+        let default_region = settings.profile_region.as_deref().unwrap_or(regions[0]).to_owned();
+        Ok(Self { listener, address, default_region, relay: Arc::new(Relay::new(sources, settings, patience)) })
+    }
+
+    /// Returns the Region for a program whose environment names none: that of its profile, or else the first one.
+    #[must_use]
+    pub fn default_region(&self) -> &str {
+        &self.default_region
     }
 
     /// Returns the address of the open port.
@@ -91,18 +112,27 @@ impl Agent {
 
     /// Serves until `shutdown`. Reads access keys and authorities again for each message of `reloads`.
     pub async fn run(self, reloads: mpsc::Receiver<()>, shutdown: CancellationToken) {
-        let Self { listener, sources, relay, .. } = self;
+        let Self { listener, relay, .. } = self;
+        let mut background = vec![
+            reload(&relay, reloads).boxed(),
+            relay.keychain.follow_files().boxed(),
+            relay.keychain.run_processes().boxed(),
+            relay.review_uses().boxed(),
+        ];
+        for (index, region) in relay.regions.iter().enumerate() {
+            background.extend([region.watch().boxed(), relay.check_uses(index).boxed()]);
+        }
+
         tokio::select! {
             () = Box::pin(server::serve(listener, &relay, &shutdown)) => {}
-            _never = join_all(relay.regions().iter().map(|region| Box::pin(region.watch()))) => {}
-            never = reload(&relay, &sources, reloads) => match never {},
+            _never = join_all(background) => {}
         }
     }
 }
 
-async fn reload(relay: &Relay, sources: &Sources, mut reloads: mpsc::Receiver<()>) -> Infallible {
+async fn reload(relay: &Relay, mut reloads: mpsc::Receiver<()>) -> Infallible {
     while reloads.recv().await.is_some() {
-        match Settings::read(sources).and_then(|settings| relay.reload(settings)) {
+        match Settings::read(relay.keychain.sources()).and_then(|settings| relay.reload(settings)) {
             Ok(()) => tracing::info!("access keys and authorities were read again"),
             Err(error) => tracing::error!(error, "reload failed; the former settings stay"),
         }

@@ -3,6 +3,7 @@
 
 use crate::health::Condition;
 use crate::region::Region;
+use crate::status::Status;
 use kms_types::RegionName;
 use prometheus::core::Collector;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
@@ -15,6 +16,8 @@ pub(crate) struct Metrics {
     changes: IntCounter,
     usable: IntGaugeVec,
     sessions: IntGauge,
+    uses: IntGauge,
+    without_failover: IntGauge,
 }
 
 impl Metrics {
@@ -26,6 +29,8 @@ impl Metrics {
         let changes = IntCounter::with_opts(opts("region_changes_total", "Changes of the Region that serves."));
         let usable = IntGaugeVec::new(opts("region_usable", "1 if the Region answers in time."), &["region"]);
         let sessions = IntGauge::with_opts(opts("sessions", "Sessions whose requests can fail over."));
+        let uses = IntGauge::with_opts(opts("uses", "Uses of keys that the agent has seen."));
+        let without_failover = IntGauge::with_opts(opts("uses_without_failover", "Uses that cannot fail over."));
         let metrics = Self {
             registry: Registry::new(),
             requests: requests.expect(valid),
@@ -33,13 +38,17 @@ impl Metrics {
             changes: changes.expect(valid),
             usable: usable.expect(valid),
             sessions: sessions.expect(valid),
+            uses: uses.expect(valid),
+            without_failover: without_failover.expect(valid),
         };
-        let families: [Box<dyn Collector>; 5] = [
+        let families: [Box<dyn Collector>; 7] = [
             Box::new(metrics.requests.clone()),
             Box::new(metrics.attempts.clone()),
             Box::new(metrics.changes.clone()),
             Box::new(metrics.usable.clone()),
             Box::new(metrics.sessions.clone()),
+            Box::new(metrics.uses.clone()),
+            Box::new(metrics.without_failover.clone()),
         ];
         families.into_iter().for_each(|family| metrics.registry.register(family).expect("a new name"));
         // A rate misses the first increase of a series that did not exist before.
@@ -62,12 +71,19 @@ impl Metrics {
     }
 
     /// Returns all series in Prometheus' text form.
-    pub(crate) fn text(&self, regions: &[Region], sessions: usize) -> String {
+    pub(crate) fn text(&self, regions: &[Region], sessions: usize, status: &Status) -> String {
         for region in regions {
             let is_usable = region.condition() == Condition::Usable;
             self.usable.with_label_values(&[region.name().as_str()]).set(is_usable.into());
         }
-        self.sessions.set(i64::try_from(sessions).unwrap_or(i64::MAX));
+        let counts = [
+            (&self.sessions, sessions),
+            (&self.uses, status.uses.len()),
+            (&self.without_failover, status.without_failover()),
+        ];
+        for (gauge, count) in counts {
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
         TextEncoder.encode_to_string(&self.registry.gather()).expect("gathered families have a name and a series")
     }
 }

@@ -10,7 +10,7 @@ pub(crate) enum FileKind {
     Credentials,
 }
 
-/// The keys of one profile.
+/// The keys of one profile. `[services NAME]` has the name `services NAME`, and a nested key is called `kms.endpoint_url`.
 pub(crate) struct Profile {
     pub(crate) name: String,
     values: BTreeMap<String, Zeroizing<String>>,
@@ -20,48 +20,67 @@ impl Profile {
     pub(crate) fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|value| value.as_str()).filter(|value| !value.is_empty())
     }
+
+    fn set(&mut self, key: &str, value: &str) {
+        let comment = [" #", " ;", "\t#", "\t;"].into_iter().filter_map(|mark| value.find(mark)).min();
+        let value = comment.and_then(|start| value.get(..start)).unwrap_or(value);
+        self.values.insert(key.trim().to_ascii_lowercase(), Zeroizing::new(value.trim().to_owned()));
+    }
 }
 
 /// Returns the profiles in the order of the file, or the number of a line that cannot be read. The line itself may hold
 /// a secret.
 pub(crate) fn parse(text: &str, kind: FileKind) -> Result<Vec<Profile>, usize> {
     let mut profiles: Vec<Profile> = Vec::new();
-    // The position of the section's profile, and the indentation of its last key.
-    let (mut current, mut indentation) = (None, None);
+    // The position of the section's profile.
+    let mut current: Option<usize> = None;
+    // The indentation and the name of the last key that is not nested.
+    let mut above: Option<(usize, String)> = None;
     for (number, line) in (1_usize..).zip(text.lines()) {
         let (indented, line) = (line.len() - line.trim_start().len(), line.trim());
-        // A deeper line belongs to the key above it, such as `s3 =`.
-        if line.is_empty() || line.starts_with(['#', ';']) || indentation.is_some_and(|above| indented > above) {
+        if line.is_empty() || line.starts_with(['#', ';']) {
             continue;
         }
+
+        // A deeper line belongs to the key above it, such as `kms =`.
+        if let Some((_, parent)) = above.as_ref().filter(|(indentation, _)| indented > *indentation) {
+            if let Some((place, (key, value))) = current.zip(line.split_once('=')) {
+                profiles[place].set(&format!("{parent}.{key}"), value);
+            }
+            continue;
+        }
+
         if let Some(rest) = line.strip_prefix('[') {
             let (section, _comment) = rest.split_once(']').ok_or(number)?;
-            indentation = None;
+            above = None;
             current = profile_name(section.trim(), kind).map(|name| {
                 profiles.iter().position(|known| known.name == name).unwrap_or_else(|| {
-                    profiles.push(Profile { name: name.to_owned(), values: BTreeMap::new() });
+                    profiles.push(Profile { name, values: BTreeMap::new() });
                     profiles.len() - 1
                 })
             });
             continue;
         }
         let (key, value) = line.split_once(['=', ':']).ok_or(number)?;
-        indentation = Some(indented);
-        if let Some(profile) = current.and_then(|place| profiles.get_mut(place)) {
-            let comment = [" #", " ;", "\t#", "\t;"].into_iter().filter_map(|mark| value.find(mark)).min();
-            let value = comment.and_then(|start| value.get(..start)).unwrap_or(value);
-            profile.values.insert(key.trim().to_ascii_lowercase(), Zeroizing::new(value.trim().to_owned()));
+        above = Some((indented, key.trim().to_owned()));
+        if let Some(place) = current {
+            profiles[place].set(key, value);
         }
     }
     Ok(profiles)
 }
 
-fn profile_name(section: &str, kind: FileKind) -> Option<&str> {
+fn profile_name(section: &str, kind: FileKind) -> Option<String> {
     if kind == FileKind::Credentials || section == "default" {
-        return Some(section);
+        return Some(section.to_owned());
     }
     let (word, name) = section.split_once([' ', '\t'])?;
-    (word == "profile").then(|| name.trim().trim_matches('"'))
+    let name = name.trim().trim_matches(['"', '\'']);
+    match word {
+        "profile" => Some(name.to_owned()),
+        "services" => Some(format!("services {name}")),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -70,8 +89,8 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn comments_nested_keys_and_other_sections_are_skipped() {
-        let text = "# note\r\n[default]\r\nregion=a ; near\r\ns3 =\r\n  region = b\r\n[services x]\r\nregion = c\r\n\
+    fn comments_and_other_sections_are_skipped_and_nested_keys_stay_apart() {
+        let text = "# note\r\n[default]\r\nregion=a ; near\r\ns3 =\r\n  region = b\r\n[sso-session x]\r\nregion = c\r\n\
                     [profile \"two\"] # note\r\n  Region : d\r\n  secret = e=#f\r\n[default]\r\nempty =\r\n";
         let profiles = parse(text, FileKind::Config).unwrap();
         let regions: Vec<_> = profiles.iter().map(|profile| (profile.name.as_str(), profile.get("region"))).collect();

@@ -1,7 +1,7 @@
 //! One listed Region: its connections, its health, and the probes that keep that current.
 
-use crate::answer::Refusal;
-use crate::connections::Connections;
+use crate::answer::{Meaning, Reading};
+use crate::connections::{Connections, NoAnswer};
 use crate::health::{Condition, Health};
 use bytes::Bytes;
 use http::Request;
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Pause between the probes of a Region that is avoided.
@@ -24,10 +24,17 @@ const SLOW_FACTOR: u32 = 5;
 const PROBE_ACCESS_KEY: &str = "meridian-agent-probe";
 /// The answer to a probe. A Region whose lease has ended, or the endpoint of another Region, gives another one.
 const PROBE_ANSWER: &str = "UnrecognizedClientException";
+/// The user agent of the requests that imitate no call of the program.
+pub(crate) const PROBE_USER_AGENT: &str = concat!("meridian-probe meridian-agent/", env!("CARGO_PKG_VERSION"));
+/// Calls that wait for a silent Region. The agent's other places stay free for calls that fail over.
+const WAITING_MAX: usize = 160;
 
 #[derive(Debug)]
 pub(crate) struct Region {
     pub(crate) connections: Connections,
+    pub(crate) waiting_room: Semaphore,
+    /// Announces a use that the Region has to be asked about.
+    pub(crate) check_wanted: Notify,
     patience: Duration,
     health: Mutex<Health>,
     probe_wanted: Notify,
@@ -35,7 +42,14 @@ pub(crate) struct Region {
 
 impl Region {
     pub(crate) fn new(connections: Connections, patience: Duration) -> Self {
-        Self { connections, patience, health: Mutex::default(), probe_wanted: Notify::new() }
+        Self {
+            connections,
+            waiting_room: Semaphore::new(WAITING_MAX),
+            check_wanted: Notify::new(),
+            patience,
+            health: Mutex::default(),
+            probe_wanted: Notify::new(),
+        }
     }
 
     pub(crate) const fn name(&self) -> &RegionName {
@@ -106,22 +120,24 @@ impl Region {
         // It replaces an idle connection, so that a failover needs no handshake and probes do not fill the pool.
         drop(self.connections.take());
         self.connections.keep(connection);
-        match Refusal::of(&answer) {
-            Some(refusal) if refusal.code == PROBE_ANSWER => Ok(has_connected_in_time && has_answered_in_time),
-            Some(Refusal { code, message, .. }) => Err((Condition::Failing, format!("{code}: {message}"))),
-            None => Err((Condition::Failing, "the endpoint accepts a request without credentials".to_owned())),
+        match Reading::of(&answer) {
+            reading if reading.code == PROBE_ANSWER => Ok(has_connected_in_time && has_answered_in_time),
+            Reading { meaning: Meaning::Allowed, .. } => {
+                Err((Condition::Failing, "the endpoint accepts a request without credentials".to_owned()))
+            }
+            Reading { code, message, .. } => Err((Condition::Failing, format!("{code}: {message}"))),
         }
     }
 
     /// Waits for one step of a probe, and returns whether it ended in time.
-    async fn step<T>(&self, step: impl Future<Output = Result<T, String>>) -> Result<(T, bool), (Condition, String)> {
-        let (mut step, failing) = (pin!(step), |reason| (Condition::Failing, reason));
+    async fn step<T>(&self, step: impl Future<Output = Result<T, NoAnswer>>) -> Result<(T, bool), (Condition, String)> {
+        let mut step = pin!(step);
+        let failing = |reason: NoAnswer| (Condition::Failing, reason.to_string());
         if let Ok(outcome) = timeout(self.patience, &mut step).await {
             return Ok((outcome.map_err(failing)?, true));
         }
-        // A Region that is known to be slow keeps the calls that can use no other one.
-        if self.condition() != Condition::Slow {
-            self.record(|health, now| health.avoid(Condition::Silent, &self.lateness(), now));
+        if !matches!(self.condition(), Condition::Slow | Condition::Silent) {
+            self.record(|health, now| health.avoid(Condition::Slow, &self.lateness(), now));
             self.connections.close_idle();
         }
         let outcome = timeout(self.patience * (SLOW_FACTOR - 1), step).await;
@@ -134,7 +150,7 @@ impl Region {
         let signed = "SignedHeaders=host;x-amz-date;x-amz-target";
         Request::post("/")
             .header(HOST, self.connections.endpoint.authority.as_str())
-            .header(USER_AGENT, concat!("meridian-probe meridian-agent/", env!("CARGO_PKG_VERSION")))
+            .header(USER_AGENT, PROBE_USER_AGENT)
             .header(CONTENT_TYPE, "application/x-amz-json-1.1")
             .header("x-amz-target", "TrentService.GenerateRandom")
             .header("x-amz-date", now.strftime("%Y%m%dT%H%M%SZ").to_string())

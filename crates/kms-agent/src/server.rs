@@ -3,6 +3,7 @@
 use crate::answer::Answer;
 use crate::health::Condition;
 use crate::relay::{CALL_TIMEOUT, Relay, Unanswered};
+use crate::status::STATUS_PATH;
 use futures::FutureExt as _;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
@@ -31,6 +32,8 @@ const BODIES_BYTES_MAX: usize = 8 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest time between the heads of two requests on a connection. Every call has ended long before.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Longest wait for the calls in progress at the end.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause after a failed accept: the usual cause, too many open files, does not pass at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// Headers that apply to one connection only (RFC 9110 §7.6.1).
@@ -77,7 +80,7 @@ pub(crate) async fn serve(listener: TcpListener, relay: &Arc<Relay>, shutdown: &
         drop(tokio::spawn(ended.boxed()));
     }
     drop(listener);
-    let _late = timeout(CALL_TIMEOUT, graceful.shutdown()).await;
+    let _late = timeout(STOP_TIMEOUT, graceful.shutdown()).await;
 }
 
 impl Client {
@@ -91,13 +94,13 @@ impl Client {
     async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Answer {
         *self.last_request.lock() = Instant::now();
         let (mut head, mut body) = request.into_parts();
-        if let Some(answer) = operations(&head, &self.relay) {
+        if let Some(answer) = operations(&head, &self.relay).await {
             return answer;
         }
         let relayed = self.relayed(&mut head, &mut body).await;
         kms_http::discard(body);
         let mut answer = relayed.unwrap_or_else(|error| {
-            self.relay.metrics().count_request("error");
+            self.relay.metrics.count_request("error");
             let mut random = [0; 16];
             // Without random bytes the error has a constant request ID, which does no harm.
             let _filled = getrandom::fill(&mut random);
@@ -106,6 +109,7 @@ impl Client {
         for name in HOP_BY_HOP.into_iter().chain([CONTENT_LENGTH.as_str(), TRANSFER_ENCODING.as_str()]) {
             answer.headers_mut().remove(name);
         }
+        answer.headers_mut().remove(kms_aws::KEY_REGIONS);
         self.names.spell(&mut answer);
         answer
     }
@@ -124,7 +128,7 @@ impl Client {
         self.relay.answer(head, held.take()).await.map_err(|error| match error {
             Unanswered::Unavailable(text) => WireError::RegionUnavailable(text),
             Unanswered::Unlisted(region) => {
-                let listed: Vec<&str> = self.relay.regions().iter().map(|it| it.name().as_str()).collect();
+                let listed: Vec<&str> = self.relay.regions.iter().map(|it| it.name().as_str()).collect();
                 SignatureFault::OtherRegion(format!("The agent lists {}, and not {region}.", listed.join(", "))).into()
             }
         })
@@ -144,24 +148,34 @@ fn for_next_hop(head: &mut Parts) -> Option<()> {
     Some(())
 }
 
-/// Answers health checks and metrics from what the agent has seen, so they cause no request to a Region.
-fn operations(head: &Parts, relay: &Relay) -> Option<Answer> {
-    let (status, text) = match (&head.method, head.uri.path()) {
-        (&Method::GET, "/healthz") => (StatusCode::OK, "ok\n".to_owned()),
-        (&Method::GET, "/readyz") => readiness(relay),
-        (&Method::GET, "/metrics") => (StatusCode::OK, relay.metrics().text(relay.regions(), relay.sessions())),
+/// Answers the agent's own paths. Health checks and metrics cause no request to a Region.
+async fn operations(head: &Parts, relay: &Relay) -> Option<Answer> {
+    if ![Method::GET, Method::HEAD].contains(&head.method) {
+        return None;
+    }
+
+    let (status, text) = match head.uri.path() {
+        "/healthz" => (StatusCode::OK, "ok\n".to_owned()),
+        "/readyz" => readiness(relay),
+        "/metrics" => {
+            let sessions = relay.keychain.credentials().live_sessions(crate::now());
+            (StatusCode::OK, relay.metrics.text(&relay.regions, sessions, &relay.status()))
+        }
+        STATUS_PATH => (StatusCode::OK, serde_json::to_string(&relay.fresh_status().await).ok()?),
         _ => return None,
     };
+    let content_type = if head.uri.path() == STATUS_PATH { "application/json" } else { prometheus::TEXT_FORMAT };
+
     let mut answer = Answer::new(text.into());
     *answer.status_mut() = status;
-    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(prometheus::TEXT_FORMAT));
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     Some(answer)
 }
 
 /// Returns a line for each Region. The agent is ready if one has answered and has not failed since.
 fn readiness(relay: &Relay) -> (StatusCode, String) {
     let (mut status, mut text) = (StatusCode::SERVICE_UNAVAILABLE, String::new());
-    for region in relay.regions() {
+    for region in &relay.regions {
         let state = match region.condition() {
             Condition::Usable => {
                 status = StatusCode::OK;

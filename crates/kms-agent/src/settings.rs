@@ -1,5 +1,7 @@
 //! Finds the endpoints, access keys and authorities in the command line's values and in AWS's files.
 
+use crate::credentials::Known;
+use crate::process::Process;
 use crate::profiles::{self, FileKind, Profile};
 use http::uri::{Authority, Uri};
 use kms_crypto::SecretAccessKey;
@@ -91,6 +93,10 @@ pub struct Sources {
     pub credentials_file: Option<PathBuf>,
     /// The profiles with the program's access keys. If empty, `default` if it exists.
     pub profiles: Vec<String>,
+    /// `AWS_DEFAULT_PROFILE`. Only some SDKs read it, so it counts beside the others, and need not exist.
+    pub default_profile: Option<String>,
+    /// The directory that `~` means in a profile's `ca_bundle`.
+    pub home: PathBuf,
     /// Further access keys of the program.
     pub access_keys: Vec<AccessKey>,
     /// The authorities of all Regions' certificates. If absent, `ca_bundle` of the profiles.
@@ -104,29 +110,53 @@ pub struct Sources {
 pub(crate) struct Settings {
     /// At least one, each with its TLS configuration unless it is plain HTTP.
     pub(crate) regions: Vec<(Endpoint, Option<Arc<ClientConfig>>)>,
-    pub(crate) access_keys: BTreeMap<String, SecretAccessKey>,
+    pub(crate) secrets: Secrets,
+    /// The `region` of the program's profile.
+    pub(crate) profile_region: Option<String>,
+}
+
+/// The program's credentials in the sources.
+#[derive(Debug, Default)]
+pub(crate) struct Secrets {
+    /// By access key ID.
+    pub(crate) access_keys: BTreeMap<String, Known>,
+    /// By profile.
+    pub(crate) processes: BTreeMap<String, Process>,
+}
+
+impl Secrets {
+    pub(crate) fn read(sources: &Sources) -> Result<Self, String> {
+        let config = read_profiles(sources.config_file.as_deref(), FileKind::Config)?;
+        let credentials = read_profiles(sources.credentials_file.as_deref(), FileKind::Credentials)?;
+        secrets(sources, &config, &credentials)
+    }
 }
 
 impl Settings {
     pub(crate) fn read(sources: &Sources) -> Result<Self, String> {
         let config = read_profiles(sources.config_file.as_deref(), FileKind::Config)?;
         let credentials = read_profiles(sources.credentials_file.as_deref(), FileKind::Credentials)?;
-        let own = sources.profiles.first().map_or("default", String::as_str);
+        let own = sources.profiles.first().or(sources.default_profile.as_ref()).map_or("default", String::as_str);
         let with_tls = |endpoint: Endpoint| {
             let of_profile = |name: &str| named(&config, name).find_map(|it| it.get("ca_bundle")).map(Path::new);
             let file = sources.authorities.as_deref().or_else(|| of_profile(endpoint.region.as_str()));
             let file = file.or_else(|| of_profile(own)).unwrap_or(&sources.system_authorities);
-            let tls = endpoint.has_tls.then(|| kms_tls::web_client_config(file)).transpose();
+            let file = file.strip_prefix("~").map_or_else(|_plain| file.to_owned(), |rest| sources.home.join(rest));
+            let tls = endpoint.has_tls.then(|| kms_tls::web_client_config(&file)).transpose();
             Ok((endpoint, tls.map_err(|error| with_causes(&error))?.map(Arc::new)))
         };
         Ok(Self {
             regions: endpoints(sources, &config)?.into_iter().map(with_tls).collect::<Result<_, String>>()?,
-            access_keys: access_keys(sources, &config, &credentials)?,
+            secrets: secrets(sources, &config, &credentials)?,
+            profile_region: named(&credentials, own)
+                .chain(named(&config, own))
+                .find_map(|it| it.get("region"))
+                .map(str::to_owned),
         })
     }
 }
 
-fn read_profiles(file: Option<&Path>, kind: FileKind) -> Result<Vec<Profile>, String> {
+pub(crate) fn read_profiles(file: Option<&Path>, kind: FileKind) -> Result<Vec<Profile>, String> {
     let Some(file) = file else { return Ok(Vec::new()) };
     let text = match text_file::read(file) {
         Ok(text) => Zeroizing::new(text),
@@ -137,23 +167,32 @@ fn read_profiles(file: Option<&Path>, kind: FileKind) -> Result<Vec<Profile>, St
     profiles::parse(&text, kind).map_err(unreadable)
 }
 
-fn named<'a>(profiles: &'a [Profile], name: &str) -> impl Iterator<Item = &'a Profile> + use<'a> {
+pub(crate) fn named<'a>(profiles: &'a [Profile], name: &str) -> impl Iterator<Item = &'a Profile> + use<'a> {
     profiles.iter().find(|profile| profile.name == name).into_iter()
 }
 
+/// Returns the endpoint of a profile that is named after its Region. Other profiles may belong to another cluster, or to
+/// AWS, which must not get plaintext.
+fn endpoint_of(profile: &Profile, config: &[Profile]) -> Option<Result<Endpoint, String>> {
+    let region = RegionName::parse(&profile.name).ok()?;
+    let services = profile.get("services").and_then(|name| named(config, &format!("services {name}")).next());
+    let url = services.and_then(|services| services.get("kms.endpoint_url")).or(profile.get("endpoint_url"))?;
+
+    if profile.get("region").is_some_and(|other| other != profile.name) {
+        tracing::warn!(profile = profile.name, "the profile's endpoint is not used, because its region is another one");
+        return None;
+    }
+    Some(Endpoint::new(region, url))
+}
+
 fn endpoints(sources: &Sources, config: &[Profile]) -> Result<Vec<Endpoint>, String> {
-    // Other profiles may belong to another cluster, or to AWS, which must not get plaintext.
-    let of_region = |profile: &Profile| {
-        let region = RegionName::parse(profile.get("region").filter(|region| *region == profile.name)?).ok()?;
-        Some(Endpoint::new(region, profile.get("endpoint_url")?))
-    };
     let mut all = sources.endpoints.clone();
     if all.is_empty() {
-        all = config.iter().filter_map(of_region).collect::<Result<_, _>>()?;
+        all = config.iter().filter_map(|profile| endpoint_of(profile, config)).collect::<Result<_, _>>()?;
     }
     if all.is_empty() {
         let file = sources.config_file.as_deref().unwrap_or(Path::new("the config file")).display();
-        return Err(format!("no --endpoint is given, and {file} has no [profile REGION] with region and endpoint_url"));
+        return Err(format!("no --endpoint is given, and {file} has no [profile REGION] with an endpoint_url"));
     }
     no_repetition(all.iter().map(|endpoint| &endpoint.region))?;
     no_repetition(sources.regions.iter())?;
@@ -170,18 +209,17 @@ fn no_repetition<'a>(mut regions: impl Iterator<Item = &'a RegionName>) -> Resul
 }
 
 /// Returns the given keys and those of the profiles. A role's profile has those of its `source_profile`.
-fn access_keys(
-    sources: &Sources,
-    config: &[Profile],
-    credentials: &[Profile],
-) -> Result<BTreeMap<String, SecretAccessKey>, String> {
+fn secrets(sources: &Sources, config: &[Profile], credentials: &[Profile]) -> Result<Secrets, String> {
     let in_files = |name: &str| named(config, name).chain(named(credentials, name));
     if let Some(missing) = sources.profiles.iter().find(|name| in_files(name).next().is_none()) {
         return Err(format!("neither the config file nor the credentials file has the profile {missing}"));
     }
     let mut waiting: Vec<&str> = sources.profiles.iter().map(String::as_str).collect();
     waiting.extend(sources.profiles.is_empty().then_some("default"));
-    let (mut keys, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    waiting.extend(sources.default_profile.as_deref());
+
+    let mut found = Secrets::default();
+    let mut seen = BTreeSet::new();
     while let Some(name) = waiting.pop() {
         if !seen.insert(name) {
             continue;
@@ -189,12 +227,19 @@ fn access_keys(
         for profile in in_files(name) {
             waiting.extend(profile.get("source_profile"));
             if let (Some(id), Some(secret)) = (profile.get("aws_access_key_id"), profile.get("aws_secret_access_key")) {
-                keys.insert(id.to_owned(), SecretAccessKey::new(secret.to_owned()));
+                let known = Known::new(SecretAccessKey::new(secret.to_owned()), format!("profile {name}"));
+                found.access_keys.insert(id.to_owned(), known);
+            }
+            if let Some(command) = profile.get("credential_process") {
+                found.processes.insert(name.to_owned(), Process(command.to_owned().into()));
             }
         }
     }
-    keys.extend(sources.access_keys.iter().map(|key| (key.id.clone(), key.secret.clone())));
-    Ok(keys)
+
+    for AccessKey { id, secret } in &sources.access_keys {
+        found.access_keys.insert(id.clone(), Known::new(secret.clone(), id.clone()));
+    }
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -220,7 +265,7 @@ mod tests {
             ..Sources::default()
         })?;
         let regions = settings.regions.iter().map(|(it, _)| format!("{}:{}", it.region, it.port()));
-        Ok(regions.chain(settings.access_keys.into_keys()).collect::<Vec<_>>().join(" "))
+        Ok(regions.chain(settings.secrets.access_keys.into_keys()).collect::<Vec<_>>().join(" "))
     }
 
     #[test]
@@ -236,6 +281,16 @@ mod tests {
         assert_eq!(read(config, &["us-east-1", "us-east-1"], &[]).unwrap_err(), "us-east-1 is given twice");
         assert!(read(config, &[], &["absent"]).unwrap_err().ends_with("has the profile absent"));
         assert!(read(b"", &[], &[]).unwrap_err().starts_with("no --endpoint is given"));
+    }
+
+    #[test]
+    fn an_endpoint_may_be_in_a_services_section_and_its_profile_needs_no_region() {
+        let config = "[profile us-east-1]\nendpoint_url = http://127.0.0.1:9\nservices = us\n\
+            [services us]\ns3 =\n  endpoint_url = http://127.0.0.1:8\nkms =\n  endpoint_url = http://127.0.0.1:1\n\
+            [profile eu-west-1]\nendpoint_url = http://127.0.0.1:2\n\
+            [profile staging]\nendpoint_url = http://127.0.0.1:3\n\
+            [profile sa-east-1]\nregion = us-west-2\nendpoint_url = http://127.0.0.1:4\n";
+        assert_eq!(read(config.as_bytes(), &[], &[]).unwrap(), "us-east-1:1 eu-west-1:2");
     }
 
     #[test]

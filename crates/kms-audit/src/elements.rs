@@ -44,6 +44,12 @@ impl<'a> Elements<'a> {
         self.0.is_empty()
     }
 
+    /// Returns whether a member is a flag that is set.
+    #[must_use]
+    pub fn is_set(&self, member: Member) -> bool {
+        self.0.iter().any(|(known, value)| *known == member && matches!(value, Value::Flag(true)))
+    }
+
     /// Adds a text. A key identifier is recorded as the caller wrote it.
     #[must_use]
     pub fn text(self, member: Member, value: impl Into<Cow<'a, str>>) -> Self {

@@ -61,6 +61,8 @@ pub(crate) struct RawEvent<'a> {
     pub(crate) error_code: Option<Cow<'a, str>>,
     #[serde(borrow, rename = "requestParameters")]
     parameters: Option<RawParameters<'a>>,
+    #[serde(rename = "additionalEventData")]
+    additional: Option<RawAdditional>,
     #[serde(borrow, rename = "requestID")]
     pub(crate) request_id: Option<Cow<'a, str>>,
     #[serde(borrow, rename = "eventID")]
@@ -121,6 +123,12 @@ struct RawParameters<'a> {
 }
 
 #[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct RawAdditional {
+    failover_from: Option<serde::de::IgnoredAny>,
+}
+
+#[derive(Debug, Deserialize)]
 struct RawResource<'a> {
     #[serde(borrow, rename = "ARN")]
     arn: Cow<'a, str>,
@@ -166,6 +174,10 @@ impl<'a> RawEvent<'a> {
     /// Parses a line without its end. Returns `None` if it is not a record.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
         serde_json::from_slice(line).ok()
+    }
+
+    pub(crate) fn has_failed_over(&self) -> bool {
+        self.additional.as_ref().is_some_and(|additional| additional.failover_from.is_some())
     }
 
     pub(crate) const fn time(&self) -> Timestamp {

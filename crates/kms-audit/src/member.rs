@@ -131,6 +131,7 @@ impl Member {
 impl Member {
     /// In `additionalEventData`: the Region that the caller, such as `meridian agent`, says it has failed over from.
     pub const FAILOVER_FROM: Self = Self("failoverFrom");
+    pub const FAILOVER_CHECK: Self = Self("failoverCheck");
 }
 
 /// Members of `additionalEventData` of attested requests (AWS KMS Developer Guide, "Monitoring attested requests").

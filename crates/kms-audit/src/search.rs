@@ -31,6 +31,8 @@ pub struct Filter {
     pub outcome: Option<WantedOutcome>,
     /// Records with this `requestID`, or with this `kmsRequestId` of AWS.
     pub request_id: Option<String>,
+    /// Only calls that the agent has failed over from another Region.
+    pub only_failovers: bool,
 }
 
 /// The outcome of an event.
@@ -108,6 +110,7 @@ impl Filter {
             && self.principal.as_ref().is_none_or(|principal| event.is_by(principal))
             && self.operation.as_ref().is_none_or(|operation| event.name.eq_ignore_ascii_case(operation))
             && self.request_id.as_deref().is_none_or(|id| event.has_request_id(id))
+            && (!self.only_failovers || event.has_failed_over())
             && self.from.is_none_or(|from| event.time() >= from)
             && self.to.is_none_or(|to| event.time() < to)
             && self.outcome.as_ref().is_none_or(|outcome| outcome.admits(event.error_code.as_deref()))

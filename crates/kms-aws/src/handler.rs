@@ -1,10 +1,11 @@
 //! Converts an HTTP request into an HTTP response: authenticates it, finds the operation, calls it and reports the
 //! outcome.
 
+pub(crate) mod agent;
 mod answer;
 pub(crate) mod claims;
 mod other_region;
-mod protocol;
+pub(crate) mod protocol;
 
 pub use other_region::Content;
 pub use protocol::{ApiOperation, Protocol, RequestKind};
@@ -53,12 +54,14 @@ pub struct Outcome {
     pub principal: Option<Arc<str>>,
     /// The error code; `None` for success.
     pub code: Option<&'static str>,
+    /// Whether the request was a background check of the agent.
+    pub is_failover_check: bool,
 }
 
 impl Outcome {
     /// Returns the outcome of a request before anything about it is known.
     const fn of(request_id: RequestId) -> Self {
-        Self { request_id, operation: None, principal: None, code: None }
+        Self { request_id, operation: None, principal: None, code: None, is_failover_check: false }
     }
 }
 
@@ -193,9 +196,18 @@ impl Api {
         if !request.record.is_authenticated() {
             request.record.claimed_access_key = claims::access_key(&parts);
         }
+        let key_regions = agent::finish(&self.service, &parts, &mut request);
         // The head refers to the connection's read buffer. While it does, the server allocates another one.
         drop(parts);
-        conclude(answered, &mut request).await
+
+        let (mut response, outcome) = conclude(answered, &mut request).await;
+        // A request that could not be recorded reveals nothing.
+        if let Some(key_regions) = key_regions
+            && !response.status().is_server_error()
+        {
+            response.headers_mut().insert(agent::KEY_REGIONS, key_regions);
+        }
+        (response, outcome)
     }
 
     /// Returns the response to a request that the listener cannot forward: malformed, too large or too slow. Records

@@ -27,6 +27,7 @@ pub(crate) fn last(
         to: asked.to_ms.map(Timestamp::from_millis),
         outcome: text(&asked.outcome).as_deref().map(WantedOutcome::parse),
         request_id: text(&asked.request_id),
+        only_failovers: asked.only_failovers,
     };
     let (mut lines, deadline) = (Vec::new(), Instant::now() + DEADLINE);
     for log in

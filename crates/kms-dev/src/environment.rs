@@ -80,20 +80,28 @@ impl Environment {
         if profiles.exists() {
             set.push(("AWS_SHARED_CREDENTIALS_FILE".to_owned(), path(&profiles)));
         }
-        set.extend(without_proxy());
+        if PROXIES.into_iter().any(|name| variable(name).is_some()) {
+            set.extend(without_proxy("127.0.0.1"));
+        }
         Ok(Self { set, unset: &UNSET })
     }
 }
 
-/// Returns the variables that keep calls to this machine away from a proxy, if the environment names one.
-fn without_proxy() -> Vec<(String, String)> {
-    let value = |name: &str| std::env::var_os(name)?.into_string().ok().filter(|value| !value.is_empty());
-    let exempt = value("no_proxy").or_else(|| value("NO_PROXY"));
-    let is_exempt =
-        exempt.iter().flat_map(|hosts| hosts.split(',')).any(|host| matches!(host.trim(), "127.0.0.1" | "*"));
-    if is_exempt || PROXIES.into_iter().all(|name| value(name).is_none()) {
-        return Vec::new();
-    }
-    let hosts = exempt.map_or_else(|| "127.0.0.1".to_owned(), |hosts| format!("{hosts},127.0.0.1"));
-    ["no_proxy", "NO_PROXY"].map(|name| (name.to_owned(), hosts.clone())).into()
+/// Returns the variables that keep calls to a host away from a proxy. The present exceptions stay.
+#[must_use]
+pub fn without_proxy(host: &str) -> [(String, String); 2] {
+    [("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")].map(|(name, other_spelling)| {
+        let hosts = match variable(name).or_else(|| variable(other_spelling)) {
+            Some(hosts) if hosts == "*" || hosts.split(',').any(|exempt| exempt.trim() == host) => hosts,
+            Some(hosts) => format!("{hosts},{host}"),
+            None => host.to_owned(),
+        };
+        (name.to_owned(), hosts)
+    })
+}
+
+/// Returns a variable of this process, unless it is empty.
+#[must_use]
+pub fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name)?.into_string().ok().filter(|value| !value.is_empty())
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::process::{Child, Command};
 
 /// Time for a program to end after SIGTERM, before it is killed.
-pub(crate) const GRACE: Duration = Duration::from_secs(5);
+pub const GRACE: Duration = Duration::from_secs(5);
 /// Pause between two checks whether the processes of a group have ended.
 const POLL_PAUSE: Duration = Duration::from_millis(20);
 
@@ -74,6 +74,14 @@ impl Program {
     /// # Errors
     /// As [`Self::wait`].
     pub async fn stop(&mut self) -> io::Result<ExitStatus> {
+        self.stop_within(GRACE).await
+    }
+
+    /// Like [`Self::stop`], with this time between the two signals.
+    ///
+    /// # Errors
+    /// As [`Self::wait`].
+    pub async fn stop_within(&mut self, grace: Duration) -> io::Result<ExitStatus> {
         self.signal(Signal::TERM);
         let all_ended = async {
             drop(self.child.wait().await);
@@ -81,7 +89,7 @@ impl Program {
                 tokio::time::sleep(POLL_PAUSE).await;
             }
         };
-        if tokio::time::timeout(GRACE, all_ended).await.is_err() {
+        if tokio::time::timeout(grace, all_ended).await.is_err() {
             self.signal(Signal::KILL);
         }
         // The system may now give the group's number to another process.

@@ -3,9 +3,11 @@
 //! The callers decide what makes a Region usable, and which answers count as failures. [`Use`] and [`Cause`] give all
 //! tools the same words for what does not fail over.
 
+mod cause;
 mod uses;
 
-pub use uses::{Cause, Use};
+pub use cause::Cause;
+pub use uses::{Use, caller_name};
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;

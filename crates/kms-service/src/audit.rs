@@ -74,6 +74,10 @@ impl Collected {
             Some(region) => shown.text(Member::FAILOVER_FROM, region.to_string()),
             None => shown,
         };
+        let shown = match &self.failover_check {
+            Some(region) => shown.text(Member::FAILOVER_CHECK, region.to_string()),
+            None => shown,
+        };
         let Some(attestation) = &self.attestation else { return shown };
         let module_id = attestation.module_id().to_owned();
         let recipient = Elements::new().text(Member::ATTESTATION_DOCUMENT_MODULE_ID, module_id);

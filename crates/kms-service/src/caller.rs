@@ -133,6 +133,8 @@ pub struct Collected {
     pub retired_grant: Option<GrantId>,
     /// The Region that the caller says it has failed over from.
     pub failover_from: Option<RegionName>,
+    /// The Region whose loss the caller only rehearses with this request.
+    pub failover_check: Option<RegionName>,
 }
 
 impl Caller {
@@ -320,6 +322,11 @@ impl AuditDetails {
     /// Records the Region that the caller says it has failed over from. No decision depends on it.
     pub fn failed_over_from(&self, region: RegionName) {
         self.0.lock().failover_from = Some(region);
+    }
+
+    /// Records that the request only checks whether calls could fail over from a Region.
+    pub fn checked_failover_from(&self, region: RegionName) {
+        self.0.lock().failover_check = Some(region);
     }
 
     /// Records a verified attestation document.

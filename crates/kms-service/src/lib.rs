@@ -25,6 +25,7 @@ mod identities;
 mod identity_admin;
 mod key_generation;
 mod key_grants;
+mod key_regions;
 mod key_uses;
 mod keyring;
 mod known_keys;
@@ -66,6 +67,7 @@ pub use iam::{
 };
 pub use identities::{DirectoryKey, Identities, KnownRole};
 pub use identity_admin::{AccessKeyKind, IdentityError, NewPrincipal, NewRole};
+pub use key_regions::KeyRegions;
 pub use key_uses::{KeyUses, UseClass, UsesByClass};
 pub use keyring::{Keks, Keyring, KeyringError, SecretName};
 pub use kms_attestation::{AttestationVerifier, RootError, TrustRoots};

@@ -23,6 +23,7 @@ mod kubernetes_plugin;
 mod node;
 mod node_directory;
 mod operator;
+mod program;
 mod promote;
 mod recover;
 mod region;

@@ -109,7 +109,7 @@ pub(super) fn respond(answered: Answered, protocol: Protocol, mut outcome: Outco
 /// Logs a request. This is the only place that does. Headers, body and message are not logged, because they can contain
 /// secrets.
 pub(super) fn log((response, outcome): &(Response<Bytes>, Outcome), started: Instant) {
-    let Outcome { request_id, operation, principal, code } = outcome;
+    let Outcome { request_id, operation, principal, code, .. } = outcome;
     let operation = operation.map_or("-", ApiOperation::name);
     let principal = principal.as_deref().unwrap_or("-");
     let code = code.unwrap_or("-");

@@ -1,5 +1,6 @@
 //! What the audit record of a request takes from the request and its response. Before authentication these are claims.
 
+use super::agent::{FAILOVER_FROM, region_in};
 use super::protocol::{AwsService, TARGET};
 use crate::json::shown_of_answer;
 use bytes::Bytes;
@@ -7,11 +8,8 @@ use http::header::{AUTHORIZATION, HOST, HeaderName, REFERER, USER_AGENT};
 use http::request::Parts;
 use kms_audit::{Elements, Member, Operation};
 use kms_service::CallRecord;
-use kms_types::{KeyRef, KmsOperation, RegionName};
+use kms_types::{KeyRef, KmsOperation};
 use std::sync::Arc;
-
-/// The header in which `meridian agent` names the Region that a request was first signed for.
-pub const FAILOVER_FROM: HeaderName = HeaderName::from_static("x-meridian-failover-from");
 
 /// Longest recorded name of an unknown operation or access key, in bytes.
 const NAME_BYTES_MAX: usize = 128;
@@ -27,7 +25,7 @@ pub(crate) fn note_client(record: &mut CallRecord, parts: &Parts) {
     let user_agent = parts.headers.get(USER_AGENT).and_then(|value| value.to_str().ok());
     record.origin.user_agent = user_agent.map(Arc::from);
     record.origin.referer = parts.headers.get(REFERER).map(|value| String::from_utf8_lossy(value.as_bytes()).into());
-    if let Some(Ok(region)) = parts.headers.get(FAILOVER_FROM).and_then(|it| it.to_str().ok()).map(RegionName::parse) {
+    if let Some(region) = region_in(parts, &FAILOVER_FROM) {
         record.details().failed_over_from(region);
     }
     if record.origin.tls.is_some() {

@@ -32,7 +32,7 @@ pub(crate) enum AwsService {
 
 impl AwsService {
     /// Every service, in the order of the enum.
-    pub(super) const ALL: [Self; 6] =
+    pub(crate) const ALL: [Self; 6] =
         [Self::Kms, Self::Sts, Self::CloudTrail, Self::CloudWatch, Self::Iam, Self::Tagging];
 
     /// Returns the service that a request names in `X-Amz-Target` or its path, or else the one for which it is signed.
@@ -68,7 +68,7 @@ impl AwsService {
     }
 
     /// Returns the service's name in credential scopes.
-    pub(super) const fn signing_name(self) -> &'static str {
+    pub(crate) const fn signing_name(self) -> &'static str {
         match self {
             Self::Kms => sigv4::KMS,
             Self::Sts => sigv4::STS,

@@ -79,6 +79,7 @@ async fn a_success_has_the_headers_of_aws() {
         assert_eq!(answer.headers[name], value);
     }
     let expected = Outcome {
+        is_failover_check: false,
         request_id: RequestId::from_random([7; 16]),
         operation: Some(ApiOperation::Kms(KmsOperation::GenerateRandom)),
         principal: Some("arn:aws:iam::111122223333:user/alice".into()),

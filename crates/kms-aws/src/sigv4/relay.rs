@@ -4,9 +4,10 @@ use super::presented::{ALGORITHM, Presented};
 use super::query::Query;
 use super::signing_key::{Scope, SigningKey, TERMINATOR};
 use super::time::AmzDate;
-use super::{CLOCK_SKEW_MAX, KMS, STS, SignatureFault, Verifier};
+use super::{CLOCK_SKEW_MAX, KMS, SignatureFault, Verifier};
 use super::{canonical, check_date, check_signed_headers, signature};
 use crate::FAILOVER_FROM;
+use crate::handler::protocol::AwsService;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
@@ -40,7 +41,31 @@ impl SignedRequest {
         Some(Self { access_key, region, service, is_presigned, stamp, signed_headers: presented.signed_headers.into() })
     }
 
-    /// Checks a request to KMS or STS as a Region would: signed headers, date, scope and signature. The Region of the
+    /// Dates a new request for [`Self::sign_for`]. The signature will cover its present headers and `Host`.
+    #[must_use]
+    pub fn begin(
+        parts: &mut Parts,
+        access_key: &str,
+        service: &str,
+        region: &RegionName,
+        now: Timestamp,
+    ) -> Option<Self> {
+        let stamp = AmzDate::at(now);
+        parts.headers.insert("x-amz-date", HeaderValue::from_str(stamp.as_str()).ok()?);
+
+        // Proxies may change the user agent.
+        let names = parts.headers.keys().map(|name| name.as_str()).filter(|name| *name != "user-agent");
+        Some(Self {
+            access_key: access_key.to_owned(),
+            region: region.to_string(),
+            service: service.to_owned(),
+            is_presigned: false,
+            stamp,
+            signed_headers: names.chain(["host"]).collect::<Vec<_>>().join(";"),
+        })
+    }
+
+    /// Checks a request as a Region would: signed headers, date, scope and signature. The Region of the
     /// scope and the session token are left to the caller and the Region. `any` is the name of any Region.
     ///
     /// # Errors
@@ -64,16 +89,10 @@ impl SignedRequest {
         verify_slices_are_equal(&expected, presented.signature.as_bytes()).map_err(|_other| SignatureFault::Mismatch)
     }
 
-    /// Signs a request for another Region, with the same headers and [`FAILOVER_FROM`]. The date stays, so the request
+    /// Signs a request for a Region, with the same headers and [`FAILOVER_FROM`]. The date stays, so the request
     /// expires when the caller's own does. Returns `None` if the request cannot have such a signature.
     #[must_use]
-    pub fn sign_for(
-        &self,
-        region: &RegionName,
-        mut parts: Parts,
-        body: &[u8],
-        secret: &SecretAccessKey,
-    ) -> Option<Parts> {
+    pub fn sign_for(&self, region: &str, mut parts: Parts, body: &[u8], secret: &SecretAccessKey) -> Option<Parts> {
         let note = FAILOVER_FROM;
         let mut names: Vec<&str> = self.signed_headers.split(';').collect();
         names.extend(parts.headers.contains_key(&note).then_some(note.as_str()));
@@ -88,7 +107,8 @@ impl SignedRequest {
     }
 
     fn signing_name(&self) -> &'static str {
-        if self.service == STS { STS } else { KMS }
+        let mut known = AwsService::ALL.into_iter().map(AwsService::signing_name);
+        known.find(|name| *name == self.service).unwrap_or(KMS)
     }
 
     /// Returns the signature that belongs to the scope and the signed headers which a request presents.
@@ -128,7 +148,7 @@ mod tests {
         assert!(matches!(verify(draft().sign(), NOW - 600_000), Err(SignatureFault::NotYetCurrent(_))));
         let other_body = draft().sign().map(|_| b"{ }".to_vec());
         for request in
-            [other_body, Draft { secret: "other", ..draft() }.sign(), Draft { service: "iam", ..draft() }.sign()]
+            [other_body, Draft { secret: "other", ..draft() }.sign(), Draft { service: "s3", ..draft() }.sign()]
         {
             assert_eq!(verify(request, NOW), Err(SignatureFault::Mismatch));
         }
@@ -141,7 +161,7 @@ mod tests {
         let (mut parts, _) = Draft::new("TrentService.Encrypt", b"{}").sign().into_parts();
         let signed = SignedRequest::of(&parts).unwrap();
         parts.headers.insert(FAILOVER_FROM, HeaderValue::from_static("us-east-1"));
-        let mut parts = signed.sign_for(&europe(), parts, b"{ }", &secret()).unwrap();
+        let mut parts = signed.sign_for("eu-west-1", parts, b"{ }", &secret()).unwrap();
         let region = Verifier::new(europe(), KMS);
         let accepts =
             |parts: &Parts, now| region.verify(&principals(), parts, b"{ }", Timestamp::from_millis(now)).is_ok();

@@ -167,7 +167,8 @@ impl ControlState {
     }
 
     /// Returns whether a Region may get keys. Members that are leaving or lost may not.
-    pub(crate) fn takes_keys(&self, region: &RegionName) -> bool {
+    #[must_use]
+    pub fn takes_keys(&self, region: &RegionName) -> bool {
         self.members.is_empty() || self.member_of(region).is_some_and(|entry| entry.standing == MemberStanding::Present)
     }
 }

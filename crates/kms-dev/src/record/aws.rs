@@ -26,7 +26,8 @@ pub(crate) fn operation_of(head: &Parts, body: &[u8]) -> &'static str {
 
 /// Reads a request; `None` for one that is not the program's. `leg` applies unless the agent has sent it.
 pub(crate) fn arrival(leg: Leg, head: &Parts, body: &[u8]) -> Option<Arrival> {
-    if header(head, "user-agent").is_some_and(|agent| agent.starts_with(PROBE)) {
+    let is_probe = header(head, "user-agent").is_some_and(|agent| agent.starts_with(PROBE));
+    if is_probe || head.headers.contains_key(kms_aws::FAILOVER_CHECK) {
         return None;
     }
 

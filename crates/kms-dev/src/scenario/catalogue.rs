@@ -71,7 +71,11 @@ impl Catalogue {
         };
 
         let is_found = name == key_id || replicas.iter().any(|(_, other)| other.aliases.get(name) == Some(key_id));
-        (!is_found).then(|| Cause::AliasDiffers { alias: name.to_owned(), region: region.to_string() })
+        (!is_found).then(|| Cause::AliasDiffers {
+            alias: name.to_owned(),
+            home: home.to_string(),
+            region: region.to_string(),
+        })
     }
 }
 

@@ -215,6 +215,7 @@ fn filter(asked: Option<&pb::AuditFilter>) -> Result<Filter, Status> {
         to: asked.to_ms.map(Timestamp::from_millis),
         outcome: text(&asked.outcome).as_deref().map(WantedOutcome::parse),
         request_id: text(&asked.request_id),
+        only_failovers: asked.only_failovers,
     })
 }
 

@@ -203,7 +203,7 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
         } else {
             work(&client, kind, head, body).await
         };
-        api.metrics.record(outcome.operation.map(ApiOperation::name), outcome.code, started.elapsed());
+        api.metrics.record_outcome(&outcome, started.elapsed());
         response
     };
     if api.stopping.is_announced() && is_http_1 {

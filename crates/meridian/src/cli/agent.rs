@@ -1,45 +1,61 @@
 //! `meridian agent`: runs a local endpoint that fails over between Regions, in this process.
 
+mod environment;
+mod status;
+
+pub(super) use environment::sources;
+
 use super::cluster::length_of_time;
 use super::node::logged;
 use super::signals;
-use crate::exit::Failure;
-use clap::Args;
+use crate::exit::{ExitOfProgram, Failure};
+use clap::{Args, Subcommand};
 use futures::FutureExt as _;
-use kms_agent::{AccessKey, Agent, AgentError, Config, Endpoint, Sources};
-use kms_crypto::SecretAccessKey;
-use kms_node::config::{LogConfig, LogFormat, system_authorities};
+use kms_agent::{Agent, AgentError, Config, Endpoint, Sources};
+use kms_node::config::{LogConfig, LogFormat};
 use kms_node::hardening;
 use kms_node::logging::Log;
 use kms_types::RegionName;
+use std::ffi::OsString;
 use std::io::IsTerminal as _;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 
-/// Threads for name lookups.
+const USUAL_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8760);
+/// Time for the program to end after SIGTERM, as systemd gives it by default.
+const PROGRAM_GRACE: Duration = Duration::from_secs(90);
+/// Threads for name lookups and files.
 const LOOKUPS_MAX: usize = 16;
 /// How long the end of the process waits for a name lookup that hangs.
 const LOOKUP_DEADLINE: Duration = Duration::from_millis(500);
 
 /// Run a local endpoint that fails over between Regions for an unchanged program, until SIGTERM or Ctrl-C.
 #[derive(Debug, Args)]
-#[command(after_help = "\
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "\
 Examples:
   AWS_CONFIG_FILE=prod/aws.config meridian agent      with the Regions of `meridian init`
   meridian agent --ca ca.pem --endpoint us-east-1=https://kms-use1.example.net:8710 \\
       --endpoint eu-west-1=https://kms-euw1.example.net:8710
-  AWS_ENDPOINT_URL=http://127.0.0.1:8760 sops decrypt secrets.yaml
+  meridian agent -- sops decrypt secrets.yaml         for one program, until it ends
+  meridian agent status                               can every call fail over?
   kill -HUP PID                                       read access keys and authorities again
 
 Give the agent the program's access key: in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or in a
 profile of AWS_CONFIG_FILE or AWS_SHARED_CREDENTIALS_FILE. A web identity needs none. Behind the
 agent, a key is disabled only when it is disabled in every listed Region. docs/applications.md says
-what fails over.")]
+what fails over."
+)]
 pub(crate) struct AgentArgs {
-    /// Address on loopback for the program, and for /healthz, /readyz and /metrics.
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:8760")]
-    listen: SocketAddr,
+    #[command(subcommand)]
+    command: Option<AgentCommand>,
+    /// Address on loopback for the program, and for /healthz, /readyz and /metrics [default: 127.0.0.1:8760; with a
+    /// PROGRAM, a free port].
+    #[arg(long, value_name = "IP:PORT")]
+    listen: Option<SocketAddr>,
     /// A Region's endpoint; repeat it in order of preference [default: the profiles of AWS_CONFIG_FILE that are named
     /// after their Region].
     #[arg(long = "endpoint", value_name = "REGION=URL")]
@@ -56,50 +72,73 @@ pub(crate) struct AgentArgs {
     /// How long a Region may be silent before the next one is asked. Keep it above three round trips [default: 800ms].
     #[arg(long, value_name = "TIME", value_parser = patience)]
     patience: Option<Duration>,
+    /// Run this program with the agent as its endpoint, and exit with its exit code.
+    #[arg(last = true, value_name = "PROGRAM")]
+    program: Vec<OsString>,
+}
+
+#[derive(Debug, Subcommand)]
+enum AgentCommand {
+    Status(status::StatusArgs),
 }
 
 pub(crate) fn run(args: AgentArgs) -> anyhow::Result<()> {
+    if let Some(AgentCommand::Status(args)) = &args.command {
+        return status::run(args);
+    }
+
     hardening::raise_lock_capability();
     // One thread serves a program, and saves each call the wake-ups between threads.
     let runtime =
         tokio::runtime::Builder::new_current_thread().max_blocking_threads(LOOKUPS_MAX).enable_all().build()?;
     let format = if std::io::stderr().is_terminal() { LogFormat::Text } else { LogFormat::Json };
-    let log = Log::start(&LogConfig { format, filter: "info".to_owned() }, None)?;
+    // A program shares the agent's standard error.
+    let filter = if args.program.is_empty() { "info" } else { "warn" };
+    let log = Log::start(&LogConfig { format, filter: filter.to_owned() }, None)?;
     hardening::harden_process();
     hardening::raise_descriptor_limit();
-    let serve = async {
-        let signals = signals::listen()?;
-        let agent = Agent::open(args.config()).await.map_err(|error| match error {
-            AgentError::Configuration(message) => Failure::configuration(message),
-            AgentError::Listener(message) => Failure::failed(message),
-        })?;
-        agent.run(signals.reloads, signals.shutdown).await;
-        anyhow::Ok(())
-    };
-    let outcome = runtime.block_on(serve.boxed_local());
+
+    let outcome = runtime.block_on(serve(args).boxed_local());
     runtime.shutdown_timeout(LOOKUP_DEADLINE);
-    outcome.map_err(|error| logged(&log, &error))
+    match outcome.map_err(|error| logged(&log, &error))? {
+        0 => Ok(()),
+        code => Err(ExitOfProgram(code).into()),
+    }
+}
+
+/// Serves until a signal or the end of the program, and returns the exit code.
+async fn serve(args: AgentArgs) -> anyhow::Result<u8> {
+    let signals = signals::listen()?;
+    let agent = Agent::open(args.config()).await.map_err(|error| match error {
+        AgentError::Configuration(message) => Failure::configuration(message),
+        AgentError::Listener(message) => Failure::failed(message),
+    })?;
+    if args.program.is_empty() {
+        agent.run(signals.reloads, signals.shutdown).await;
+        return Ok(0);
+    }
+
+    // The program may need its keys while it shuts down, so the agent ends after it.
+    let environment = environment::for_program(&agent, args.profiles.first());
+    let ended = CancellationToken::new();
+    let program = super::program::run(args.program, &environment, signals.shutdown, PROGRAM_GRACE);
+    let (code, ()) = tokio::join!(program.inspect(|_| ended.cancel()), agent.run(signals.reloads, ended.clone()));
+    code
 }
 
 impl AgentArgs {
-    /// Adds what AWS's tools would find in the environment.
-    fn config(self) -> Config {
-        let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        let text = |name: &str| variable(name)?.into_string().ok();
-        let in_home = |name: &str| Some(PathBuf::from(variable("HOME")?).join(".aws").join(name));
-        let file = |name: &str, usual: &str| variable(name).map(PathBuf::from).or_else(|| in_home(usual));
-        let own = text("AWS_ACCESS_KEY_ID").zip(text("AWS_SECRET_ACCESS_KEY"));
+    fn config(&self) -> Config {
+        let found = sources();
         let sources = Sources {
-            endpoints: self.endpoints,
-            regions: self.regions,
-            config_file: file("AWS_CONFIG_FILE", "config"),
-            credentials_file: file("AWS_SHARED_CREDENTIALS_FILE", "credentials"),
-            profiles: if self.profiles.is_empty() { Vec::from_iter(text("AWS_PROFILE")) } else { self.profiles },
-            access_keys: Vec::from_iter(own.map(|(id, secret)| AccessKey { id, secret: SecretAccessKey::new(secret) })),
-            authorities: self.ca.or_else(|| variable("AWS_CA_BUNDLE").map(PathBuf::from)),
-            system_authorities: system_authorities(),
+            endpoints: self.endpoints.clone(),
+            regions: self.regions.clone(),
+            profiles: if self.profiles.is_empty() { found.profiles } else { self.profiles.clone() },
+            authorities: self.ca.clone().or(found.authorities),
+            ..found
         };
-        Config { listen: self.listen, sources, patience: self.patience.unwrap_or(kms_agent::PATIENCE) }
+
+        let usual = if self.program.is_empty() { USUAL_ADDRESS } else { SocketAddr::new(USUAL_ADDRESS.ip(), 0) };
+        Config { listen: self.listen.unwrap_or(usual), sources, patience: self.patience.unwrap_or(kms_agent::PATIENCE) }
     }
 }
 

@@ -11,7 +11,7 @@ use futures::FutureExt as _;
 use kms_client::{Client, restore};
 use kms_dev::environment::Environment;
 use kms_dev::ports::{DEFAULT_BASE, REGIONS_MAX, default_base};
-use kms_dev::program::{Launch, exit_code};
+use kms_dev::program::GRACE;
 use kms_dev::runtime_file::{self, RuntimeFile};
 use kms_dev::seed::Seed;
 use kms_dev::{DevOptions, Owner, Running, demo};
@@ -21,16 +21,11 @@ use kms_node::config::{
 use kms_node::logging;
 use kms_types::{DayLength, RegionName};
 use std::ffi::OsString;
-use std::io::{ErrorKind, IsTerminal as _};
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-/// Time for a program at a terminal to end after Ctrl-C, which has reached it too, before it gets SIGTERM.
-const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
 /// Run a whole cluster on this machine: three Regions, one endpoint for all, faults on demand.
 #[derive(Debug, Args)]
@@ -171,7 +166,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
     }
     let code = with_cluster(&options, async |running: Running, shutdown| {
         let environment = args.environment.environment(&running.cluster, running.base_port)?;
-        run_program(args.program, &environment, shutdown).await
+        super::program::run(args.program, &environment, shutdown, GRACE).await
     })?;
     match code.ok_or_else(|| Failure::failed("interrupted before the command was started"))? {
         0 => Ok(()),
@@ -258,28 +253,6 @@ async fn serve(
     shutdown.cancelled().await;
     output::note("Stopping all Regions.");
     Ok(())
-}
-
-/// Runs a program to its end, and returns its exit code as a shell would.
-async fn run_program(
-    command: Vec<OsString>,
-    environment: &Environment,
-    shutdown: CancellationToken,
-) -> anyhow::Result<u8> {
-    let is_interactive = std::io::stdin().is_terminal();
-    let launch =
-        Launch { command, input: Stdio::inherit(), output: Stdio::inherit(), errors: Stdio::inherit(), is_interactive };
-    let mut program = match launch.start(environment) {
-        Ok(program) => program,
-        Err(error) => {
-            output::note(format_args!("meridian: {error}"));
-            return Ok(if error.kind() == ErrorKind::NotFound { 127 } else { 126 });
-        }
-    };
-    if shutdown.run_until_cancelled(program.wait()).await.is_none() && is_interactive {
-        drop(tokio::time::timeout(INTERRUPT_GRACE, program.wait()).await);
-    }
-    Ok(exit_code(program.stop().await?))
 }
 
 fn print_environment(port: u16, args: &ProgramArgs) -> anyhow::Result<()> {

@@ -15,8 +15,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// Longest answer that is read. A node answers with a sentence or two.
-const ANSWER_BYTES_MAX: usize = 16 << 10;
+/// Longest answer. The status of an agent has a few hundred bytes for each use.
+const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 /// Check whether the node on this machine is ready for requests. Needs no credentials.
 #[derive(Debug, Args)]
@@ -72,7 +72,7 @@ fn reachable(address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() { SocketAddr::new(loopback, address.port()) } else { address }
 }
 
-async fn get(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, String)> {
+pub(super) async fn get(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, String)> {
     let socket = TokioIo::new(TcpStream::connect(address).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
     // Ends with the runtime. The request reports an error of the connection too.

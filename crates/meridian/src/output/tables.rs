@@ -31,6 +31,21 @@ pub(crate) fn table(header: &[&str], rows: impl IntoIterator<Item = Vec<String>>
     Fit::default().table(header, rows)
 }
 
+/// Lays rows out under a header, each with whole sentences below it.
+pub(crate) fn table_with_notes(header: &[&str], rows: impl IntoIterator<Item = (Vec<String>, Vec<String>)>) -> String {
+    let (rows, notes): (Vec<_>, Vec<_>) = rows.into_iter().unzip();
+    let mut notes = [Vec::new()].into_iter().chain(notes);
+
+    let mut lines = Vec::new();
+    for line in table(header, rows).lines() {
+        lines.push(line.to_owned());
+        lines.extend(
+            notes.next().into_iter().flatten().map(|note| format!("    {}", note.replace(char::is_control, " "))),
+        );
+    }
+    lines.join("\n")
+}
+
 impl Fit<'_> {
     /// Lays rows out under a header.
     pub(crate) fn table(self, header: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {

@@ -81,7 +81,7 @@ impl Front {
         if let Some(span) = &span {
             span.answered(operation.unwrap_or("Unknown"), outcome.request_id, outcome.code);
         }
-        self.metrics.record(operation, outcome.code, started.elapsed());
+        self.metrics.record_outcome(&outcome, started.elapsed());
         (response, outcome)
     }
 }

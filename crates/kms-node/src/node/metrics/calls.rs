@@ -107,6 +107,16 @@ impl CallMetrics {
         }
     }
 
+    /// Counts one request of the AWS API. The agent's checks have an outcome of their own, which no alert counts as an error.
+    pub(crate) fn record_outcome(&self, outcome: &kms_aws::Outcome, elapsed: Duration) {
+        let operation = outcome.operation.map(kms_aws::ApiOperation::name);
+        if outcome.is_failover_check {
+            self.outcomes.with_label_values(&[operation.unwrap_or(UNKNOWN), "FailoverCheck"]).inc();
+        } else {
+            self.record(operation, outcome.code, elapsed);
+        }
+    }
+
     /// Adds up the calls of some protocols.
     pub(crate) fn totals(protocols: &[&Self]) -> Totals {
         let (mut calls, mut errors, mut seconds) = (0_u64, 0_u64, 0.0);

@@ -2860,6 +2860,9 @@ pub struct AuditFilter {
     /// The record's requestID. Regions of version 0.1 ignore it.
     #[prost(string, tag = "7")]
     pub request_id: ::prost::alloc::string::String,
+    /// Only calls that the agent has failed over. Regions before version 0.5 ignore it.
+    #[prost(bool, tag = "8")]
+    pub only_failovers: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SearchAuditRequest {

@@ -47,6 +47,9 @@ pub(super) struct FilterArgs {
     /// Only the records of the request with this ID.
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
+    /// Only calls that the agent has failed over from another Region.
+    #[arg(long)]
+    failover: bool,
 }
 
 impl FilterArgs {
@@ -60,6 +63,7 @@ impl FilterArgs {
             to: self.to.as_deref().map(instant).transpose()?,
             outcome: self.outcome.as_deref().map(WantedOutcome::parse),
             request_id: self.request_id.clone(),
+            only_failovers: self.failover,
         })
     }
 
@@ -79,6 +83,7 @@ impl FilterArgs {
             to_ms: filter.to.map(Timestamp::millis),
             outcome: self.outcome.clone().unwrap_or_default(),
             request_id: filter.request_id.unwrap_or_default(),
+            only_failovers: filter.only_failovers,
         })
     }
 

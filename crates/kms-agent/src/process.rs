@@ -1,0 +1,63 @@
+//! Runs the `credential_process` of a profile.
+
+use serde::Deserialize;
+use std::process::Stdio;
+use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::process::Command;
+use zeroize::Zeroizing;
+
+/// Longest time for a process, as in the AWS SDK for Go.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
+const OUTPUT_BYTES_MAX: u64 = 64 << 10;
+
+/// A `credential_process`. Its arguments may hold a secret.
+#[derive(Clone)]
+pub(crate) struct Process(pub(crate) Zeroizing<String>);
+
+impl std::fmt::Debug for Process {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Process(hidden)")
+    }
+}
+
+/// The output of a process.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Issued {
+    version: u32,
+    pub(crate) access_key_id: String,
+    pub(crate) secret_access_key: String,
+    pub(crate) session_token: Option<String>,
+}
+
+impl Process {
+    /// Runs the command in a shell, as most SDKs do. No error repeats its output, which may hold a secret.
+    pub(crate) async fn run(&self) -> std::io::Result<Issued> {
+        tokio::time::timeout(PROCESS_TIMEOUT, self.output()).await?
+    }
+
+    async fn output(&self) -> std::io::Result<Issued> {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &self.0]).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut child = command.kill_on_drop(true).spawn()?;
+
+        let mut output = Zeroizing::new(Vec::new());
+        if let Some(stdout) = child.stdout.take() {
+            stdout.take(OUTPUT_BYTES_MAX).read_to_end(&mut output).await?;
+        }
+        let status = child.wait().await?;
+        if !status.success() {
+            return Err(std::io::Error::other(status.to_string()));
+        }
+
+        let mut text = Zeroizing::new(String::new());
+        kms_files::text_file::decode(&output, &mut text).map_err(std::io::Error::other)?;
+        match serde_json::from_str(&text) {
+            Ok(issued @ Issued { version: 1, .. }) => Ok(issued),
+            Ok(_) | Err(_) => {
+                Err(std::io::Error::other("its output is not JSON with Version 1, AccessKeyId and SecretAccessKey"))
+            }
+        }
+    }
+}

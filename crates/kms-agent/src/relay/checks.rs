@@ -1,0 +1,199 @@
+//! Asks the Regions in the background whether they would serve the program's uses, and reports those that would stop.
+
+use super::Relay;
+use crate::answer::Meaning;
+use crate::call::Kind;
+use crate::health::Condition;
+use crate::region::Region;
+use crate::rehearsal::Rehearsal;
+use crate::rules::Reply;
+use crate::status::{Prospect, Status, UseStatus};
+use crate::uses::{Check, Finding, Sample, Seen};
+use crate::work::Work;
+use futures::FutureExt as _;
+use kms_failover::{Cause, Use, caller_name};
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Pause after each check in a Region, which bounds their rate.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Longest time before a check that has become due begins.
+const IDLE_PAUSE: Duration = Duration::from_millis(500);
+/// Time between two passes over all uses.
+const REVIEW_PAUSE: Duration = Duration::from_secs(10);
+/// Longest wait of `meridian agent status` for new checks.
+const STATUS_WAIT: Duration = Duration::from_secs(10);
+
+impl Relay {
+    /// Records a call of the program. `at_home` is home's reply, if it has given one.
+    pub(super) fn record_use(&self, work: &Work, at_home: Option<Reply>) {
+        // A web identity has no dry run, and needs no secret to fail over.
+        if !work.call.is_portable() || work.call.kind == Kind::WebIdentity {
+            return;
+        }
+        let is_served = at_home == Some(Reply::Served);
+        let is_use = match at_home {
+            Some(Reply::Served) => true,
+            Some(Reply::Refused | Reply::Invalid) => false,
+            _ => !matches!(self.obstacle(work), Some(Cause::NotRepeatable(_) | Cause::RefusedAtHome { .. })),
+        };
+
+        let mut uses = self.uses.lock();
+        if !is_served {
+            uses.doubt(work);
+        }
+        if is_use && uses.record(work, is_served, Instant::now()) {
+            drop(uses);
+            self.review_one(work.home, &work.usage);
+            self.regions.iter().for_each(|region| region.check_wanted.notify_one());
+        }
+    }
+
+    /// Sends the checks of one Region, one at a time.
+    pub(crate) async fn check_uses(&self, region: usize) -> Infallible {
+        loop {
+            let due = self.uses.lock().due(region, Instant::now());
+            let Some(request) = due else {
+                let _idle = timeout(IDLE_PAUSE, self.regions[region].check_wanted.notified()).await;
+                continue;
+            };
+
+            let finding = self.check(&request, region).boxed().await;
+            self.uses.lock().checked(&request, region, finding, Instant::now());
+            self.review_one(request.home, &request.usage);
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns `None` if the request cannot be checked, because its session has ended or its key stays at home.
+    async fn check(&self, request: &Rehearsal, region: usize) -> Option<Finding> {
+        let known = self.keychain.credentials().find(&request.access_key, crate::now())?;
+        let work = request.begin(known.secret)?;
+        let is_bound = work.call.bound_by_key(&work.home_name, &self.knowledge.lock().aliases).is_some();
+        if is_bound && region != work.home {
+            return None;
+        }
+
+        let outcome = self.attempt(&work, region).await;
+        if outcome.reply == Reply::Served && region == work.home {
+            self.principal(&work, region).await;
+        }
+
+        let region = self.regions[region].name().to_string();
+        Some(match (outcome.cause, outcome.meaning) {
+            (Some(cause), _) => Finding::Passes(cause),
+            // A dry run has no valid signature or MAC. A Region looks at those last.
+            (None, Meaning::Allowed | Meaning::WrongData) => Finding::Serves,
+            (None, Meaning::Failure) if outcome.answer.is_none() => Finding::Passes(Cause::NoAnswer { region }),
+            (None, Meaning::Failure) => Finding::Passes(Cause::Refused { region, code: outcome.reason }),
+            (None, _) => Finding::Refuses(Cause::Refused { region, code: outcome.reason }),
+        })
+    }
+
+    /// Logs what changes without a check, such as the health of a Region, and forgets old uses.
+    pub(crate) async fn review_uses(&self) -> Infallible {
+        loop {
+            sleep(REVIEW_PAUSE).await;
+            self.status();
+        }
+    }
+
+    /// Checks all uses again, and returns the result when the Regions that answer have done so.
+    pub(crate) async fn fresh_status(&self) -> Status {
+        let asked = Instant::now();
+        self.uses.lock().check_again(asked);
+        self.regions.iter().for_each(|region| region.check_wanted.notify_one());
+
+        let is_busy = |region: usize| {
+            self.regions[region].condition() != Condition::Silent && self.uses.lock().due(region, asked).is_some()
+        };
+        while (0..self.regions.len()).any(is_busy) && asked.elapsed() < STATUS_WAIT {
+            sleep(PAUSE).await;
+        }
+        self.status()
+    }
+
+    /// Returns the results of the last checks.
+    pub(crate) fn status(&self) -> Status {
+        let mut uses = self.uses.lock();
+        uses.forget(Instant::now(), |access_key| self.keychain.credentials().find(access_key, crate::now()).is_some());
+
+        let mut all: Vec<_> =
+            uses.seen.iter_mut().map(|((home, usage), seen)| self.review(*home, usage, seen)).collect();
+        all.sort_by_key(|usage| !usage.regions.is_empty());
+        Status { uses: all, is_truncated: uses.last_overflow.is_some() }
+    }
+
+    fn review_one(&self, home: usize, usage: &Use) {
+        if let Some(seen) = self.uses.lock().seen.get_mut(&(home, usage.clone())) {
+            self.review(home, usage, seen);
+        }
+    }
+
+    /// Judges a use, and logs it if the result has changed.
+    fn review(&self, home: usize, usage: &Use, seen: &mut Seen) -> UseStatus {
+        let prospects = seen.samples.iter_mut().map(|sample| {
+            let prospect = self.prospect(sample);
+            sample.is_replaceable = matches!(prospect, Prospect::FailsOver(_)) || prospect.is_refused_at_home();
+            prospect
+        });
+        let (regions, cause) = match prospects.reduce(Prospect::and) {
+            Some(Prospect::FailsOver(regions)) => (regions, None),
+            Some(Prospect::Stops(cause)) => (Vec::new(), Some(cause)),
+            Some(Prospect::Unchecked) | None => (Vec::new(), seen.logged.clone()),
+        };
+
+        let principal =
+            seen.samples.last().and_then(|sample| self.keychain.credentials().principal(&sample.request.access_key));
+        let status = UseStatus {
+            caller: principal.map_or_else(|| usage.caller.clone(), |arn| caller_name(&arn)),
+            key: usage.keys.join(" to "),
+            operation: usage.operation.to_owned(),
+            home: self.regions[home].name().to_string(),
+            calls: seen.calls,
+            regions: regions.into_iter().map(|region| self.regions[region].name().to_string()).collect(),
+            cause: cause.as_ref().map(Cause::to_string),
+            repair: cause.as_ref().map(Cause::repair),
+        };
+
+        if cause != seen.logged {
+            seen.logged = cause;
+            let UseStatus { caller, key, operation, cause, repair, .. } = &status;
+            match cause {
+                Some(cause) => tracing::warn!(caller, key, operation, cause, repair, "a use cannot fail over"),
+                None => tracing::info!(caller, key, operation, "a use can fail over again"),
+            }
+        }
+        status
+    }
+
+    fn prospect(&self, sample: &Sample) -> Prospect {
+        let request = &*sample.request;
+        let knowledge = self.knowledge.lock();
+        if let Some(cause) = knowledge.obstacle(request.into()).or_else(|| sample.unsigned.clone()) {
+            return Prospect::Stops(cause);
+        }
+
+        let lack = |region: usize| knowledge.lack(request.into(), self.regions[region].name());
+        let finding = |index: usize| {
+            let region = &self.regions[index];
+            let is_away = matches!(region.condition(), Condition::Failing | Condition::Silent);
+            match lack(index) {
+                Some(cause) => Some(Finding::Passes(cause)),
+                None if is_away => Some(Finding::Passes(Cause::NoAnswer { region: region.name().to_string() })),
+                None => sample.checks[index].finding.clone(),
+            }
+        };
+        let mut others = self.order(request.home);
+        others.retain(|region| *region != request.home);
+        others.sort_by_key(|region| lack(*region).is_some());
+
+        // A Region without the key denies a caller who has only a grant. The other answers show whether it has the key.
+        let is_awaited = |(region, check): (&Region, &Check)| check.finding.is_none() && !region.is_avoided();
+        if self.regions.iter().zip(&sample.checks).any(is_awaited) {
+            return Prospect::Unchecked;
+        }
+        Prospect::of(others.into_iter().map(|region| (region, finding(region))))
+    }
+}

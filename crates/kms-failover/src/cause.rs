@@ -1,0 +1,105 @@
+//! Why a use can stop with a Region although the key's material survives, and what repairs that.
+
+use std::fmt;
+
+/// Why a Region does not serve a use, or why that is unknown. `Display` gives the sentence.
+///
+/// `home` is the Region that serves the use today, `region` is another one, and `key` is the caller's name for the key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the members have the same meaning in all variants")]
+pub enum Cause {
+    /// Only one Region has the key.
+    NoReplica { key: String, home: String, is_multi_region: bool },
+    /// A Region lacks the key.
+    NotInRegion { key: String, region: String },
+    /// The key has a replica, but the alias is missing there or names another key.
+    AliasDiffers { alias: String, home: String, region: String },
+    /// A Region refuses the call with this error code.
+    Refused { region: String, code: String },
+    /// A Region does not answer.
+    NoAnswer { region: String },
+    /// No other Region is listed.
+    NoOtherRegion,
+    /// The agent lacks the secret with which the request is signed.
+    UnknownAccessKey { is_session: bool },
+    /// The agent cannot repeat the request, for the reason in this clause.
+    NotRepeatable(String),
+    /// The agent keeps a call in the Region that has refused it.
+    RefusedAtHome { home: String, code: String },
+    /// A Region does not show the agent which key an alias names.
+    AliasUnverified { alias: String, region: String },
+}
+
+impl Cause {
+    /// Returns what removes the cause, as a sentence or a command.
+    #[must_use]
+    pub fn repair(&self) -> String {
+        match self {
+            Self::NoReplica { is_multi_region: true, .. } => {
+                "Replicate the key to another Region, and give the replica the same alias and permissions.".to_owned()
+            }
+            Self::NoReplica { is_multi_region: false, .. } => {
+                "Use a multi-Region key with a replica, and re-encrypt the data with it.".to_owned()
+            }
+            Self::NotInRegion { region, .. } => format!("Replicate the key to {region}."),
+            Self::AliasDiffers { alias, region, .. } => format!("Point {alias} to the replica in {region}."),
+            Self::Refused { region, code } | Self::RefusedAtHome { home: region, code } => {
+                repair_of_refusal(region, code)
+            }
+            Self::NoAnswer { region } => format!("Check {region} and the connection to it."),
+            Self::NoOtherRegion => "Add a second Region.".to_owned(),
+            Self::UnknownAccessKey { is_session: true } => {
+                "Let the program get a new session through the agent, for example by restarting it.".to_owned()
+            }
+            Self::UnknownAccessKey { is_session: false } => {
+                "Start the agent with the program's environment, or name its profile with --profile.".to_owned()
+            }
+            Self::NotRepeatable(_) => "Let an SDK sign the request, with a secret that the agent has too.".to_owned(),
+            Self::AliasUnverified { region, .. } => format!("Allow the caller kms:DescribeKey in {region}."),
+        }
+    }
+}
+
+fn repair_of_refusal(region: &str, code: &str) -> String {
+    match code {
+        "AccessDeniedException" => {
+            format!("Allow the call in {region} too. Each replica has its own ARN, key policy and grants.")
+        }
+        "NotFoundException" => format!("Name a key that {region} has. An ARN is valid only in its own Region."),
+        "DisabledException" | "KMSInvalidStateException" => format!("Enable the key in {region}."),
+        "UnrecognizedClientException" | "InvalidClientTokenId" => format!("Use an access key that {region} knows."),
+        _ => format!("Compare this call and its key in {region} with those that succeed."),
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoReplica { key, home, is_multi_region: true } => write!(f, "{key} has no replica outside {home}."),
+            Self::NoReplica { key, home, is_multi_region: false } => {
+                write!(f, "{key} has no replica outside {home}. This is a single-Region key.")
+            }
+            Self::NotInRegion { key, region } => write!(f, "{key} has no replica in {region}."),
+            Self::AliasDiffers { alias, region, .. } => {
+                write!(f, "{alias} does not name the key's replica in {region}.")
+            }
+            Self::Refused { region, code } => write!(f, "{region} refuses the call with {code}."),
+            Self::NoAnswer { region } => write!(f, "{region} has not answered."),
+            Self::NoOtherRegion => f.write_str("There is no other Region."),
+            Self::UnknownAccessKey { is_session: false } => {
+                f.write_str("The agent does not know the request's access key.")
+            }
+            Self::UnknownAccessKey { is_session: true } => f.write_str(
+                "The agent does not know the request's access key. Its session was issued elsewhere, or before the \
+                 agent started.",
+            ),
+            Self::NotRepeatable(reason) => write!(f, "The agent cannot repeat the request: {reason}."),
+            Self::RefusedAtHome { home, code } => {
+                write!(f, "{home} has refused this call with {code}, and has not allowed it since.")
+            }
+            Self::AliasUnverified { alias, region } => {
+                write!(f, "The agent needs kms:DescribeKey to see which key {alias} names in {region}.")
+            }
+        }
+    }
+}

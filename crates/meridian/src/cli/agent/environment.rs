@@ -1,0 +1,82 @@
+//! AWS's environment variables: those that the agent reads, and those that it sets for a program.
+
+use kms_agent::{AccessKey, Agent, Sources};
+use kms_crypto::SecretAccessKey;
+use kms_dev::environment::{Environment, variable, without_proxy};
+use kms_node::config::system_authorities;
+use std::path::PathBuf;
+
+/// Has the agent's address for `meridian agent status`.
+pub(super) const ADDRESS: &str = "MERIDIAN_AGENT";
+/// Variables that name the endpoint. Vault reads only the last one.
+const ENDPOINTS: [&str; 4] = ["AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_KMS", "AWS_ENDPOINT_URL_STS", "AWS_KMS_ENDPOINT"];
+
+/// Returns what AWS's SDKs would find in this process's environment.
+pub(crate) fn sources() -> Sources {
+    let home = std::env::home_dir().map(|home| home.display().to_string());
+    let path = |text: &str| expanded(text, |name| if name == "HOME" { home.clone() } else { variable(name) });
+    let file = |name, usual| path(variable(name).as_deref().unwrap_or(usual));
+    let own = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
+
+    Sources {
+        config_file: Some(file("AWS_CONFIG_FILE", "~/.aws/config")),
+        credentials_file: Some(file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")),
+        profiles: Vec::from_iter(variable("AWS_PROFILE")),
+        default_profile: variable("AWS_DEFAULT_PROFILE"),
+        home: path("~/"),
+        access_keys: Vec::from_iter(own.map(|(id, secret)| AccessKey { id, secret: SecretAccessKey::new(secret) })),
+        authorities: variable("AWS_CA_BUNDLE").as_deref().map(path),
+        system_authorities: system_authorities(),
+        ..Sources::default()
+    }
+}
+
+/// Replaces a leading `~/`, `$NAME` and `${NAME}` as boto3 does, because a unit or an `.env` file has no shell for that.
+fn expanded(path: &str, value_of: impl Fn(&str) -> Option<String>) -> PathBuf {
+    let path = path.strip_prefix("~/").map_or_else(|| path.to_owned(), |rest| format!("$HOME/{rest}"));
+    let mut parts = path.split('$');
+    let mut result = parts.next().unwrap_or_default().to_owned();
+
+    for part in parts {
+        let name_length = part.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(part.len());
+        let in_braces = part.strip_prefix('{').and_then(|inner| inner.split_once('}'));
+        let (name, rest) = in_braces.unwrap_or_else(|| part.split_at(name_length));
+        match value_of(name) {
+            Some(value) => result.extend([&value, rest]),
+            None => result.extend(["$", part]),
+        }
+    }
+    result.into()
+}
+
+/// Returns the environment that sends a program's calls to the agent, and to no proxy.
+pub(super) fn for_program(agent: &Agent, profile: Option<&String>) -> Environment {
+    let address = agent.address();
+    let mut set = Vec::from(ENDPOINTS.map(|name| (name.to_owned(), format!("http://{address}"))));
+    set.push((ADDRESS.to_owned(), address.to_string()));
+    set.push(("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS".to_owned(), "false".to_owned()));
+    set.extend(without_proxy(&address.ip().to_string()));
+
+    // The SDKs differ in which of each pair they read.
+    let regions = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+    let region = regions.into_iter().find_map(variable).unwrap_or_else(|| agent.default_region().to_owned());
+    set.extend(regions.map(|name| (name.to_owned(), variable(name).unwrap_or_else(|| region.clone()))));
+    if let Some(profile) = profile {
+        set.extend(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].map(|name| (name.to_owned(), profile.clone())));
+    }
+
+    // With these, an SDK refuses any endpoint but AWS's own.
+    Environment { set, unset: &["AWS_USE_FIPS_ENDPOINT", "AWS_USE_DUALSTACK_ENDPOINT"] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_home_directory_and_known_variables_are_expanded() {
+        for (path, expected) in [("~/a", "/h/a"), ("${HOME}x/$HOME", "/hx//h"), ("/a~/$NONE/${/$", "/a~/$NONE/${/$")] {
+            assert_eq!(expanded(path, |name| (name == "HOME").then(|| "/h".to_owned())), PathBuf::from(expected));
+        }
+    }
+}

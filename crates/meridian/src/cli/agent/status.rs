@@ -1,0 +1,69 @@
+//! `meridian agent status`: asks a running agent whether each use that it has seen can fail over.
+
+use crate::cli::health;
+use crate::exit::Failure;
+use crate::output::{self, Format};
+use clap::Args;
+use kms_agent::{STATUS_PATH, Status, UseStatus};
+use kms_client::text::{counted, grouped};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Longer than the agent waits for its checks.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// List each use that a running agent has seen, with the Regions that would serve it, or the cause.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  meridian agent status
+  meridian agent status --address 127.0.0.1:8761 --output json
+
+Exits with 0 if the agent has seen calls and all can fail over, with 69 if it does not answer, and
+otherwise with 1.")]
+pub(super) struct StatusArgs {
+    /// The agent's address.
+    #[arg(long, visible_alias = "listen", value_name = "IP:PORT")]
+    #[arg(env = super::environment::ADDRESS, default_value_t = super::USUAL_ADDRESS)]
+    address: SocketAddr,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    output: Format,
+}
+
+pub(super) fn run(args: &StatusArgs) -> anyhow::Result<()> {
+    let address = args.address;
+    let asked = async { tokio::time::timeout(TIMEOUT, health::get(address, STATUS_PATH)).await? };
+    let answer = crate::cli::runtime()?.block_on(asked);
+    let (_, text) =
+        answer.map_err(|error| Failure::unavailable(format!("no agent answers at {address}: {error:#}")))?;
+    let status: Status = serde_json::from_str(&text)
+        .map_err(|_other| Failure::failed(format!("{address} is not an agent of version 0.5 or later")))?;
+
+    if args.output == Format::Json {
+        output::json(&status)?;
+    } else if !status.uses.is_empty() {
+        let header = ["CALLER", "KEY", "OPERATION", "CALLS", "FAILS OVER TO"];
+        output::line(output::table_with_notes(&header, status.uses.iter().map(row)));
+    }
+
+    let staying = status.uses.iter().filter(|usage| usage.regions.is_empty()).count();
+    let problem = match status.uses.len() {
+        0 => "the agent has seen no call yet, so it cannot say whether the program would fail over".to_owned(),
+        all if staying > 0 => format!("{staying} of {} cannot fail over", counted(all, "use")),
+        _ if status.is_truncated => "the program has more uses than the agent can check".to_owned(),
+        _ => return Ok(()),
+    };
+    Err(Failure::failed(problem).into())
+}
+
+fn row(usage: &UseStatus) -> (Vec<String>, Vec<String>) {
+    let regions = match &usage.cause {
+        Some(_) => "none".to_owned(),
+        None if usage.regions.is_empty() => "not checked yet".to_owned(),
+        None => usage.regions.join(","),
+    };
+    let repair = usage.repair.iter().map(|repair| format!("Repair: {repair}"));
+    let cells = vec![usage.caller.clone(), usage.key.clone(), usage.operation.clone(), grouped(usage.calls), regions];
+    (cells, usage.cause.iter().cloned().chain(repair).collect())
+}
