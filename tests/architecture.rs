@@ -53,7 +53,20 @@ const OURS: [(&str, &[&str]); 29] = [
             "kms-types",
         ],
     ),
-    ("kms-client", &["kms-backup", "kms-core", "kms-crypto", "kms-files", "kms-proto", "kms-tls", "kms-types"]),
+    (
+        "kms-client",
+        &[
+            "kms-audit",
+            "kms-backup",
+            "kms-core",
+            "kms-crypto",
+            "kms-failover",
+            "kms-files",
+            "kms-proto",
+            "kms-tls",
+            "kms-types",
+        ],
+    ),
     ("kms-console", &["kms-audit", "kms-client", "kms-proto", "kms-types"]),
     (
         "meridian",

@@ -36,6 +36,7 @@ mod mirror;
 mod operation;
 mod reconcile;
 mod record;
+mod recorded_call;
 mod search;
 mod service_event;
 mod signing;
@@ -68,6 +69,7 @@ pub use reconcile::{
     ClusterEvidence, ControlFacts, Discrepancy, KeyUse, KeyUses, Obligation, Reconciliation, RegionLog, reconcile,
 };
 pub use record::{RECORD_BYTES_MAX, Record, Resource, Tls};
+pub use recorded_call::{CallOutcome, ReadLine, RecordedCall, RecordedKey, SessionStart};
 pub use search::{Cursor, Filter, Found, Page, PageBounds, Search, TAIL_RECORDS_MAX, WantedOutcome, tail, tail_while};
 pub use service_event::{
     APPLY_CONTROL_CHANGE, Acknowledgement, LogEvent, MembershipChange, ServiceEvent, ServiceRecord, Started,

@@ -131,6 +131,7 @@ impl Member {
 impl Member {
     /// In `additionalEventData`: the Region that the caller, such as `meridian agent`, says it has failed over from.
     pub const FAILOVER_FROM: Self = Self("failoverFrom");
+    /// The Region whose loss a background check of the agent rehearses.
     pub const FAILOVER_CHECK: Self = Self("failoverCheck");
 }
 

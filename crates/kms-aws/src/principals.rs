@@ -77,6 +77,12 @@ impl Principals {
         Ok(Self { bootstrap, directory, sessions: None, token_issuers, issuer_keys: OnceLock::new() })
     }
 
+    /// Returns the identity providers whose tokens are accepted.
+    #[must_use]
+    pub fn token_issuers(&self) -> Arc<TokenIssuers> {
+        self.token_issuers.load_full()
+    }
+
     /// Replaces the accepted token issuers. Initially there are none.
     pub fn trust_token_issuers(&self, issuers: TokenIssuers) {
         self.token_issuers.store(Arc::new(issuers));

@@ -19,6 +19,7 @@ pub mod members;
 pub mod operators;
 pub mod paging;
 pub mod promote;
+pub mod readiness;
 pub mod recover;
 pub mod remove;
 pub mod replace;

@@ -8,6 +8,7 @@ pub(crate) mod key;
 pub(crate) mod keys;
 pub(crate) mod moving;
 pub(crate) mod overview;
+pub(crate) mod readiness;
 pub(crate) mod region;
 pub(crate) mod review;
 pub(crate) mod search;

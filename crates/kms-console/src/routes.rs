@@ -15,6 +15,7 @@ pub(crate) fn router(app: Arc<App>, session: Arc<Session>) -> Router {
     let routes = [
         ("", get(pages::overview::show)),
         ("region", get(pages::region::show)),
+        ("readiness", get(pages::readiness::show)),
         ("move", get(pages::moving::show)),
         ("keys", get(pages::keys::show)),
         ("key", get(pages::key::show)),

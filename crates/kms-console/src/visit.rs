@@ -20,8 +20,9 @@ const QUERY_BYTES_MAX: usize = 16 << 10;
 /// Deadline of a reading whose work does not depend on the number of keys.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pages in the navigation, by path.
-const SECTIONS: [(&str, &str); 6] = [
+const SECTIONS: [(&str, &str); 7] = [
     ("./", "Overview"),
+    ("readiness", "Readiness"),
     ("move", "Move keys"),
     ("keys", "Keys"),
     ("access", "Access"),

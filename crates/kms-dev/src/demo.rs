@@ -19,6 +19,10 @@ const INTERVAL: Duration = Duration::from_millis(400);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The application's role.
 pub const ROLE: &str = "Shop";
+/// The role of a second application, which would stop with its Region.
+const BILLING_ROLE: &str = "Billing";
+const BILLING_HOME: &str = "us-east-1";
+const BILLING_INTERVAL: Duration = Duration::from_secs(2);
 /// The keys that an instance uses in turn.
 const TURNS: [Key; 9] = [ORDERS, RECEIPTS, UPLOADS, ORDERS, CACHE, UPLOADS, ORDERS, RECEIPTS, ORDERS];
 /// An instance gets a new session after this many passes over `TURNS`: about a minute, and a session lasts an hour.
@@ -54,7 +58,8 @@ pub fn application(cluster: &RuntimeFile) -> anyhow::Result<BoxFuture<'static, (
     let (administrator, principal) = (Api::of_administrator(cluster, "meridian-demo")?, cluster.first_principal()?);
     let role = format!("arn:{}:iam::{}:role/{ROLE}", principal.partition, principal.account);
     Ok(async move {
-        futures::future::join_all(REGIONS.map(|home| instance(&administrator, &role, home).boxed())).await;
+        let shop = futures::future::join_all(REGIONS.map(|home| instance(&administrator, &role, home).boxed()));
+        futures::future::join(shop, billing(&administrator, &role.replace(ROLE, BILLING_ROLE)).boxed()).await;
     }
     .boxed())
 }
@@ -78,6 +83,33 @@ async fn instance(administrator: &Api, role: &str, home: &'static str) {
             if let Some(key) = TURNS.get(turn % TURNS.len()) {
                 use_key(&session, key, home).await;
             }
+        }
+    }
+}
+
+/// Runs an application that fails over like the first one, but has its grant in one Region only.
+async fn billing(administrator: &Api, role: &str) {
+    let grant = |region| async move {
+        let key = administrator.kms(region, "DescribeKey", &json!({ "KeyId": ORDERS.alias })).await?;
+        // The name makes a repetition return the same grant.
+        let request = json!({
+            "KeyId": key["KeyMetadata"]["KeyId"], "Name": "billing", "GranteePrincipal": role, "Operations": ["GenerateDataKey"],
+        });
+        administrator.kms(region, "CreateGrant", &request).await
+    };
+    if first_answer(vec![BILLING_HOME], grant).await.is_none() {
+        return;
+    }
+
+    let regions = || beginning_with(BILLING_HOME, &REGIONS);
+    let request = json!({ "KeyId": ORDERS.alias, "KeySpec": "AES_256" });
+    loop {
+        let session = first_answer(regions(), |region| administrator.assume_role(region, role, "billing")).await;
+        for _ in 0..PASSES_PER_SESSION {
+            if let Some(session) = &session {
+                first_answer(regions(), |region| session.kms(region, "GenerateDataKey", &request)).await;
+            }
+            tokio::time::sleep(BILLING_INTERVAL).await;
         }
     }
 }

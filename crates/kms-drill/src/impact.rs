@@ -1,12 +1,15 @@
 //! What the loss of a Region means for applications: the keys and aliases that only it has, and the principals that
 //! used it and did not fail over.
 
+use crate::applications::{Applications, Observer};
 use crate::records::{self, Record};
 use crate::samples::Work;
 use crate::stage::{AGENT, Stage};
 use crate::verdict::millis;
 use futures::TryStreamExt as _;
+use kms_audit::ReadLine;
 use kms_client::keys::{self, KeySummary};
+use kms_client::readiness::{self, Question};
 use kms_client::text::{counted, grouped, span};
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::RegionName;
@@ -17,6 +20,8 @@ use std::time::Duration;
 
 /// Most keys, aliases and principals that a report names. It counts all.
 const LISTED_MAX: usize = 1_000;
+/// Longest time by which the forecast delays the outage.
+const FORECAST_LIMIT: Duration = Duration::from_secs(30);
 
 /// What an outage has meant for applications.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -37,10 +42,12 @@ pub struct Impact {
     pub look_back_ms: u64,
     /// The number of principals that used the Region in that time, without the drill's own calls.
     pub user_count: usize,
-    /// The number of those that called no other Region during the outage.
+    /// The number of those that no other Region served during the outage.
     pub principal_count: usize,
     /// The first of those principals.
     pub principals: Vec<StayingPrincipal>,
+    /// The uses that did not fail over, beside their forecast.
+    pub applications: Applications,
     /// Why an audit log was not read completely.
     pub gaps: Vec<String>,
 }
@@ -65,7 +72,7 @@ pub struct AliasLeft {
     pub key_id: String,
 }
 
-/// A principal that used the lost Region, and called no other one during the outage.
+/// A principal that used the lost Region, and that no other one served during the outage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct StayingPrincipal {
     /// Its ARN. All sessions of a role count as one principal.
@@ -81,6 +88,7 @@ pub(crate) struct Before {
     region: RegionName,
     impact: Impact,
     users: BTreeMap<String, StayingPrincipal>,
+    observer: Observer,
 }
 
 impl Before {
@@ -114,27 +122,43 @@ impl Before {
         if let Err(error) = records::search(&stage.operator, region, filter, take).await {
             impact.gaps.push(format!("Principals may be missing: {error}. A shorter --look-back reads less."));
         }
-        Ok(Self { region: region.clone(), impact, users })
+
+        let question =
+            Question { without: Some(region.clone()), since: stage.settings.look_back, ..Question::default() };
+        let observer =
+            Observer::new(Box::pin(readiness::forecast_within(&stage.operator, &question, FORECAST_LIMIT)).await);
+        Ok(Self { region: region.clone(), impact, users, observer })
     }
 
     /// Completes the impact with the calls that the other Regions have recorded during the outage.
     pub(crate) async fn impact(self, stage: &Stage, cut: Duration, returned: Duration) -> Impact {
-        let Self { region, mut impact, mut users } = self;
+        let Self { region, mut impact, mut users, mut observer } = self;
         impact.user_count = users.len();
         let [from_ms, to_ms] = [cut, returned].map(|at| Some(stage.journal.wall_clock_ms(at)));
         for other in others(stage, &region) {
-            if users.is_empty() {
+            if impact.user_count == 0 {
                 break;
             }
             let take = |record: Record| {
-                application_of(&record).and_then(|principal| users.remove(principal));
-                if users.is_empty() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                let Some(principal) = application_of(&record) else { return ControlFlow::Continue(()) };
+                let error_code = record.event.error_code.as_deref();
+                match ReadLine::parse(&record.line).0 {
+                    ReadLine::FailoverCheck(_) => return ControlFlow::Continue(()),
+                    ReadLine::Use(call) => observer.add(&call, error_code),
+                    _ => {}
+                }
+                if error_code.is_none() {
+                    users.remove(principal);
+                }
+                ControlFlow::Continue(())
             };
             let filter = AuditFilter { from_ms, to_ms, ..Default::default() };
             if let Err(error) = records::search(&stage.operator, other, filter, take).await {
                 impact.gaps.push(format!("Some of them may have called {other}: {error}."));
             }
         }
+
+        impact.applications = observer.finish();
         impact.principal_count = users.len();
         impact.principals = users.into_values().take(LISTED_MAX).collect();
         let lost = stage.load.callers.regions.iter().filter(|called| *called.name() == region);
@@ -208,7 +232,7 @@ impl Impact {
                  seen one fail over."
             ),
             users => format!(
-                "{} used {region} in the {time} before the outage. {} of them called no other Region during it.{}",
+                "{} used {region} in the {time} before the outage. {} of them got no call served elsewhere during it.{}",
                 counted(users, "principal"),
                 self.principal_count,
                 limit_note(self.principal_count)

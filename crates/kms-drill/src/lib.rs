@@ -19,6 +19,7 @@ pub mod timeline;
 pub mod verdict;
 
 mod api;
+pub mod applications;
 mod checks;
 mod drill;
 mod fault;

@@ -18,6 +18,7 @@ const PAGE: u32 = 10_000;
 pub(crate) struct Record {
     pub(crate) event: Event,
     pub(crate) agent: String,
+    pub(crate) line: String,
 }
 
 #[derive(Deserialize)]
@@ -75,5 +76,5 @@ pub(crate) async fn count(client: &Client, region: &RegionName) -> Result<u64> {
 
 fn parse(line: &str) -> Option<Record> {
     let agent = serde_json::from_str::<Agent>(line).map(|agent| agent.text).unwrap_or_default();
-    Some(Record { event: Event::parse(line)?, agent })
+    Some(Record { line: line.to_owned(), event: Event::parse(line)?, agent })
 }

@@ -16,7 +16,7 @@ pub(crate) fn of(report: &Report, signer: &RegionName) -> Page {
     Page {
         is_appended: false,
         alerts: Vec::new(),
-        overview: Vec::new(),
+        overview: report.impact.iter().map(applications).collect(),
         title: match report.drill {
             "region-loss" => format!("Loss of the Region {region}"),
             "restore" => format!("Loss of the disk of {region}"),
@@ -49,7 +49,16 @@ pub(crate) fn of(report: &Report, signer: &RegionName) -> Page {
 
 fn verdict(report: &Report) -> (Tone, String) {
     let broken = report.promises.iter().filter(|promise| promise.is_broken()).count();
+    let stopped = report.impact.as_ref().map_or(0, |impact| impact.applications.count);
     match (broken, report.not_tried.len()) {
+        (0, _) if stopped > 0 => (
+            Tone::Untried,
+            format!(
+                "{} kept, but {} did not fail over",
+                counted(report.promises.len(), "promise"),
+                counted(stopped, "application")
+            ),
+        ),
         (0, 0) => (Tone::Kept, "Every promise was kept".to_owned()),
         (0, untried) => {
             (Tone::Untried, format!("{} kept, {untried} not tried", counted(report.promises.len(), "promise")))
@@ -95,6 +104,25 @@ fn figures(report: &Report) -> Vec<(String, String)> {
     ]
 }
 
+fn applications(impact: &Impact) -> Section {
+    let rows = impact.applications.uses.iter().map(|usage| {
+        let forecast = &usage.forecast;
+        vec![
+            forecast.caller.clone(),
+            forecast.key.clone(),
+            forecast.operation.to_owned(),
+            usage.observed.clone(),
+            usage.expectation(),
+        ]
+    });
+    Section {
+        heading: "Applications".to_owned(),
+        text: impact.applications.sentence.clone(),
+        columns: vec!["Caller", "Key", "Operation", "During the outage", "Forecast"],
+        rows: rows.collect(),
+    }
+}
+
 fn sections(impact: &Impact) -> [Section; 2] {
     let keys = impact.keys.iter().map(|key| {
         let kind = if key.multi_region { "multi-Region key without a replica" } else { "single-Region key" };
@@ -115,7 +143,7 @@ fn sections(impact: &Impact) -> [Section; 2] {
             rows: keys.chain(aliases).collect(),
         },
         Section {
-            heading: "Principals that called no other Region".to_owned(),
+            heading: "Principals that no other Region served".to_owned(),
             text: impact.principals_sentence(),
             columns: vec!["Principal", "Calls before the outage", "Last call"],
             rows: principals.collect(),

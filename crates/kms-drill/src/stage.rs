@@ -12,7 +12,7 @@ use kms_types::RegionName;
 use std::sync::Arc;
 
 /// Begins the user agent of a drill's calls, which tells them from those of applications in the audit log.
-pub(crate) const AGENT: &str = "meridian-drill/";
+pub(crate) const AGENT: &str = kms_client::readiness::DRILL_AGENT;
 
 /// Everything that the steps of a drill use.
 pub(crate) struct Stage {

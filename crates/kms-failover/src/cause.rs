@@ -16,6 +16,26 @@ pub enum Cause {
     AliasDiffers { alias: String, home: String, region: String },
     /// A Region refuses the call with this error code.
     Refused { region: String, code: String },
+    /// A grant allows the call at home, and none does elsewhere.
+    GrantAtHome { key: String, home: String },
+    /// A grant allows the call at home but not in this Region.
+    NoGrant { key: String, home: String, region: String },
+    /// The replica's key policy does not allow the call.
+    KeyPolicy { key: String, home: String, region: String },
+    /// A policy of the caller tests tags or aliases that the replica lacks.
+    TagsOrAliases { key: String, home: String, region: String },
+    /// A policy names home, in an ARN or in a condition.
+    RegionInPolicy { home: String, region: String },
+    /// The replica is in this `KeyState`.
+    KeyState { region: String, state: String },
+    /// The replica lacks the material version.
+    NoMaterial { region: String },
+    /// The caller is only in home's principals file.
+    UnknownCaller { region: String },
+    /// The caller's session works, but a Region would not issue the next one.
+    NoRenewal { region: String },
+    /// The answer depends on something that is not on record.
+    MissingFact(String),
     /// A Region does not answer.
     NoAnswer { region: String },
     /// No other Region is listed.
@@ -41,8 +61,35 @@ impl Cause {
             Self::NoReplica { is_multi_region: false, .. } => {
                 "Use a multi-Region key with a replica, and re-encrypt the data with it.".to_owned()
             }
-            Self::NotInRegion { region, .. } => format!("Replicate the key to {region}."),
-            Self::AliasDiffers { alias, region, .. } => format!("Point {alias} to the replica in {region}."),
+            Self::NotInRegion { key, region } => format!("meridian keys replicate {key} --to {region}"),
+            Self::AliasDiffers { alias, home, region } => {
+                format!("Point {alias} to the replica in {region}: meridian keys sync {alias} --from {home}")
+            }
+            Self::GrantAtHome { key, home }
+            | Self::NoGrant { key, home, .. }
+            | Self::KeyPolicy { key, home, .. }
+            | Self::TagsOrAliases { key, home, .. } => {
+                format!("meridian keys sync {key} --from {home}")
+            }
+            Self::RegionInPolicy { region, .. } => {
+                format!("Add {region} to the policy's ARNs or to its aws:RequestedRegion.")
+            }
+            Self::KeyState { region, state } => match state.as_str() {
+                "Disabled" => format!("Enable the key in {region}."),
+                "PendingImport" => format!("Import the key material in {region}."),
+                "PendingDeletion" | "PendingReplicaDeletion" => {
+                    format!("Cancel the deletion in {region}, and enable the key.")
+                }
+                _ => format!("Wait until the key is enabled in {region}."),
+            },
+            Self::NoMaterial { region } => format!("Import or restore every version of the key material in {region}."),
+            Self::UnknownCaller { region } => {
+                format!("Add the principal to principals.toml in {region}, or use a user of the cluster.")
+            }
+            Self::NoRenewal { region } => {
+                format!("Give {region} the same token issuers and principals, and allow AssumeRole there.")
+            }
+            Self::MissingFact(_) => "Try the call in another Region, for example with DryRun.".to_owned(),
             Self::Refused { region, code } | Self::RefusedAtHome { home: region, code } => {
                 repair_of_refusal(region, code)
             }
@@ -84,6 +131,18 @@ impl fmt::Display for Cause {
                 write!(f, "{alias} does not name the key's replica in {region}.")
             }
             Self::Refused { region, code } => write!(f, "{region} refuses the call with {code}."),
+            Self::GrantAtHome { home, .. } => write!(f, "Its grant exists only in {home}."),
+            Self::NoGrant { region, .. } => write!(f, "Its grant is missing in {region}."),
+            Self::KeyPolicy { region, .. } => write!(f, "The key policy in {region} does not allow it."),
+            Self::TagsOrAliases { region, .. } => {
+                write!(f, "Its policy tests the key's tags or aliases, and does not allow it in {region}.")
+            }
+            Self::RegionInPolicy { home, region } => write!(f, "A policy allows it in {home}, but not in {region}."),
+            Self::KeyState { region, state } => write!(f, "The key's state in {region} is {state}."),
+            Self::NoMaterial { region } => write!(f, "{region} lacks the version of the key material that it needs."),
+            Self::UnknownCaller { region } => write!(f, "{region} does not know this principal."),
+            Self::NoRenewal { region } => write!(f, "It works until its session ends, which {region} would not renew."),
+            Self::MissingFact(fact) => write!(f, "The answer depends on something unknown: {fact}."),
             Self::NoAnswer { region } => write!(f, "{region} has not answered."),
             Self::NoOtherRegion => f.write_str("There is no other Region."),
             Self::UnknownAccessKey { is_session: false } => {

@@ -22,6 +22,7 @@ mod principal_text;
 mod request;
 mod retirement;
 mod statement;
+mod tested_keys;
 mod warning;
 
 #[cfg(test)]
@@ -42,4 +43,5 @@ pub use principal::{FormerName, Principal, PrincipalKind};
 pub use principal_text::with_principals;
 pub use request::{Facts, KeyFacts, MultiRegionKeyType, Names, Pairs, RequestContext, TokenFacts};
 pub use retirement::{RetirableGrant, decide_on_retirement};
+pub use tested_keys::tested_keys;
 pub use warning::PolicyWarning;

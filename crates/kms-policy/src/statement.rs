@@ -194,6 +194,13 @@ impl Statement {
             && self.conditions.iter().all(|condition| condition.holds(self.effect, context));
         holds.then_some(named)
     }
+
+    /// Returns the condition keys on which it depends whether the statement applies to this caller and action.
+    pub(crate) fn keys_for(&self, request: &AccessRequest<'_>, names: NameEpoch) -> Vec<&ConditionKey> {
+        let is_named =
+            self.principals.as_ref().is_none_or(|principals| principals.named(self.effect, request, names).is_some());
+        if is_named && self.actions.contains(request.context.action()) { self.keys().collect() } else { Vec::new() }
+    }
 }
 
 impl Resources {

@@ -171,7 +171,7 @@ impl Service {
 
     /// Authorises the session by the role's trust policy and the caller's policies, and likewise its tags and source
     /// identity.
-    fn authorise_session(
+    pub(crate) fn authorise_session(
         &self,
         caller: &Caller,
         request: &AssumeRoleRequest,

@@ -7,6 +7,7 @@
 
 mod denial;
 mod key_view;
+mod what_if;
 
 pub(crate) use denial::UNKNOWN_CIPHERTEXT;
 pub(crate) use key_view::{KeyView, RemoteKey};

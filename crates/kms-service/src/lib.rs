@@ -38,6 +38,7 @@ mod ports;
 mod promote;
 mod published_state;
 mod recipient;
+mod replay;
 mod request_id;
 mod residency;
 mod resolve;
@@ -88,6 +89,7 @@ pub use ports::{
 pub use promote::{PromoteError, PromotePlan, Promoted, Promoter};
 pub use published_state::PublishedState;
 pub use recipient::{Delivered, Recipient};
+pub use replay::{KnownCallers, Replay, ReplayResult, Replayed, ReplayedKey};
 pub use request_id::RequestId;
 pub use residency::ResidencyViolation;
 pub use restore::{Materials, OfferedKey, Restore, RestoredItem};

@@ -136,7 +136,7 @@ impl Sessions {
 }
 
 /// Returns the session with the present policies of its role. Session tags replace the role's tags with the same key.
-fn identity_of(claims: &SessionClaims, role: &KnownRole) -> Identity {
+pub(crate) fn identity_of(claims: &SessionClaims, role: &KnownRole) -> Identity {
     let mut identity = role.session(&claims.session_name, claims.issued_at);
     if let IdentityKind::Session { source_identity, transitive_tags, .. } = &mut identity.kind {
         *source_identity = claims.source_identity.as_deref().map(Into::into);

@@ -125,6 +125,14 @@ impl TokenIssuers {
     pub(crate) fn find(&self, url: &str) -> Option<&TokenIssuer> {
         self.0.iter().find(|issuer| issuer.url == url)
     }
+
+    /// Returns whether tokens of a provider for this audience can be verified.
+    #[must_use]
+    pub fn trusts(&self, provider: &str, audience: &str) -> bool {
+        self.0.iter().any(|issuer| {
+            issuer.provider() == provider && issuer.audiences().contains(audience) && issuer.key_count() > 0
+        })
+    }
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ mod node_directory;
 mod operator;
 mod program;
 mod promote;
+mod readiness;
 mod recover;
 mod region;
 mod residency;
@@ -70,6 +71,7 @@ Exit codes:
 enum Command {
     Dev(dev::DevArgs),
     Status(status::StatusArgs),
+    Readiness(readiness::ReadinessArgs),
     Console(console::ConsoleArgs),
     Keys(keys::KeysArgs),
     Promote(promote::PromoteArgs),
@@ -129,6 +131,7 @@ fn run(command: Command, started: tokio::time::Instant) -> anyhow::Result<()> {
     match command {
         Command::Dev(args) => dev::run(args, started),
         Command::Status(args) => status::run(args),
+        Command::Readiness(args) => readiness::run(args),
         Command::Console(args) => console::run(args),
         Command::Keys(args) => keys::run(args),
         Command::Promote(args) => promote::run(args),

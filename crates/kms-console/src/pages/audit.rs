@@ -120,7 +120,16 @@ fn filter(query: &Fields, snapshot: &Snapshot) -> Result<AuditFilter, String> {
     };
     let [principal, operation, outcome, request_id] =
         ["principal", "operation", "outcome", "request"].map(|name| query.get(name).to_owned());
-    Ok(AuditFilter { key_id, principal, operation, outcome, request_id, from_ms: time("from")?, to_ms: time("to")? })
+    Ok(AuditFilter {
+        only_failovers: false,
+        key_id,
+        principal,
+        operation,
+        outcome,
+        request_id,
+        from_ms: time("from")?,
+        to_ms: time("to")?,
+    })
 }
 
 fn key_id(text: &str) -> Option<String> {

@@ -1,5 +1,7 @@
 //! `meridian.cluster.v1.Access`: explains decisions to operators.
 
+mod replay;
+
 use super::identity::CallerLookup;
 use super::status;
 use crate::node::handles::Handles;
@@ -43,6 +45,13 @@ impl AccessService {
 }
 
 impl Access for AccessService {
+    async fn replay_calls(
+        &self,
+        request: Request<pb::ReplayCallsRequest>,
+    ) -> Result<Response<pb::ReplayCallsResponse>, Status> {
+        replay::all(&self.handles, request.into_inner()).await.map(Response::new)
+    }
+
     async fn explain_access(
         &self,
         request: Request<pb::ExplainAccessRequest>,

@@ -22,7 +22,6 @@ use kms_node::logging;
 use kms_types::{DayLength, RegionName};
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

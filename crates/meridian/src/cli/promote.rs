@@ -40,6 +40,9 @@ pub(crate) struct PromoteArgs {
     /// Show the plan and change nothing.
     #[arg(long)]
     plan: bool,
+    /// With --from: the directory of `meridian audit mirror`, so that the plan can name a dead Region's applications.
+    #[arg(long, value_name = "DIR", requires = "from")]
+    mirror: Option<std::path::PathBuf>,
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Output format.

@@ -194,7 +194,10 @@ fn a_refusal_is_lost_unless_the_program_also_gets_it_without_the_fault() {
 fn a_loss_names_its_cause() {
     let cause = |call| judged(KILL, &[call], |_| {}).uses.swap_remove(0).diagnosis.unwrap().cause;
     let with_key = |key| cause(Call { usage: usage("user/orders", key, "Decrypt"), ..failed(US, 3_000, 1) });
-    assert_eq!([with_key("alias/cards"), with_key("2")], ["alias/cards has no replica outside us-east-1."; 2]);
+    assert_eq!(
+        [with_key("alias/cards"), with_key("2")],
+        ["alias/cards has no replica outside us-east-1. This is a single-Region key."; 2]
+    );
     assert_eq!(with_key("alias/old"), "alias/old does not name the key's replica in eu-west-1.");
     assert!(with_key("alias/app").ends_with("and went to no other Region."));
     assert_eq!(cause(refused(EU, 3_000, 1, DENIED)), "eu-west-1 refuses the call with AccessDeniedException.");

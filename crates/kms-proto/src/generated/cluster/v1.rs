@@ -2792,6 +2792,126 @@ pub struct DecidingStatement {
     #[prost(string, tag = "5")]
     pub effect: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayCallsRequest {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<replay_calls_request::Call>,
+}
+/// Nested message and enum types in `ReplayCallsRequest`.
+pub mod replay_calls_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Call {
+        /// The audit record of a use of a key. Members that no decision needs may be left out.
+        #[prost(string, tag = "1")]
+        pub record: ::prost::alloc::string::String,
+        /// For a role session, the record of the call that began it. Empty if that was not found.
+        #[prost(string, tag = "2")]
+        pub session_record: ::prost::alloc::string::String,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayCallsResponse {
+    /// One for each call, in their order.
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<ReplayedCall>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReplayedCall {
+    #[prost(enumeration = "ReplayResult", tag = "1")]
+    pub result: i32,
+    /// The key state or the missing fact, if `result` has one.
+    #[prost(string, tag = "2")]
+    pub detail: ::prost::alloc::string::String,
+    /// One for each key of the call.
+    #[prost(message, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<replayed_call::Key>,
+    /// The position of the key that `result` is about.
+    #[prost(uint32, tag = "4")]
+    pub key_index: u32,
+    /// The names in the encryption context whose values a policy or a grant tests here, in lower case.
+    #[prost(string, repeated, tag = "5")]
+    pub tested_context: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the caller could begin its session here again: SERVED, UNKNOWN_CALLER or MISSING_FACT.
+    #[prost(enumeration = "ReplayResult", tag = "6")]
+    pub renewal: i32,
+}
+/// Nested message and enum types in `ReplayedCall`.
+pub mod replayed_call {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Key {
+        /// The key that the call's name means here. Empty if there is no such alias.
+        #[prost(string, tag = "1")]
+        pub key_id: ::prost::alloc::string::String,
+        /// The Regions that hold the recorded key, if it is a multi-Region key.
+        #[prost(string, repeated, tag = "2")]
+        pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ReplayResult {
+    /// The answer depends on something that the records lack.
+    MissingFact = 0,
+    Served = 1,
+    /// The user, role or access key is deleted or disabled in all Regions.
+    CallerGone = 2,
+    /// This Region's files lack the principal or the token issuer.
+    UnknownCaller = 3,
+    NoKey = 4,
+    /// The alias is missing, or names another key than that of the ciphertext.
+    OtherAlias = 5,
+    KeyState = 6,
+    NoMaterial = 7,
+    /// Denials, by what differs from the Region of the record.
+    NoGrant = 8,
+    KeyPolicy = 9,
+    RegionInPolicy = 10,
+    TagsOrAliases = 11,
+    Denied = 12,
+}
+impl ReplayResult {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::MissingFact => "REPLAY_RESULT_MISSING_FACT",
+            Self::Served => "REPLAY_RESULT_SERVED",
+            Self::CallerGone => "REPLAY_RESULT_CALLER_GONE",
+            Self::UnknownCaller => "REPLAY_RESULT_UNKNOWN_CALLER",
+            Self::NoKey => "REPLAY_RESULT_NO_KEY",
+            Self::OtherAlias => "REPLAY_RESULT_OTHER_ALIAS",
+            Self::KeyState => "REPLAY_RESULT_KEY_STATE",
+            Self::NoMaterial => "REPLAY_RESULT_NO_MATERIAL",
+            Self::NoGrant => "REPLAY_RESULT_NO_GRANT",
+            Self::KeyPolicy => "REPLAY_RESULT_KEY_POLICY",
+            Self::RegionInPolicy => "REPLAY_RESULT_REGION_IN_POLICY",
+            Self::TagsOrAliases => "REPLAY_RESULT_TAGS_OR_ALIASES",
+            Self::Denied => "REPLAY_RESULT_DENIED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "REPLAY_RESULT_MISSING_FACT" => Some(Self::MissingFact),
+            "REPLAY_RESULT_SERVED" => Some(Self::Served),
+            "REPLAY_RESULT_CALLER_GONE" => Some(Self::CallerGone),
+            "REPLAY_RESULT_UNKNOWN_CALLER" => Some(Self::UnknownCaller),
+            "REPLAY_RESULT_NO_KEY" => Some(Self::NoKey),
+            "REPLAY_RESULT_OTHER_ALIAS" => Some(Self::OtherAlias),
+            "REPLAY_RESULT_KEY_STATE" => Some(Self::KeyState),
+            "REPLAY_RESULT_NO_MATERIAL" => Some(Self::NoMaterial),
+            "REPLAY_RESULT_NO_GRANT" => Some(Self::NoGrant),
+            "REPLAY_RESULT_KEY_POLICY" => Some(Self::KeyPolicy),
+            "REPLAY_RESULT_REGION_IN_POLICY" => Some(Self::RegionInPolicy),
+            "REPLAY_RESULT_TAGS_OR_ALIASES" => Some(Self::TagsOrAliases),
+            "REPLAY_RESULT_DENIED" => Some(Self::Denied),
+            _ => None,
+        }
+    }
+}
 pub mod access_client {
     use crate::rpc;
     #[derive(Clone, Debug)]
@@ -2812,6 +2932,12 @@ pub mod access_client {
         ) -> rpc::Reply<'_, super::ExplainAccessResponse> {
             self.0.unary("/meridian.cluster.v1.Access/ExplainAccess", request)
         }
+        pub fn replay_calls(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplayCallsRequest>,
+        ) -> rpc::Reply<'_, super::ReplayCallsResponse> {
+            self.0.unary("/meridian.cluster.v1.Access/ReplayCalls", request)
+        }
     }
 }
 pub mod access_server {
@@ -2822,6 +2948,10 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::ExplainAccessRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ExplainAccessResponse>>> + Send;
+        fn replay_calls(
+            &self,
+            request: tonic::Request<super::ReplayCallsRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ReplayCallsResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Access>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -2829,6 +2959,9 @@ pub mod access_server {
             match call.path() {
                 "/meridian.cluster.v1.Access/ExplainAccess" => {
                     call.unary(it, |it, request| Box::pin(it.explain_access(request)))
+                }
+                "/meridian.cluster.v1.Access/ReplayCalls" => {
+                    call.unary(it, |it, request| Box::pin(it.replay_calls(request)))
                 }
 
                 _ => rpc::unknown_method(),

@@ -6,6 +6,16 @@ use kms_drill::verdict::seconds;
 use std::time::Duration;
 
 pub(super) fn print(report: &Report) {
+    if let Some(applications) = report.impact.as_ref().map(|impact| &impact.applications) {
+        output::line(&applications.sentence);
+        output::lines(
+            applications.uses.iter().map(|usage| {
+                format!("  {}: {} Forecast: {}", usage.forecast.name(), usage.observed, usage.expectation())
+            }),
+        );
+        output::line("");
+    }
+
     let rows = report.regions.iter().map(|region| {
         let times = |micros: u64| seconds(Duration::from_micros(micros));
         let slow: u64 = region.kinds().iter().map(|(_, figures)| figures.slow).sum();

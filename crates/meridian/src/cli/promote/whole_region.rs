@@ -4,8 +4,23 @@ use super::PromoteArgs;
 use crate::cli::confirm::confirm;
 use crate::exit::Failure;
 use crate::output::{self, Format};
+use kms_client::readiness::{self, Forecast, Question};
 use kms_client::{Client, failover};
-use std::time::Instant;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// Longest time by which the forecast delays a failover.
+const FORECAST_LIMIT: Duration = Duration::from_secs(1);
+/// The same for `--plan`, which moves nothing.
+const FORECAST_LIMIT_OF_PLAN: Duration = Duration::from_secs(3);
+
+/// A plan as JSON has it.
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    plan: &'a failover::Plan,
+    readiness: Option<&'a Forecast>,
+}
 
 pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
     let known = |region: &Option<String>| region.as_deref().map(|region| client.known(region)).transpose();
@@ -15,10 +30,14 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
         (None, Some(to)) => runtime.block_on(failover::plan_return(client, &to))?,
         (None, None) => return Err(Failure::usage("name a key, --from or --back-to").into()),
     };
-    runtime.block_on(plan.add_names(client));
+
+    let ((), forecast) = runtime.block_on(futures::future::join(plan.add_names(client), forecast(client, args)));
+    let shown = Shown { plan: &plan, readiness: forecast.as_ref().and_then(|forecast| forecast.as_ref().ok()) };
+    let mut facts = plan.facts();
+    facts.extend(forecast.iter().flat_map(|forecast| forecast_facts(forecast, &plan.region)));
     match args.output {
-        Format::Table => output::line(output::plan(12, &plan.facts())),
-        Format::Json if args.plan => output::plan_json(&plan)?,
+        Format::Table => output::line(output::plan(12, &facts)),
+        Format::Json if args.plan => output::plan_json(&shown)?,
         Format::Json => {}
     }
     if args.plan {
@@ -27,10 +46,11 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
     if !plan.ready.is_empty() {
         confirm(&plan.question(), args.yes)?;
     }
+
     let began = Instant::now();
     let done = runtime.block_on(failover::apply(client, &plan))?;
     match args.output {
-        Format::Json => output::json(&serde_json::json!({ "plan": output::plan_value(&plan)?, "result": done }))?,
+        Format::Json => output::json(&serde_json::json!({ "plan": output::plan_value(&shown)?, "result": done }))?,
         Format::Table if plan.ready.is_empty() => output::line("\nNo key was moved."),
         Format::Table => {
             let (keys, took) = (kms_client::text::counted(done.moved, "key"), began.elapsed().as_millis());
@@ -38,4 +58,27 @@ pub(super) fn run(client: &Client, args: &PromoteArgs) -> anyhow::Result<()> {
         }
     }
     Ok(plan.check(Some(&done))?)
+}
+
+/// Forecasts what stops without the Region that the keys leave. Calls go to any replica, whichever becomes the primary.
+async fn forecast(client: &Client, args: &PromoteArgs) -> Option<kms_client::Result<Forecast>> {
+    let question = Question {
+        without: Some(client.known(args.from.as_ref()?).ok()?),
+        since: readiness::USUAL_PERIOD,
+        mirror: args.mirror.clone().or_else(|| crate::cli::readiness::own_mirror(&args.cluster)),
+        ..Question::default()
+    };
+    let limit = if args.plan { FORECAST_LIMIT_OF_PLAN } else { FORECAST_LIMIT };
+    Some(readiness::forecast_within(client, &question, limit).await)
+}
+
+fn forecast_facts(forecast: &kms_client::Result<Forecast>, region: &str) -> Vec<(&'static str, String)> {
+    let mut lines = match forecast {
+        Ok(forecast) => forecast.summary(),
+        Err(error) => vec![format!("unknown: {error}")],
+    };
+    if forecast.is_err() || lines.len() > 1 {
+        lines.push(format!("details and repairs: meridian readiness --without {region}"));
+    }
+    ["Applications"].into_iter().chain(std::iter::repeat("")).zip(lines).collect()
 }

@@ -1,0 +1,127 @@
+//! Reads a period of a Region's audit log page by page: from the Region, or from a mirror if it does not answer.
+
+use crate::{Client, ClientError, Result};
+use kms_audit::{Filter, MirrorDirectory, PageBounds, ReadLine, Search};
+use kms_proto::cluster::v1::{AuditCursor, AuditFilter, AuditPage, SearchAuditRequest};
+use kms_types::{RegionName, Timestamp};
+use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
+use std::path::Path;
+use tonic::Streaming;
+
+/// Most records that a Region sends for one request.
+const RECORDS_PER_REQUEST: u32 = 10_000;
+const MIRROR_PAGE: PageBounds = PageBounds { records: 1_000, bytes: 2 << 20, lines: 20_000 };
+
+/// Where the logs of a cluster are.
+pub(super) struct Logs<'a> {
+    pub(super) client: &'a Client,
+    /// The Regions that may hold keys.
+    pub(super) regions: Vec<RegionName>,
+    pub(super) silent: BTreeSet<RegionName>,
+    pub(super) mirror: Option<&'a Path>,
+}
+
+pub(super) struct Line {
+    pub(super) read: ReadLine,
+    pub(super) time_ms: u64,
+    pub(super) bytes: usize,
+}
+
+/// A reading in progress.
+pub(super) struct Log<'a> {
+    client: &'a Client,
+    region: &'a RegionName,
+    period_ms: Range<u64>,
+    source: Source,
+}
+
+enum Source {
+    Region {
+        stream: Option<Box<Streaming<AuditPage>>>,
+        after: Option<AuditCursor>,
+    },
+    /// A mirror has a further log for each lost disk.
+    Mirror(VecDeque<Search>),
+    Ended,
+}
+
+impl Logs<'_> {
+    pub(super) fn open<'a>(&'a self, region: &'a RegionName, period_ms: Range<u64>) -> Result<Log<'a>> {
+        let source = match self.mirror {
+            _ if !self.silent.contains(region) => Source::Region { stream: None, after: None },
+            Some(mirror) => Source::Mirror(self.searches(mirror, region, period_ms.start)?),
+            None => {
+                return Err(ClientError::unavailable(format!("{region} does not answer, and no --mirror is given")));
+            }
+        };
+        Ok(Log { client: self.client, region, period_ms, source })
+    }
+
+    fn searches(&self, mirror: &Path, region: &RegionName, from_ms: u64) -> Result<VecDeque<Search>> {
+        let wrong = |reason: String| ClientError::failed(format!("the mirror {} {reason}", mirror.display()));
+        let logs = MirrorDirectory::logs(mirror).map_err(|error| wrong(format!("cannot be read: {error}")))?;
+
+        let name = kms_audit::LogName::new(self.client.cluster_id().clone(), region.clone());
+        let filter = Filter { from: Some(Timestamp::from_millis(from_ms)), ..Filter::default() };
+        let own = logs.into_iter().filter(|log| *log.files.log() == name);
+        let searches: VecDeque<_> = own.map(|log| Search::new(log.files, filter.clone())).collect();
+        if searches.is_empty() { Err(wrong(format!("has no log of this cluster's {region}"))) } else { Ok(searches) }
+    }
+}
+
+impl Log<'_> {
+    /// Returns the next lines, or `None` after the period.
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Line>>> {
+        let Some(texts) = self.next_texts().await? else { return Ok(None) };
+        let line = |text: &String| {
+            let (read, time) = ReadLine::parse(text);
+            Line { read, time_ms: time.map_or(self.period_ms.start, Timestamp::millis), bytes: text.len() }
+        };
+
+        let lines: Vec<Line> = texts.iter().map(line).collect();
+        // A filter on the end would make the Region read the rest of its log.
+        if lines.last().is_some_and(|line| line.time_ms >= self.period_ms.end) {
+            self.source = Source::Ended;
+        }
+        Ok(Some(lines))
+    }
+
+    async fn next_texts(&mut self) -> Result<Option<Vec<String>>> {
+        let Self { client, region, .. } = *self;
+        match &mut self.source {
+            Source::Region { stream: stream @ None, after } => {
+                let filter = AuditFilter { from_ms: Some(self.period_ms.start), ..AuditFilter::default() };
+                let request =
+                    SearchAuditRequest { filter: Some(filter), limit: RECORDS_PER_REQUEST, after: after.take() };
+                *stream = Some(Box::new(client.ask(region, client.audit(region)?.search_audit(request)).await?));
+            }
+            Source::Region { stream: Some(stream), after } => {
+                let page = async { stream.message().await.map(tonic::Response::new) };
+                if let Some(page) = client.within(region, client.change_timeout(), page).await? {
+                    *after = page.next;
+                    return Ok(Some(page.records));
+                }
+                self.source =
+                    after.take().map_or(Source::Ended, |after| Source::Region { stream: None, after: Some(after) });
+            }
+            Source::Mirror(searches) => {
+                let Some(mut search) = searches.pop_front() else { return Ok(None) };
+                let read =
+                    tokio::task::spawn_blocking(move || search.page(MIRROR_PAGE).map(|page| (search, page))).await;
+                let (search, page) = read.map_err(ClientError::caused_by)?.map_err(ClientError::caused_by)?;
+
+                let mut texts: Vec<String> = page.found.into_iter().map(|found| found.text).collect();
+                if !page.ended {
+                    searches.push_front(search);
+                } else if search.unreadable() > 0 {
+                    // An empty line is read as a missing record.
+                    texts.push(String::new());
+                }
+                return Ok(Some(texts));
+            }
+            Source::Ended => return Ok(None),
+        }
+        Ok(Some(Vec::new()))
+    }
+}

@@ -1,0 +1,218 @@
+//! Reads the calls of one Region, and has the Regions decide about each different one, in batches of bounded size.
+
+use super::logs::Line;
+use super::sessions::Sessions;
+use super::tally::{Count, Tally, key_names};
+use super::{DRILL_AGENT, Forecast, Period, Survey, judgement};
+use crate::text::{counted, grouped, time};
+use crate::{ClientError, Event, Result};
+use futures::future::join_all;
+use kms_audit::{CallOutcome, ReadLine, RecordedCall};
+use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall, replay_calls_request};
+use kms_types::RegionName;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Records of different calls that wait for their replay, in bytes.
+const WAITING_BYTES_MAX: usize = 12 << 20;
+/// Calls and bytes after which a request ends.
+const REQUEST_CALLS: usize = 500;
+const REQUEST_BYTES: usize = 1 << 20;
+/// Subjects whose tested names are in memory. The list then begins again.
+const SUBJECTS_MAX: usize = 50_000;
+/// How far a Region's clock may be ahead of this machine's.
+const CLOCK_SKEW_MS: u64 = 300_000;
+const PROGRESS_PAUSE: Duration = Duration::from_secs(2);
+
+struct Replayer<'a> {
+    survey: &'a Survey<'a>,
+    home: &'a RegionName,
+    others: Vec<&'a RegionName>,
+    period: Period,
+    waiting: HashMap<RecordedCall, Count>,
+    waiting_bytes: usize,
+    /// The names in the encryption context that any Region tests, by the digest of [`RecordedCall::subject`].
+    tested: HashMap<u64, BTreeSet<String>>,
+    digests: RandomState,
+    sessions: Sessions,
+    /// The Regions that are not asked again.
+    failures: BTreeMap<RegionName, ClientError>,
+    unrecorded: u64,
+    tally: Tally,
+}
+
+/// Adds the forecast for the loss of `home`.
+pub(super) async fn without<'a>(
+    survey: &'a Survey<'a>,
+    home: &'a RegionName,
+    others: Vec<&'a RegionName>,
+    forecast: &mut Forecast,
+) {
+    let is_mirrored = survey.logs.silent.contains(home);
+    let mut replayer = Replayer {
+        survey,
+        home,
+        others,
+        period: Period { region: home.to_string(), is_mirrored, from: None, to: None, calls: 0 },
+        waiting: HashMap::new(),
+        waiting_bytes: 0,
+        tested: HashMap::new(),
+        digests: RandomState::new(),
+        sessions: Sessions::default(),
+        failures: BTreeMap::new(),
+        unrecorded: 0,
+        tally: Tally::default(),
+    };
+    let read = replayer.read(survey.now_ms - forecast.since_ms).await;
+    replayer.replay_waiting().await;
+
+    let Replayer { period, failures, unrecorded, tally, .. } = replayer;
+    let mut gaps = Vec::new();
+    if let Err(error) = &read {
+        gaps.push(format!("The calls of {home} could not be read: {error}."));
+    }
+    if unrecorded > 0 {
+        gaps.push(format!("The log of {home} lacks at least {}.", counted(grouped(unrecorded), "call")));
+    }
+    tally.finish(home.as_str(), gaps.is_empty(), forecast);
+
+    forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
+    forecast.gaps.extend(gaps);
+    forecast.gaps.extend(failures.values().map(|error| {
+        format!("A Region did not replay the calls. {error}. It must answer, and run version 0.5 or later.")
+    }));
+    forecast.read.push(period);
+}
+
+impl Replayer<'_> {
+    async fn read(&mut self, from_ms: u64) -> Result<()> {
+        let Survey { logs, now_ms, .. } = self.survey;
+        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS)?;
+        let mut reported = Instant::now();
+
+        while let Some(page) = log.next().await? {
+            page.into_iter().for_each(|line| self.add(line));
+            if self.waiting_bytes >= WAITING_BYTES_MAX {
+                self.replay_waiting().await;
+            }
+            if reported.elapsed() >= PROGRESS_PAUSE {
+                reported = Instant::now();
+                let reached = time(self.period.to.unwrap_or(from_ms));
+                logs.client.report(Event::Step(format!(
+                    "Read {} calls of {}, up to {reached}",
+                    grouped(self.period.calls),
+                    self.home
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, Line { read, time_ms, bytes }: Line) {
+        self.period.from.get_or_insert(time_ms);
+        self.period.to = self.period.to.max(Some(time_ms));
+
+        let mut call = match read {
+            ReadLine::Use(call) if call.outcome() != CallOutcome::Failed => call,
+            ReadLine::Session(start) => return self.sessions.add(&start),
+            ReadLine::FailoverCheck(principal) => return self.tally.add_agent_user(principal),
+            ReadLine::Change(principal) => return self.tally.add_administrator(principal),
+            ReadLine::Missing(calls) => return self.unrecorded += calls,
+            ReadLine::Use(_) | ReadLine::Other => return,
+        };
+        if let Some(tested) = self.tested.get(&self.digests.hash_one(call.subject())) {
+            call.keep_context(|name| tested.contains(name));
+        }
+
+        let one = Count { calls: 1, last_ms: time_ms };
+        if let Some(count) = self.waiting.get_mut(&call) {
+            count.add(one);
+        } else if self.is_wanted(&call) {
+            self.waiting_bytes += bytes;
+            self.waiting.insert(call, one);
+        } else {
+            return;
+        }
+        self.period.calls += 1;
+    }
+
+    fn is_wanted(&self, call: &RecordedCall) -> bool {
+        let Some(keys) = call.keys() else { return false };
+        let Survey { question, key_names: wanted, .. } = self.survey;
+        let mut names = keys.iter().map(|key| key.arn.key_id.to_string()).chain(key_names(&keys));
+        let is_caller =
+            |name: &String| super::expected::names_principal(name, call.principal()) || name == call.caller().0;
+
+        !call.user_agent().is_some_and(|agent| agent.starts_with(DRILL_AGENT))
+            && (wanted.is_empty() || names.any(|name| wanted.contains(&name)))
+            && question.principal.as_ref().is_none_or(is_caller)
+    }
+
+    async fn replay_waiting(&mut self) {
+        let mut waiting: Vec<_> = self.waiting.drain().collect();
+        waiting.sort_by_key(|(_, count)| count.last_ms);
+        self.waiting_bytes = 0;
+        if self.tested.len() >= SUBJECTS_MAX {
+            self.tested.clear();
+        }
+
+        let mut rest = waiting.as_slice();
+        while !rest.is_empty() {
+            let request = self.request_for(rest).await;
+            let (batch, later) = rest.split_at(request.calls.len());
+            self.replay(batch, &request).await;
+            rest = later;
+        }
+    }
+
+    /// Returns a request for as many of the first calls as fit.
+    async fn request_for(&mut self, calls: &[(RecordedCall, Count)]) -> ReplayCallsRequest {
+        let mut request = ReplayCallsRequest::default();
+        let mut bytes = 0;
+        for (call, _) in calls.iter().take(REQUEST_CALLS) {
+            let record = call.to_line();
+            let session_record = self.sessions.start_of(call, &self.survey.logs).await.to_string();
+            bytes += record.len() + session_record.len();
+            request.calls.push(replay_calls_request::Call { record, session_record });
+            if bytes >= REQUEST_BYTES {
+                break;
+            }
+        }
+        request
+    }
+
+    async fn replay(&mut self, batch: &[(RecordedCall, Count)], request: &ReplayCallsRequest) {
+        let regions: Vec<&RegionName> = [self.home].into_iter().chain(self.others.iter().copied()).collect();
+        let asked = join_all(regions.iter().map(|region| self.ask(region, request))).await;
+        let mut answers = Vec::new();
+        for (region, answer) in regions.iter().zip(asked) {
+            answers.push(answer.unwrap_or_else(|error| {
+                self.failures.insert((*region).clone(), error);
+                Vec::new()
+            }));
+        }
+
+        for (index, (call, count)) in batch.iter().enumerate() {
+            let replies: Vec<_> =
+                regions.iter().zip(&answers).map(|(region, all)| (region.as_str(), all.get(index))).collect();
+            let tested = self.tested.entry(self.digests.hash_one(call.subject())).or_default();
+            tested.extend(
+                replies.iter().filter_map(|(_, reply)| *reply).flat_map(|reply| reply.tested_context.iter().cloned()),
+            );
+
+            let depends_on_context = !tested.is_empty();
+            self.tally.add(call, *count, judgement::of(call, replies[0], &replies[1..]), depends_on_context);
+        }
+    }
+
+    /// Returns no answers for a Region that is known to give none.
+    async fn ask(&self, region: &RegionName, request: &ReplayCallsRequest) -> Result<Vec<ReplayedCall>> {
+        let logs = &self.survey.logs;
+        if logs.silent.contains(region) || self.failures.contains_key(region) {
+            return Ok(Vec::new());
+        }
+        Ok(logs.client.ask(region, logs.client.access(region)?.replay_calls(request.clone())).await?.calls)
+    }
+}

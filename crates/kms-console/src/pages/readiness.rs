@@ -1,0 +1,123 @@
+//! Callers by Regions: whose uses would stop with which Region, and why.
+
+use crate::memo::{Reading, Refresh};
+use crate::parts::{Badge, Command, Prose, grouped};
+use crate::visit::Visit;
+use askama::Template;
+use axum::response::Response;
+use kms_client::readiness::{self, Forecast, Period, Question, UseForecast, Verdict};
+use kms_client::text::counted;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Longest time for a forecast. A busy cluster gets one for a shorter period, which the page states.
+const LIMIT: Duration = Duration::from_secs(10);
+/// Pause between two forecasts. Each reads the audit logs, and is recorded in them.
+const PAUSE: Duration = Duration::from_secs(30);
+/// Most rows of each table. The worst come first.
+const ROWS_MAX: usize = 200;
+
+#[derive(Template)]
+#[template(path = "readiness.html")]
+struct Page<'a> {
+    forecast: Option<&'a Forecast>,
+    note: String,
+    has_failed: bool,
+    callers: Vec<Caller<'a>>,
+    problems: Vec<Problem<'a>>,
+    periods: Vec<String>,
+    is_truncated: bool,
+    command: Command,
+}
+
+struct Caller<'a> {
+    first_use: &'a UseForecast,
+    /// One for each Region.
+    cells: Vec<Badge>,
+}
+
+struct Problem<'a> {
+    usage: &'a UseForecast,
+    calls: String,
+    verdict: Badge,
+    cause: String,
+    repair: Prose,
+}
+
+pub(crate) async fn show(visit: Visit) -> Response {
+    let client = visit.client();
+    let question =
+        Question { since: readiness::USUAL_PERIOD, mirror: visit.app.options.mirror.clone(), ..Question::default() };
+    let read = async move { readiness::forecast_within(&client, &question, LIMIT).await };
+    let refresh = Refresh { pause: PAUSE, ..visit.always() };
+    let Reading { value, note, has_failed } = visit.read("readiness".to_owned(), refresh, read).await;
+
+    let forecast = value.as_deref();
+    let uses = forecast.iter().flat_map(|forecast| &forecast.uses);
+    let problems: Vec<_> = uses.filter_map(|usage| problem(&visit, usage)).take(ROWS_MAX).collect();
+    let callers = forecast.map(callers).unwrap_or_default();
+    let page = Page {
+        forecast,
+        note,
+        has_failed,
+        is_truncated: [problems.len(), callers.len(), forecast.map_or(0, |it| it.allowed_elsewhere.len())]
+            .iter()
+            .any(|rows| *rows >= ROWS_MAX),
+        callers,
+        problems,
+        periods: forecast.iter().flat_map(|forecast| &forecast.read).filter_map(Period::sentence).collect(),
+        command: visit.command(&["readiness"]),
+    };
+    visit.page("Readiness", "readiness", &page)
+}
+
+fn callers(forecast: &Forecast) -> Vec<Caller<'_>> {
+    let mut by_principal = BTreeMap::<&str, Vec<&UseForecast>>::new();
+    for usage in &forecast.uses {
+        by_principal.entry(&usage.principal).or_default().push(usage);
+    }
+
+    let mut all: Vec<_> = by_principal.into_values().collect();
+    all.sort_by_key(|uses| std::cmp::Reverse(uses[0].verdict));
+    let rows = all.into_iter().take(ROWS_MAX);
+    rows.map(|uses| Caller {
+        first_use: uses[0],
+        cells: forecast.read.iter().map(|period| cell(&uses, period)).collect(),
+    })
+    .collect()
+}
+
+fn cell(uses: &[&UseForecast], period: &Period) -> Badge {
+    let verdicts: Vec<Verdict> =
+        uses.iter().filter(|usage| usage.home == period.region).map(|usage| usage.verdict).collect();
+    let share = |wanted| {
+        format!(
+            "{} of {}",
+            verdicts.iter().filter(|verdict| **verdict == wanted).count(),
+            counted(verdicts.len(), "use")
+        )
+    };
+    match verdicts.iter().max() {
+        None if period.from.is_none() => Badge::unknown("Not read"),
+        None => Badge::plain("No calls"),
+        Some(Verdict::Continues) => Badge::good("Continues"),
+        Some(Verdict::Unknown) => Badge::unknown(format!("Unknown: {}", share(Verdict::Unknown))),
+        Some(Verdict::Stops) => Badge::bad(format!("Stops: {}", share(Verdict::Stops))),
+    }
+}
+
+/// Returns the row of a use that does not continue, or that some Region refuses.
+fn problem<'a>(visit: &Visit, usage: &'a UseForecast) -> Option<Problem<'a>> {
+    let (verdict, cause) = match usage.verdict {
+        Verdict::Stops => (Badge::bad("Stops"), usage.cause.clone()?),
+        Verdict::Unknown => (Badge::unknown("Unknown"), usage.cause.clone()?),
+        Verdict::Continues => {
+            (Badge::warn("Not everywhere"), usage.regions.iter().find(|region| region.is_refusal)?.cause.clone()?)
+        }
+    };
+    let repair = usage.repair.as_deref().unwrap_or_default();
+    let repair = repair
+        .split_once("meridian ")
+        .map_or_else(|| repair.to_owned(), |(before, command)| format!("{before}`meridian {command}`"));
+    Some(Problem { usage, calls: grouped(usage.calls), verdict, cause, repair: visit.prose(&repair) })
+}

@@ -1,0 +1,89 @@
+//! `ReplayCalls`: reads a batch of records, and converts the service's decisions about them.
+
+use crate::grpc::status;
+use crate::node::handles::Handles;
+use kms_audit::ReadLine;
+use kms_proto::cluster::v1 as pb;
+use kms_service::{KnownCallers, Replay, ReplayResult, Replayed};
+use kms_types::Timestamp;
+use tonic::Status;
+
+const CALLS_MAX: usize = 1_000;
+
+pub(super) async fn all(handles: &Handles, request: pb::ReplayCallsRequest) -> Result<pb::ReplayCallsResponse, Status> {
+    status::check_count("calls", request.calls.len(), CALLS_MAX)?;
+    if !handles.caught_up.is_done() {
+        return Err(Status::unavailable("this Region catches up with the control log after its start"));
+    }
+
+    let known = &handles.identity.known;
+    let file = known.file.load_full();
+    let file: Vec<_> = file.all.iter().chain(file.by_certificate.values()).cloned().collect();
+    let issuers = known.principals.token_issuers();
+    let callers = KnownCallers { file: &file, directory: &known.identities, issuers: &issuers };
+
+    let mut calls = Vec::with_capacity(request.calls.len());
+    for call in &request.calls {
+        calls.push(message(one(handles, &callers, call)?));
+        // Requests share this thread.
+        tokio::task::yield_now().await;
+    }
+    Ok(pb::ReplayCallsResponse { calls })
+}
+
+fn one(
+    handles: &Handles,
+    callers: &KnownCallers<'_>,
+    asked: &pb::replay_calls_request::Call,
+) -> Result<Replayed, Status> {
+    let (ReadLine::Use(call), _) = ReadLine::parse(&asked.record) else {
+        return Err(Status::invalid_argument("record: this is not the audit record of a use of keys"));
+    };
+    let session_start = match ReadLine::parse(&asked.session_record) {
+        _ if asked.session_record.is_empty() => None,
+        (ReadLine::Session(start), _) if Some(start.session_start().access_key_id) == call.access_key() => Some(start),
+        _ => return Err(Status::invalid_argument("session_record: this is not the start of the caller's session")),
+    };
+
+    let began = call.session_began().and_then(|text| text.parse::<jiff::Timestamp>().ok());
+    let session_began = began.and_then(|time| u64::try_from(time.as_millisecond()).ok()).map(Timestamp::from_millis);
+    let replay = Replay { call: &call, session_began, session_start: session_start.as_ref() };
+    handles.service.replay(callers, replay).map_err(|error| status::from_kms(&error))
+}
+
+fn message(replayed: Replayed) -> pb::ReplayedCall {
+    let keys = replayed.keys.iter().map(|key| pb::replayed_call::Key {
+        key_id: key.key_id.map(|key_id| key_id.to_string()).unwrap_or_default(),
+        holders: key.holders.iter().map(ToString::to_string).collect(),
+    });
+    pb::ReplayedCall {
+        result: result(&replayed.result).into(),
+        detail: match replayed.result {
+            ReplayResult::MissingFact(fact) => fact,
+            ReplayResult::KeyState(state) => state.as_str().to_owned(),
+            _ => String::new(),
+        },
+        keys: keys.collect(),
+        key_index: u32::try_from(replayed.key_index).unwrap_or_default(),
+        tested_context: replayed.tested_context.into_iter().collect(),
+        renewal: result(&replayed.renewal).into(),
+    }
+}
+
+const fn result(result: &ReplayResult) -> pb::ReplayResult {
+    match result {
+        ReplayResult::Served => pb::ReplayResult::Served,
+        ReplayResult::MissingFact(_) => pb::ReplayResult::MissingFact,
+        ReplayResult::CallerGone => pb::ReplayResult::CallerGone,
+        ReplayResult::UnknownCaller => pb::ReplayResult::UnknownCaller,
+        ReplayResult::NoKey => pb::ReplayResult::NoKey,
+        ReplayResult::OtherAlias => pb::ReplayResult::OtherAlias,
+        ReplayResult::KeyState(_) => pb::ReplayResult::KeyState,
+        ReplayResult::NoMaterial => pb::ReplayResult::NoMaterial,
+        ReplayResult::NoGrant => pb::ReplayResult::NoGrant,
+        ReplayResult::KeyPolicy => pb::ReplayResult::KeyPolicy,
+        ReplayResult::RegionInPolicy => pb::ReplayResult::RegionInPolicy,
+        ReplayResult::TagsOrAliases => pb::ReplayResult::TagsOrAliases,
+        ReplayResult::Denied => pb::ReplayResult::Denied,
+    }
+}

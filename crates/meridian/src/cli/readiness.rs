@@ -1,0 +1,149 @@
+//! `meridian readiness`: which uses of keys would stop with a Region, and what repairs them.
+
+use super::audit::DevelopmentMirror;
+use super::cluster::{ClusterArgs, length_of_time};
+use crate::output::{self, Format};
+use clap::Args;
+use kms_client::readiness::{self, Expected, Forecast, Question, UseForecast, Verdict};
+use kms_client::text::{counted, grouped};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Most uses in a table without `--wide`.
+const ROWS_MAX: usize = 50;
+
+/// Forecast which applications would stop with a Region, by replaying its recent calls in the others.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  meridian readiness --without us-east-1
+  meridian readiness --principal role/billing --since 7d --to eu-west-1
+  meridian readiness --expected stops.toml --output json      each Region in turn, every night
+
+It changes nothing, and needs the permission `read`. Exits with 0 only if there are uses, and all
+continue or are meant to stop. docs/readiness.md has the limits.")]
+pub(crate) struct ReadinessArgs {
+    /// The Region that is lost [default: each Region in turn].
+    #[arg(long, value_name = "REGION")]
+    without: Option<String>,
+    /// A Region that programs fail over to; may be repeated [default: all others].
+    #[arg(long, value_name = "REGION", value_delimiter = ',')]
+    to: Vec<String>,
+    /// How far back calls are read.
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = length_of_time)]
+    since: Duration,
+    /// Only the uses of this key: its ID, ARN or alias.
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
+    /// Only the uses of this user or role: its ARN or name.
+    #[arg(long, value_name = "PRINCIPAL")]
+    principal: Option<String>,
+    /// A TOML file of uses that are meant to stop. Each `[[use]]` has a principal or a key, and may have an operation
+    /// and a home.
+    #[arg(long, value_name = "FILE")]
+    expected: Option<PathBuf>,
+    /// The directory of `meridian audit mirror`, for the calls of a Region that does not answer.
+    #[arg(long, value_name = "DIR")]
+    mirror: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    output: Format,
+}
+
+pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
+    let expected = args.expected.as_deref().map(Expected::from_file).transpose()?;
+    let client = args.cluster.connect()?;
+    let question = Question {
+        without: args.without.map(|region| client.known(&region)).transpose()?,
+        to: args.to.iter().map(|region| client.known(region)).collect::<Result<_, _>>()?,
+        since: args.since,
+        key: args.key,
+        principal: args.principal,
+        mirror: args.mirror.or_else(|| own_mirror(&args.cluster)),
+    };
+
+    let mut forecast = super::runtime()?.block_on(readiness::forecast(&client, &question))?;
+    for number in expected.map(|expected| expected.mark(&mut forecast)).unwrap_or_default() {
+        output::note(format_args!("meridian: warning: entry {number} of --expected matches no use that stops"));
+    }
+    match args.output {
+        Format::Json => output::advice_json(&forecast)?,
+        Format::Table => print(&forecast),
+    }
+    Ok(forecast.check()?)
+}
+
+/// Returns the mirror that a development cluster keeps.
+pub(super) fn own_mirror(cluster: &ClusterArgs) -> Option<PathBuf> {
+    if cluster.names_file() { None } else { DevelopmentMirror::folder(cluster.port()) }
+}
+
+fn print(forecast: &Forecast) {
+    output::line(forecast.headline());
+    forecast.gaps.iter().for_each(output::line);
+
+    for period in &forecast.read {
+        let uses = || forecast.uses.iter().filter(|usage| usage.home == period.region);
+        let heading = if forecast.read.len() > 1 { format!("\nWithout {}:", period.region) } else { String::new() };
+        print_table(&heading, uses().filter(|usage| usage.needs_attention()).map(|usage| (cells(usage), notes(usage))));
+
+        let refused =
+            uses().filter(|usage| usage.verdict == Verdict::Continues).map(|usage| (cells(usage), refusals(usage)));
+        let heading =
+            format!("\nThese continue without {}, but the agent stops at a Region that refuses:", period.region);
+        print_table(&heading, refused.filter(|(_, refusals)| !refusals.is_empty()));
+    }
+
+    let openings = forecast.allowed_elsewhere.iter().map(|opening| {
+        let cells =
+            vec![opening.caller.clone(), opening.key.clone(), opening.operation.to_owned(), grouped(opening.calls)];
+        (cells, vec![format!("{} refuses it, and {} would allow it.", opening.home, opening.regions.join(" and "))])
+    });
+    print_table("\nDenied at home, but allowed elsewhere:", openings);
+
+    let staying = forecast.callers_of_one_region();
+    if !staying.is_empty() {
+        output::line(format_args!(
+            "\nAllowed elsewhere, but seen in no other Region and not behind the agent:\n  {}",
+            output::list(&staying, ", ")
+        ));
+    }
+    output::line("");
+    forecast.read.iter().filter_map(readiness::Period::sentence).for_each(output::line);
+}
+
+fn print_table(heading: &str, rows: impl Iterator<Item = (Vec<String>, Vec<String>)>) {
+    let mut rows = rows.peekable();
+    if rows.peek().is_none() {
+        return;
+    }
+
+    let shown = rows.by_ref().take(if output::is_wide() { usize::MAX } else { ROWS_MAX });
+    output::line(heading);
+    output::line(output::table_with_notes(&["CALLER", "KEY", "OPERATION", "CALLS"], shown));
+    if let more @ 1.. = rows.count() {
+        output::line(format_args!("… and {more} more; --wide shows them"));
+    }
+}
+
+fn cells(usage: &UseForecast) -> Vec<String> {
+    vec![usage.caller.clone(), usage.key.clone(), usage.operation.to_owned(), grouped(usage.calls)]
+}
+
+fn notes(usage: &UseForecast) -> Vec<String> {
+    let label = match usage.verdict {
+        Verdict::Stops if usage.stopped_calls < usage.calls => {
+            format!("Cause, for {}", counted(grouped(usage.stopped_calls), "call"))
+        }
+        Verdict::Stops => "Cause".to_owned(),
+        Verdict::Unknown | Verdict::Continues => "Unknown".to_owned(),
+    };
+    let cause = usage.cause.iter().map(|cause| format!("{label}: {cause}"));
+    cause.chain(usage.repair.iter().map(|repair| format!("Repair: {repair}"))).collect()
+}
+
+fn refusals(usage: &UseForecast) -> Vec<String> {
+    usage.regions.iter().filter(|region| region.is_refusal).filter_map(|region| region.cause.clone()).collect()
+}
