@@ -152,7 +152,11 @@ impl Server {
             pb::failover_server::serve(Arc::new(failover::FailoverService::new(node()))),
             pb::operators_server::serve(Arc::new(operators::OperatorsService::new(node()))),
             pb::identity_server::serve(Arc::new(principals::IdentityService::new(node()))),
-            pb::inspection_server::serve(Arc::new(inspection::InspectionService::new(node(), Arc::clone(&self.api)))),
+            pb::inspection_server::serve(Arc::new(inspection::InspectionService::new(
+                node(),
+                Arc::clone(&self.api),
+                Arc::clone(&self.callers),
+            ))),
             pb::members_server::serve(Arc::new(members::MembersService::new(node()))),
             pb::recovery_server::serve(Arc::new(recovery::RecoveryService::new(node()))),
             pb::region_keys_server::serve(Arc::new(region_keys::RegionKeysService::new(node()))),

@@ -6,6 +6,7 @@
 //! false, and that of a Deny is true.
 
 mod operator;
+mod text;
 mod value;
 
 use crate::PolicyError;

@@ -28,7 +28,7 @@ pub enum DocumentKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyDocument {
     pub(crate) statements: Vec<Statement>,
-    warnings: Vec<PolicyWarning>,
+    pub(crate) warnings: Vec<PolicyWarning>,
     pub(crate) names: NameEpoch,
 }
 

@@ -1,6 +1,8 @@
 //! Patterns with `*` and `?`, and the policy variables in them (IAM User Guide, "IAM policy elements: Variables and
 //! tags"). A pattern is split into parts once, when its document is parsed.
 
+mod text;
+
 use crate::PolicyError;
 use crate::condition_key::ConditionKey;
 use crate::request::RequestContext;

@@ -1,5 +1,7 @@
 //! One statement of a policy, compiled.
 
+mod open_conditions;
+
 use crate::PolicyError;
 use crate::action::{Action, ActionSet, OF_IAM_API};
 use crate::arn::ArnPattern;

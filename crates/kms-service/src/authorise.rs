@@ -6,6 +6,7 @@
 //! gets AWS's message, from `denial.rs`.
 
 mod denial;
+pub(crate) mod key_access;
 mod key_view;
 mod what_if;
 

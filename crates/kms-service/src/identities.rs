@@ -2,6 +2,7 @@
 //!
 //! It follows the control state. Unchanged entries are reused, so only new policies are compiled.
 
+mod listing;
 mod managed;
 mod roles;
 mod session_policies;

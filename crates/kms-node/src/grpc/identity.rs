@@ -8,6 +8,7 @@ use kms_control::PeerRegion;
 use kms_service::{Identity, IdentityKind, Origin, RequestId};
 use kms_tls::PeerIdentity;
 use kms_types::{ClusterId, Timestamp};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Status};
 
@@ -83,6 +84,18 @@ impl CallerLookup {
         let is = |identity: &&Arc<Identity>| *identity.arn == *name || identity.access_key_id.as_deref() == Some(name);
         let found = self.identity.file.load().all.iter().find(is).cloned();
         found.or_else(|| self.identity.identities.named(name, now))
+    }
+
+    /// Returns the enabled principals by ARN. The principals file can give one ARN other policies for each access key.
+    pub(super) fn all(&self, now: Timestamp) -> BTreeMap<Arc<str>, Vec<Arc<Identity>>> {
+        let file = self.identity.file.load();
+        let of_file = file.all.iter().map(|identity| (Arc::clone(&identity.arn), Arc::clone(identity)));
+
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (arn, identity) in of_file.chain(self.identity.identities.all(now)) {
+            all.entry(arn).or_default().push(identity);
+        }
+        all
     }
 
     /// Returns the users with this name, of the principals file and of the directory, by ARN.

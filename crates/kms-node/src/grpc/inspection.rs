@@ -1,9 +1,12 @@
 //! `meridian.cluster.v1.Inspection`: readings for programs that watch a cluster.
 
 mod census;
+mod key_access;
 mod keys;
+mod properties;
 
 use super::cluster::ClusterService;
+use super::identity::CallerLookup;
 use super::status;
 use crate::node::api::Front;
 use crate::node::handles::Handles;
@@ -21,15 +24,16 @@ const BREAKS_MAX: usize = 10;
 pub(super) struct InspectionService {
     handles: Arc<Handles>,
     api: Arc<Front>,
+    callers: Arc<CallerLookup>,
     census: CensusCache,
     /// Added to the state's revision, which begins at zero with every start.
     first_revision: u64,
 }
 
 impl InspectionService {
-    pub(super) fn new(handles: Arc<Handles>, api: Arc<Front>) -> Self {
+    pub(super) fn new(handles: Arc<Handles>, api: Arc<Front>, callers: Arc<CallerLookup>) -> Self {
         let first_revision = handles.clock.now().millis() << 20;
-        Self { handles, api, census: CensusCache::default(), first_revision }
+        Self { handles, api, callers, census: CensusCache::default(), first_revision }
     }
 }
 
@@ -85,4 +89,29 @@ impl Inspection for InspectionService {
     ) -> Result<Response<pb::ListAliasesResponse>, Status> {
         keys::aliases(&self.handles, request.get_ref()).map(Response::new)
     }
+
+    async fn list_key_properties(
+        &self,
+        request: Request<pb::ListKeyPropertiesRequest>,
+    ) -> Result<Response<pb::ListKeyPropertiesResponse>, Status> {
+        let handles = Arc::clone(&self.handles);
+        on_own_thread(move || properties::list(&handles, request.get_ref())).await
+    }
+
+    async fn list_key_access(
+        &self,
+        request: Request<pb::ListKeyAccessRequest>,
+    ) -> Result<Response<pb::ListKeyAccessResponse>, Status> {
+        let handles = Arc::clone(&self.handles);
+        let callers = Arc::clone(&self.callers);
+        on_own_thread(move || key_access::list(&handles, &callers, request.into_inner())).await
+    }
+}
+
+/// Runs a reading that takes milliseconds where it delays no request for cryptography.
+async fn on_own_thread<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, Status> + Send + 'static,
+) -> Result<Response<T>, Status> {
+    let ended = tokio::task::spawn_blocking(read).await;
+    ended.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
 }

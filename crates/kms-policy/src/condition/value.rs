@@ -134,9 +134,9 @@ fn orders(comparison: Comparison, order: Ordering) -> bool {
 
 /// A decimal number with at most nine digits behind the point, in billionths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Decimal(i128);
+pub(super) struct Decimal(pub(super) i128);
 
-const BILLION: i128 = 1_000_000_000;
+pub(super) const BILLION: i128 = 1_000_000_000;
 
 impl Decimal {
     /// Parses a number with at most twenty digits before the point, so that none overflows.

@@ -23,10 +23,10 @@ pub struct DirectoryKey {
 
 /// A user with its compiled policies and its usable access keys.
 #[derive(Debug)]
-struct KnownUser {
+pub(super) struct KnownUser {
     entry: Arc<PrincipalEntry>,
     managed: Resolved,
-    identity: Arc<Identity>,
+    pub(super) identity: Arc<Identity>,
     keys: Vec<Arc<DirectoryKey>>,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct KnownUsers {
     pub(super) by_access_key: papaya::HashMap<String, Arc<DirectoryKey>>,
     pub(super) by_certificate: papaya::HashMap<String, Arc<Identity>>,
     /// Requests don't read this.
-    by_id: Mutex<BTreeMap<PrincipalId, KnownUser>>,
+    pub(super) by_id: Mutex<BTreeMap<PrincipalId, KnownUser>>,
 }
 
 impl KnownUsers {

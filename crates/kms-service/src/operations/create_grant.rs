@@ -179,7 +179,7 @@ fn check_operations(entry: &KeyEntry, operations: &BTreeSet<GrantOperation>) -> 
 }
 
 /// Returns whether a key of this kind supports the operation (table "Grant operations" in the AWS KMS Developer Guide).
-const fn fits(operation: GrantOperation, spec: KeySpec, usage: KeyUsage) -> bool {
+pub(crate) const fn fits(operation: GrantOperation, spec: KeySpec, usage: KeyUsage) -> bool {
     use GrantOperation as O;
     let symmetric = matches!(spec, KeySpec::SymmetricDefault);
     match operation {

@@ -63,6 +63,7 @@ pub(super) fn find(handles: &Handles, request: &pb::FindKeysRequest) -> Result<p
 
 pub(super) fn inspect(handles: &Handles, found: &FoundKey) -> pb::InspectKeyResponse {
     let (id, record, applied) = (&found.key_id, found.record.as_deref(), handles.control.applied_index());
+    let properties = handles.service.published().key(id).map(|entry| super::properties::of_key(handles, &entry, None));
     handles.service.published().read(|regional, control| {
         let mut described = description(found, texts(regional.aliases_of(id)), &BTreeMap::new(), applied);
         described.holders.iter_mut().for_each(|holder| holder.has_staged_material = None);
@@ -70,6 +71,7 @@ pub(super) fn inspect(handles: &Handles, found: &FoundKey) -> pb::InspectKeyResp
         let present = record.iter().flat_map(|record| &record.materials).filter(|material| material.is_present());
         pb::InspectKeyResponse {
             described: Some(described),
+            properties,
             view: Key::new(*id, found.record.as_ref(), found.set.as_ref()).view(regional, control),
             policy: record.map(|record| record.policy.to_string()).unwrap_or_default(),
             tags: record.map(|record| record.tags.clone()).unwrap_or_default(),
@@ -100,7 +102,7 @@ pub(super) fn aliases(handles: &Handles, request: &pb::ListAliasesRequest) -> Re
     Ok(page)
 }
 
-fn cursor(after: &str) -> Result<Option<KeyId>, Status> {
+pub(super) fn cursor(after: &str) -> Result<Option<KeyId>, Status> {
     (!after.is_empty()).then(|| KeyId::parse(after)).transpose().map_err(invalid)
 }
 
@@ -147,18 +149,23 @@ impl<'a> Key<'a> {
         let Some(record) = self.record else {
             return self.set.map(|set| pb::KeyView { key: Some(summary_of_set(set)), ..Default::default() });
         };
-        let subject = Subject { account: &record.account, key_id: Some(&self.id), tags: &[&record.tags] };
-        let forbidden = control.regions().filter_map(|entry| {
-            let rule = control.forbidding(&subject, &entry.region)?;
-            Some((entry.region.to_string(), rule.name.to_string()))
-        });
         Some(pb::KeyView {
             key: Some(summary(record, self.set, texts(regional.aliases_of(&self.id).take(ALIASES_SHOWN)))),
             description: record.description.chars().take(DESCRIPTION_SHOWN).collect(),
             is_behind: self.is_behind(),
-            forbidden: forbidden.collect(),
+            forbidden: forbidden(record, control),
         })
     }
+}
+
+/// Returns the Regions in which a key is forbidden, each with the name of the residency rule.
+pub(super) fn forbidden(record: &KeyRecord, control: &ControlState) -> BTreeMap<String, String> {
+    let subject = Subject { account: &record.account, key_id: Some(&record.key_id), tags: &[&record.tags] };
+    let forbidden = control.regions().filter_map(|entry| {
+        let rule = control.forbidding(&subject, &entry.region)?;
+        Some((entry.region.to_string(), rule.name.to_string()))
+    });
+    forbidden.collect()
 }
 
 fn grant(grant: &GrantRecord) -> pb::GrantView {

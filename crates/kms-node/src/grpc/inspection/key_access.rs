@@ -1,0 +1,102 @@
+//! Lists the principals that may use a key in this Region, in pages of bounded size and work.
+
+use super::properties::PAGE_BYTES;
+use crate::grpc::identity::CallerLookup;
+use crate::grpc::status::{from_kms, invalid};
+use crate::node::handles::Handles;
+use kms_core::regional::GrantConstraints;
+use kms_proto::cluster::v1 as pb;
+use kms_service::{Identity, KeyAccess, ProposedGrant, ProposedKey, Service};
+use kms_types::{GrantId, GrantOperation};
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tonic::Status;
+
+/// Principals that one call evaluates.
+const PRINCIPALS_MAX: usize = 500;
+const UNKNOWN_NAMES_MAX: usize = 1_000;
+
+pub(super) fn list(
+    handles: &Handles,
+    callers: &CallerLookup,
+    request: pb::ListKeyAccessRequest,
+) -> Result<pb::ListKeyAccessResponse, Status> {
+    let service = &handles.service;
+    let found = service.find_published(&request.key_id).map_err(|error| from_kms(&error))?;
+    let proposed = request.proposed.map(proposed_key).transpose()?;
+    let key = service.key_access(&found, proposed).map_err(|error| from_kms(&error))?;
+
+    let mut page = pb::ListKeyAccessResponse::default();
+    let now = handles.clock.now();
+    let mut principals = callers.all(now);
+    for name in key.named_principals() {
+        if principals.contains_key(name) || name.ends_with(":root") {
+            continue;
+        }
+        if let Some(session) = callers.named(name, now) {
+            principals.insert(name.into(), vec![session]);
+        } else if request.from.is_none() && page.unknown_principals.len() < UNKNOWN_NAMES_MAX {
+            page.unknown_principals.push(name.to_owned());
+        }
+    }
+
+    let from = request.from.unwrap_or_default();
+    let mut bytes = 0;
+    for (read, (arn, identities)) in principals.split_off(from.principal.as_str()).into_iter().enumerate() {
+        let cursor = |skip| Some(pb::KeyAccessCursor { principal: arn.to_string(), skip });
+        if read == PRINCIPALS_MAX {
+            return Ok(pb::ListKeyAccessResponse { next: cursor(0), ..page });
+        }
+
+        let skip = if *arn == from.principal { from.skip } else { 0 };
+        for (index, entry) in (0..).zip(entries(service, &key, &arn, &identities)).filter(|(index, _)| *index >= skip) {
+            if bytes >= PAGE_BYTES {
+                return Ok(pb::ListKeyAccessResponse { next: cursor(index), ..page });
+            }
+            bytes += entry.encoded_len();
+            page.entries.push(entry);
+        }
+    }
+    Ok(page)
+}
+
+fn entries(service: &Service, key: &KeyAccess, arn: &str, identities: &[Arc<Identity>]) -> Vec<pb::KeyAccess> {
+    let mut merged = BTreeMap::<_, BTreeSet<_>>::new();
+    for (permission, actions) in identities.iter().flat_map(|identity| service.permissions(key, identity)) {
+        merged.entry(permission).or_default().extend(actions);
+    }
+
+    let entries = merged.into_iter().map(|(permission, actions)| pb::KeyAccess {
+        principal: arn.to_owned(),
+        operations: actions.iter().map(|action| action.as_str().trim_start_matches("kms:").to_owned()).collect(),
+        allowed_by: permission.allowed_by,
+        conditions: permission.conditions,
+    });
+    entries.collect()
+}
+
+fn proposed_key(key: pb::ProposedKey) -> Result<ProposedKey, Status> {
+    let revoked = key.revoked_grant_ids.iter().map(|grant_id| GrantId::parse(grant_id).map_err(invalid));
+    Ok(ProposedKey {
+        revoked_grants: revoked.collect::<Result<_, _>>()?,
+        new_grants: key.new_grants.into_iter().map(proposed_grant).collect::<Result<_, _>>()?,
+        policy: Some(key.policy).filter(|policy| !policy.is_empty()),
+        tags: key.tags,
+        aliases: key.aliases,
+    })
+}
+
+fn proposed_grant(grant: pb::KeyGrant) -> Result<ProposedGrant, Status> {
+    let operations = grant.operations.iter().map(|operation| GrantOperation::parse(operation).map_err(invalid));
+    Ok(ProposedGrant {
+        grant_id: GrantId::parse(&grant.grant_id).map_err(invalid)?,
+        operations: operations.collect::<Result<_, _>>()?,
+        grantee: grant.grantee_principal,
+        constraints: GrantConstraints {
+            encryption_context_equals: Some(grant.context_equals),
+            encryption_context_subset: Some(grant.context_subset),
+            source_arn: Some(grant.source_arn).filter(|arn| !arn.is_empty()),
+        },
+    })
+}
