@@ -2,11 +2,19 @@
 
 pub mod aliases;
 pub mod comparison;
+pub mod diff;
 pub mod matrix;
+pub mod sync;
+pub mod unused;
+pub mod who_can;
 
 mod description;
+mod grant_terms;
+mod policy_text;
+mod survey;
 
 pub use description::{Description, Holder, KeySummary, Material, Rotation};
+pub use survey::Silent;
 
 use crate::status::RegionStatus;
 use crate::{Client, ClientError, Result, Role, paging, serialise};

@@ -1,5 +1,7 @@
 //! Calls a Region's AWS API at the address that applications use.
 
+pub(crate) mod regions;
+
 use crate::load::Target;
 use crate::signature::{Signer, amz_date};
 use crate::{ApiSettings, Credentials, unavailable};
@@ -67,13 +69,7 @@ pub(crate) async fn connect(
     }
     for target in targets {
         let region = &target.region;
-        let url = match settings.endpoints.get(region.as_str()) {
-            Some(url) => url.clone(),
-            None => {
-                let reported = operator.ask(region, operator.inspection(region)?.poll(PollRequest {})).await?.api_url;
-                for_other_machines(reported, operator.address_of(region).unwrap_or_default())
-            }
-        };
+        let url = url_of(operator, settings, region).await?;
         if url.is_empty() {
             gaps.push(format!("The version of {region} does not report its endpoint; --endpoint names it."));
             continue;
@@ -96,6 +92,16 @@ pub(crate) async fn connect(
         target.api = Some(endpoint);
     }
     Ok(gaps)
+}
+
+/// Returns the URL that the settings name for a Region, or the one that it reports. An old version reports an empty one.
+async fn url_of(operator: &Client, settings: &ApiSettings, region: &RegionName) -> kms_client::Result<String> {
+    if let Some(url) = settings.endpoints.get(region.as_str()) {
+        return Ok(url.clone());
+    }
+
+    let reported = operator.ask(region, operator.inspection(region)?.poll(PollRequest {})).await?.api_url;
+    Ok(for_other_machines(reported, operator.address_of(region).unwrap_or_default()))
 }
 
 /// Replaces a loopback host in the URL that a Region reports by the host of its gRPC address. A Region that listens on

@@ -37,6 +37,7 @@ mod settings;
 mod stage;
 mod users;
 
+pub use api::regions::RegionApis;
 pub use drill::Drill;
 pub use impact::{AliasLeft, Impact, KeyLeft, StayingPrincipal};
 pub use live::chart_file;

@@ -1,13 +1,15 @@
 //! One key in all its Regions, and the properties in which they differ. A difference breaks applications after a
 //! failover.
 
-use super::Description;
 use super::matrix::Row;
+use super::survey::Replica;
+use super::{Description, diff, grant_terms, policy_text};
 use crate::{Client, ClientError, ErrorKind, Result};
 use futures::future::join_all;
 use kms_proto::cluster::v1::{DescribeKeyRequest, GrantView, InspectKeyResponse};
 use kms_types::RegionName;
-use std::collections::BTreeMap;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One key in all its Regions.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,7 +23,8 @@ pub struct Comparison {
 }
 
 /// A property that each Region has on its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Property {
     /// The `KeyState`.
     State,
@@ -77,10 +80,33 @@ async fn inspect(client: &Client, regions: &[RegionName], key: &str) -> Vec<Resu
 }
 
 impl Comparison {
-    /// Returns whether the Regions that answer differ in a property.
+    /// Returns whether the Regions that answer differ in a property, by the rules of [`diff`]. Grants that do not fit
+    /// into one answer are compared by their number.
     pub fn differs(&self, property: Property) -> bool {
-        let mut values = self.copies.values().map(|copy| property.lines(copy));
-        values.next().is_some_and(|first| values.any(|other| other != first))
+        let exact = self.copies.iter().map(|(region, copy)| {
+            let properties = copy.properties.clone()?;
+            let is_complete = property != Property::Grants || !properties.has_more_grants;
+            is_complete.then(|| diff::values(property, &Replica::new(region, properties)))
+        });
+
+        match exact.collect::<Option<BTreeSet<_>>>() {
+            Some(distinct) => distinct.len() > 1,
+            None => self.copies.values().map(|copy| property.lines(copy)).collect::<BTreeSet<_>>().len() > 1,
+        }
+    }
+
+    /// Groups the Regions whose policies agree. Each group has the text of its first Region.
+    pub fn policies(&self) -> Vec<(Vec<&str>, &str)> {
+        let mut groups = BTreeMap::<_, (Vec<&str>, &str)>::new();
+        for (region, copy) in &self.copies {
+            let policy = copy.properties.as_ref().map_or(&copy.policy, |properties| &properties.policy);
+            let (regions, _) = groups.entry(policy_text::comparable(policy, region)).or_insert((Vec::new(), policy));
+            regions.push(region);
+        }
+
+        let mut groups = Vec::from_iter(groups.into_values());
+        groups.sort();
+        groups
     }
 
     /// Returns the holders that are not known to have the staged material.
@@ -109,7 +135,10 @@ impl Property {
             Self::Policy => vec![copy.policy.clone()],
             // The first grants by ID are other ones in each Region.
             Self::Grants if copy.grant_count > copy.grants.len() as u64 => vec![format!("{} grants", copy.grant_count)],
-            Self::Grants => copy.grants.iter().map(grant).collect(),
+            Self::Grants => match &copy.properties {
+                Some(properties) => properties.grants.iter().map(grant_terms::text).collect(),
+                None => copy.grants.iter().map(grant).collect(),
+            },
         };
         lines.retain(|line| !line.is_empty());
         lines.sort();

@@ -184,14 +184,8 @@ fn column(comparison: &Comparison, region: &str, can_change: bool) -> Column {
 
 /// Groups the Regions by their key policy, and marks the lines that another policy lacks.
 fn policies(comparison: &Comparison) -> Vec<(String, Vec<Line>)> {
-    let mut groups: Vec<(Vec<&str>, Vec<Line>)> = Vec::new();
-    for (region, copy) in &comparison.copies {
-        let lines = json::lines(&copy.policy, None);
-        match groups.iter_mut().find(|(_, known)| *known == lines) {
-            Some((regions, _)) => regions.push(region),
-            None => groups.push((vec![region], lines)),
-        }
-    }
+    let policies = comparison.policies().into_iter();
+    let mut groups: Vec<_> = policies.map(|(regions, policy)| (regions, json::lines(policy, None))).collect();
     let texts = |lines: &[Line]| lines.iter().map(|line| line.text.trim_end_matches(',').to_owned()).collect();
     let all: Vec<std::collections::BTreeSet<String>> = groups.iter().map(|(_, lines)| texts(lines)).collect();
     for line in groups.iter_mut().flat_map(|(_, lines)| lines) {

@@ -189,7 +189,7 @@ fn hold(text: &str) -> Result<Duration, String> {
     length(text).and_then(|time| if time <= HOLD_MAX { Ok(time) } else { Err("must be at most 60m".to_owned()) })
 }
 
-fn endpoint(text: &str) -> Result<(String, String), String> {
+pub(super) fn endpoint(text: &str) -> Result<(String, String), String> {
     let (region, url) = text.split_once('=').filter(|(_, url)| !url.is_empty()).ok_or("must be REGION=URL")?;
     Ok((region.to_owned(), url.to_owned()))
 }

@@ -1,21 +1,32 @@
-//! `meridian keys`: the keys of a Region, and one key with its Regions, materials and rotation.
+//! `meridian keys`: lists and describes keys, and manages a multi-Region key as one thing.
+
+mod credentials;
+mod diff;
+mod lines;
+mod sync;
+mod unused;
+mod who_can;
 
 mod disable;
 
-use super::cluster::ClusterArgs;
+use super::cluster::{ClusterArgs, length_of_time};
 use super::describe;
+use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
 use clap::{Args, Subcommand};
 use kms_client::keys::{self, KEYS_MAX, KeyList};
+use std::time::Duration;
 
-/// List the keys of a Region, or show one key: its Regions, its materials, and what a rotation waits for.
+/// List and show keys, compare their Regions, and copy their policies, grants, aliases and tags.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   meridian keys list
   meridian keys list --region eu-west-1 --multi-region --output json
   meridian keys describe alias/orders
-  meridian keys describe mrk-1234abcd12ab34cd56ef1234567890ab --region eu-west-1")]
+  meridian keys describe mrk-1234abcd12ab34cd56ef1234567890ab --region eu-west-1
+  meridian keys diff
+  meridian keys sync alias/orders --from us-east-1")]
 pub(crate) struct KeysArgs {
     #[command(subcommand)]
     command: KeysCommand,
@@ -33,11 +44,35 @@ pub(crate) struct KeysArgs {
 enum KeysCommand {
     /// List the keys of a Region.
     #[command(after_help = "Examples:
-  meridian keys list --region eu-west-1 --cluster prod")]
+  meridian keys list --region eu-west-1 --cluster prod
+  meridian keys list --unused-for 90d")]
     List {
         /// Only multi-Region keys.
         #[arg(long)]
         multi_region: bool,
+        /// Only keys that no Region has used for this long, such as 90d. Without --region, the keys of all Regions.
+        #[arg(long, value_name = "TIME", value_parser = length_of_time)]
+        unused_for: Option<Duration>,
+    },
+    /// Show where the Regions of a key differ in state, policy, grants, aliases and tags.
+    #[command(after_help = "Examples:
+  meridian keys diff alias/orders --cluster prod
+  meridian keys diff --output json
+
+Exit codes: 0 no differences   1 differences   69 a Region could not be compared")]
+    Diff {
+        /// Key ID, key ARN, alias name or alias ARN [default: all multi-Region keys].
+        key: Option<String>,
+    },
+    Sync(sync::SyncArgs),
+    Replicate(sync::ReplicateArgs),
+    /// List who may use a key in each Region, by which statement or grant, and under which conditions.
+    #[command(after_help = "Examples:
+  meridian keys who-can alias/orders --cluster prod
+  meridian keys who-can alias/orders --region eu-west-1 --wide")]
+    WhoCan {
+        /// Key ID, key ARN, alias name or alias ARN.
+        key: String,
     },
     /// Show one key.
     #[command(after_help = "Examples:
@@ -54,7 +89,17 @@ pub(crate) fn run(args: KeysArgs) -> anyhow::Result<()> {
     let region = args.region.map(|region| client.known(&region)).transpose()?;
     super::runtime()?.block_on(async {
         match args.command {
-            KeysCommand::List { multi_region } => {
+            KeysCommand::Diff { key: None } if region.is_some() => {
+                Err(Failure::usage("--region resolves an alias; `keys diff` compares all Regions").into())
+            }
+            KeysCommand::Diff { key } => diff::run(&client, key.as_deref(), region.as_ref(), args.output).await,
+            KeysCommand::Sync(sync) => sync.run(&client, region, args.output).await,
+            KeysCommand::Replicate(replicate) => replicate.run(&client, region, args.output).await,
+            KeysCommand::WhoCan { key } => who_can::run(&client, &key, region.as_ref(), args.output).await,
+            KeysCommand::List { multi_region, unused_for: Some(period) } => {
+                unused::print(&keys::unused::list(&client, period, region.as_ref(), multi_region).await?, args.output)
+            }
+            KeysCommand::List { multi_region, unused_for: None } => {
                 let list = match &region {
                     Some(region) => keys::list_in(&client, region, multi_region).await?,
                     None => keys::list(&client, multi_region).await?,

@@ -1,0 +1,110 @@
+//! The AWS API of several Regions, for commands that change keys with their user's credentials.
+
+use super::{Caller, Endpoint, trusting, url_of};
+use crate::{ApiSettings, unavailable};
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::Full;
+use hyper::client::conn::http1::SendRequest;
+use kms_client::keys::sync::KmsApi;
+use kms_client::{Client, ClientError, ErrorKind};
+use kms_types::RegionName;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+const THROTTLED: &str = "ThrottlingException";
+/// The pauses before a throttled call is repeated.
+const THROTTLING_PAUSES_MS: [u64; 5] = [100, 300, 1_000, 2_000, 4_000];
+/// Parts of the codes with which a Region refuses credentials. Their messages may quote the session token.
+const CREDENTIAL_CODES: [&str; 4] = ["Signature", "UnrecognizedClient", "ExpiredToken", "ClientTokenId"];
+
+/// Signs and sends requests to the endpoints of several Regions.
+#[derive(Debug)]
+pub struct RegionApis(BTreeMap<RegionName, Pool>);
+
+#[derive(Debug)]
+struct Pool {
+    endpoint: Endpoint,
+    idle: Mutex<Vec<SendRequest<Full<Bytes>>>>,
+}
+
+impl RegionApis {
+    /// Finds the endpoints of these Regions. `agent` is the user agent in their audit records.
+    ///
+    /// # Errors
+    /// Fails when an endpoint is no valid URL, or does not answer.
+    pub async fn connect(
+        operator: &Client,
+        settings: &ApiSettings,
+        agent: &str,
+        regions: BTreeSet<&RegionName>,
+    ) -> anyhow::Result<Self> {
+        settings.endpoints.keys().try_for_each(|region| operator.known(region).map(drop))?;
+        let tls = trusting(&settings.authorities)?;
+
+        let mut pools = BTreeMap::new();
+        for region in regions {
+            let mut endpoint = Endpoint::new(region, url_of(operator, settings, region).await?, &tls, agent)?;
+            endpoint.caller().probe().await.map_err(|reason| {
+                unavailable(format!(
+                    "{reason}; --endpoint {region}=URL names another address, and AWS_CA_BUNDLE further authorities"
+                ))
+            })?;
+            endpoint.credentials.clone_from(&settings.credentials);
+            pools.insert(region.clone(), Pool { endpoint, idle: Mutex::default() });
+        }
+        Ok(Self(pools))
+    }
+}
+
+impl KmsApi for RegionApis {
+    async fn call(&self, region: &RegionName, operation: &str, request: &Value) -> kms_client::Result<()> {
+        let Pool { endpoint, idle } =
+            self.0.get(region).ok_or_else(|| unavailable(format!("{region} has no endpoint")))?;
+        let mut caller = Caller { endpoint, connection: idle.lock().pop() };
+
+        let mut pauses = THROTTLING_PAUSES_MS.into_iter();
+        let (status, answer) = loop {
+            let (status, answer) =
+                caller.exchange(operation, request, endpoint.credentials.as_ref()).await.map_err(unavailable)?;
+            match pauses.next() {
+                Some(pause) if answer["__type"] == THROTTLED => tokio::time::sleep(Duration::from_millis(pause)).await,
+                Some(_) | None => break (status, answer),
+            }
+        };
+        idle.lock().extend(caller.connection);
+
+        if status.is_success() { Ok(()) } else { Err(error_of(&format!("{operation} in {region}"), status, &answer)) }
+    }
+}
+
+fn error_of(call: &str, status: StatusCode, answer: &Value) -> ClientError {
+    let code = answer["__type"].as_str().unwrap_or(status.as_str());
+    if CREDENTIAL_CODES.iter().any(|part| code.contains(part)) {
+        return ClientError::new(
+            ErrorKind::Configuration,
+            format!("{call}: {code}: the AWS credentials are not accepted"),
+        );
+    }
+
+    let kind = if status.is_server_error() || code == THROTTLED { ErrorKind::Unavailable } else { ErrorKind::Failed };
+    match answer["message"].as_str().or_else(|| answer["Message"].as_str()) {
+        Some(message) => ClientError::new(kind, format!("{call}: {code}: {message}")),
+        None => ClientError::new(kind, format!("{call}: {code}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_message_about_the_signature_is_not_passed_on() {
+        let error = |code| error_of("call", StatusCode::BAD_REQUEST, &json!({ "__type": code, "message": "quoted" }));
+        assert!(!error("InvalidSignatureException").to_string().contains("quoted"));
+        assert_eq!(error("AccessDeniedException").to_string(), "call: AccessDeniedException: quoted");
+    }
+}

@@ -1,0 +1,35 @@
+//! Finds the caller's AWS credentials and trusted authorities, as AWS's tools do.
+
+use crate::exit::Failure;
+use kms_client::Client;
+use kms_dev::environment::variable;
+use kms_drill::{ApiSettings, Credentials};
+
+const MISSING: &str = "this command calls the AWS API with your credentials, and found none; set AWS_ACCESS_KEY_ID and \
+                       AWS_SECRET_ACCESS_KEY, or AWS_CONFIG_FILE and AWS_PROFILE";
+
+/// Returns how to call the AWS API. The environment's access key takes precedence over a profile.
+pub(super) async fn api_settings(client: &Client, endpoints: &[(String, String)]) -> Result<ApiSettings, Failure> {
+    let sources = crate::cli::agent::sources();
+    let credentials = match (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) {
+        (Some(access_key), Some(secret)) => Credentials {
+            access_key,
+            secret_key: secret.into(),
+            session_token: variable("AWS_SESSION_TOKEN").map(Into::into),
+        },
+        (None, None) => {
+            let own = sources.own_credentials().await.map_err(Failure::configuration)?;
+            let own = own.ok_or_else(|| Failure::configuration(MISSING))?;
+            Credentials {
+                access_key: own.id,
+                secret_key: own.secret.expose().to_owned().into(),
+                session_token: own.session_token,
+            }
+        }
+        _ => return Err(Failure::configuration("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")),
+    };
+
+    let mut authorities = vec![client.cluster().tls.ca.clone(), sources.system_authorities];
+    authorities.extend(sources.authorities);
+    Ok(ApiSettings { endpoints: endpoints.iter().cloned().collect(), credentials: Some(credentials), authorities })
+}

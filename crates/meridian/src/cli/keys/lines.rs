@@ -1,0 +1,27 @@
+//! The lines that the commands about a key in several Regions share.
+
+use crate::exit::Failure;
+use crate::output;
+use kms_client::keys::Silent;
+
+/// Prints an indented value with its label. The value is never shortened, and cannot control the terminal.
+pub(super) fn detail(label: &str, value: &str) {
+    output::line(format_args!("  {label:<13} {}", value.replace(char::is_control, "\u{fffd}")));
+}
+
+/// Returns a key's ID with its aliases.
+pub(super) fn key_name<'a>(key_id: &str, aliases: impl IntoIterator<Item = &'a String>) -> String {
+    let aliases: Vec<&str> = aliases.into_iter().map(String::as_str).collect();
+    if aliases.is_empty() { key_id.to_owned() } else { format!("{key_id} ({})", output::list(&aliases, ", ")) }
+}
+
+/// Fails with the exit code for an unavailable cluster if a Region was not read.
+pub(super) fn require_all(silent: &Silent) -> anyhow::Result<()> {
+    if silent.is_empty() {
+        return Ok(());
+    }
+
+    let regions = Vec::from_iter(silent.keys().cloned()).join(", ");
+    let reasons = Vec::from_iter(silent.values().cloned()).join("; ");
+    Err(Failure::unavailable(format!("the result is incomplete without {regions} ({reasons})")).into())
+}
