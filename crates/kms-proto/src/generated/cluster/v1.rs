@@ -4590,6 +4590,9 @@ pub struct InspectKeyResponse {
     /// Whether the key is a multi-Region key with imported material.
     #[prost(bool, tag = "65")]
     pub is_imported: bool,
+    /// Absent if the Region does not have the key, and from a node of version 0.5 or earlier.
+    #[prost(message, optional, tag = "74")]
+    pub properties: ::core::option::Option<KeyProperties>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GrantView {
@@ -4624,6 +4627,158 @@ pub mod list_aliases_response {
         #[prost(string, tag = "2")]
         pub key_id: ::prost::alloc::string::String,
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeyPropertiesRequest {
+    /// Continue after this key ID.
+    #[prost(string, tag = "1")]
+    pub after_key_id: ::prost::alloc::string::String,
+    /// Return only this key, named by its ID or by the ARN of an alias. The list is empty if the Region does not have it.
+    #[prost(string, tag = "2")]
+    pub key_id: ::prost::alloc::string::String,
+    /// With `key_id`: return the grants after this one.
+    #[prost(string, tag = "3")]
+    pub after_grant_id: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub multi_region_only: bool,
+    /// Leave out policies and grants.
+    #[prost(bool, tag = "5")]
+    pub without_access: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeyPropertiesResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<KeyProperties>,
+    /// The last key that was read, if more may follow.
+    #[prost(string, tag = "2")]
+    pub next_after: ::prost::alloc::string::String,
+}
+/// What one Region stores for a key. Principals are shown as the AWS API shows them: a deleted one by its unique ID, and a
+/// renamed one by its present ARN.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyProperties {
+    /// With all aliases.
+    #[prost(message, optional, tag = "1")]
+    pub key: ::core::option::Option<KeySummary>,
+    #[prost(string, tag = "2")]
+    pub arn: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub description: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub policy: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub has_default_policy: bool,
+    #[prost(btree_map = "string, string", tag = "6")]
+    pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    /// By grant ID.
+    #[prost(message, repeated, tag = "7")]
+    pub grants: ::prost::alloc::vec::Vec<KeyGrant>,
+    #[prost(bool, tag = "8")]
+    pub has_more_grants: bool,
+    #[prost(bool, tag = "9")]
+    pub is_imported: bool,
+    /// The Regions in which the key is forbidden, given its tags here, with the name of the residency rule.
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub forbidden:
+        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    #[prost(uint64, tag = "11")]
+    pub created_at_ms: u64,
+    #[prost(uint64, optional, tag = "12")]
+    pub last_used_at_ms: ::core::option::Option<u64>,
+    /// When the Region's store began to record uses.
+    #[prost(uint64, tag = "13")]
+    pub tracked_since_ms: u64,
+    /// The Region's clock.
+    #[prost(uint64, tag = "14")]
+    pub read_at_ms: u64,
+}
+/// A grant with all its terms. The members are those of CreateGrant; an absent one is empty.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyGrant {
+    #[prost(string, tag = "1")]
+    pub grant_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub grantee_principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub grantee_service_principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub retiring_principal: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub retiring_service_principal: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "7")]
+    pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub context_equals:
+        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    #[prost(btree_map = "string, string", tag = "9")]
+    pub context_subset:
+        ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    #[prost(string, tag = "10")]
+    pub source_arn: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeyAccessRequest {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    /// Absent for the first page.
+    #[prost(message, optional, tag = "2")]
+    pub from: ::core::option::Option<KeyAccessCursor>,
+    /// Answer as if the key had been changed like this, or replicated to this Region. Nothing is changed.
+    #[prost(message, optional, tag = "3")]
+    pub proposed: ::core::option::Option<ProposedKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyAccessCursor {
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// The entries of that principal which earlier pages had.
+    #[prost(uint64, tag = "2")]
+    pub skip: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ProposedKey {
+    /// Empty for the present policy.
+    #[prost(string, tag = "1")]
+    pub policy: ::prost::alloc::string::String,
+    /// All tags and aliases.
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub tags: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub aliases: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, repeated, tag = "4")]
+    pub new_grants: ::prost::alloc::vec::Vec<KeyGrant>,
+    #[prost(string, repeated, tag = "5")]
+    pub revoked_grant_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeyAccessResponse {
+    /// By principal.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<KeyAccess>,
+    /// Absent on the last page.
+    #[prost(message, optional, tag = "2")]
+    pub next: ::core::option::Option<KeyAccessCursor>,
+    /// On the first page: names in the policy and the grants that no enabled principal of this Region has.
+    #[prost(string, repeated, tag = "3")]
+    pub unknown_principals: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// One way in which a principal may use a key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyAccess {
+    /// The ARN of a user, of a role, or of a session that the policy or a grant names.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// Without `kms:`.
+    #[prost(string, repeated, tag = "2")]
+    pub operations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The statements and the grant that allow it together.
+    #[prost(string, repeated, tag = "3")]
+    pub allowed_by: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What a request must fulfil.
+    #[prost(string, repeated, tag = "4")]
+    pub conditions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 pub mod inspection_client {
     use crate::rpc;
@@ -4663,6 +4818,18 @@ pub mod inspection_client {
         ) -> rpc::Reply<'_, super::ListAliasesResponse> {
             self.0.unary("/meridian.cluster.v1.Inspection/ListAliases", request)
         }
+        pub fn list_key_properties(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeyPropertiesRequest>,
+        ) -> rpc::Reply<'_, super::ListKeyPropertiesResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/ListKeyProperties", request)
+        }
+        pub fn list_key_access(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeyAccessRequest>,
+        ) -> rpc::Reply<'_, super::ListKeyAccessResponse> {
+            self.0.unary("/meridian.cluster.v1.Inspection/ListKeyAccess", request)
+        }
     }
 }
 pub mod inspection_server {
@@ -4685,6 +4852,14 @@ pub mod inspection_server {
             &self,
             request: tonic::Request<super::ListAliasesRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListAliasesResponse>>> + Send;
+        fn list_key_properties(
+            &self,
+            request: tonic::Request<super::ListKeyPropertiesRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListKeyPropertiesResponse>>> + Send;
+        fn list_key_access(
+            &self,
+            request: tonic::Request<super::ListKeyAccessRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::ListKeyAccessResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Inspection>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -4699,6 +4874,12 @@ pub mod inspection_server {
                 }
                 "/meridian.cluster.v1.Inspection/ListAliases" => {
                     call.unary(it, |it, request| Box::pin(it.list_aliases(request)))
+                }
+                "/meridian.cluster.v1.Inspection/ListKeyProperties" => {
+                    call.unary(it, |it, request| Box::pin(it.list_key_properties(request)))
+                }
+                "/meridian.cluster.v1.Inspection/ListKeyAccess" => {
+                    call.unary(it, |it, request| Box::pin(it.list_key_access(request)))
                 }
 
                 _ => rpc::unknown_method(),
