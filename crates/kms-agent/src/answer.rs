@@ -26,6 +26,8 @@ pub(crate) enum Meaning {
     BadSignature,
     /// The access key or its session is not valid.
     BadCredentials,
+    /// The session has ended, in every Region.
+    Expired,
     /// The key's state forbids its use by any caller.
     KeyUnusable,
     /// The key or the alias does not exist for this caller.
@@ -78,6 +80,7 @@ fn meaning_of(code: &str) -> Meaning {
         }
         "InvalidSignatureException" | "SignatureDoesNotMatch" => Meaning::BadSignature,
         "UnrecognizedClientException" | "InvalidClientTokenId" => Meaning::BadCredentials,
+        "ExpiredTokenException" | "ExpiredToken" => Meaning::Expired,
         "DisabledException" | "KMSInvalidStateException" => Meaning::KeyUnusable,
         "NotFoundException" => Meaning::NotFound,
         "IncorrectKeyException" => Meaning::IncorrectKey,
@@ -162,7 +165,9 @@ pub(crate) fn translated(body: &[u8], home: &RegionName) -> Result<Bytes, String
 /// Appends a sentence to the message of an error of KMS.
 pub(crate) fn explain(answer: &mut Answer, sentence: &str) {
     let mut json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
-    if let Some(Value::String(message)) = json.get_mut("message") {
+    // AWS spells the member in upper case for some errors, such as a denial.
+    let member = if json.get("Message").is_some() { "Message" } else { "message" };
+    if let Some(Value::String(message)) = json.get_mut(member) {
         *message = format!("{message} {sentence}");
         *answer.body_mut() = json.to_string().into();
     }

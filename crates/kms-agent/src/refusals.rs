@@ -79,7 +79,10 @@ impl Refusals {
         let mut refused = vec![scopes.exact, scopes.similar];
         match (reading.meaning, &scopes.keys[..]) {
             (Meaning::Allowed, _) => return self.allow(scopes, sent),
-            (Meaning::Failure | Meaning::WrongData | Meaning::Malformed | Meaning::BadSignature, _) => return,
+            (
+                Meaning::Failure | Meaning::WrongData | Meaning::Malformed | Meaning::BadSignature | Meaning::Expired,
+                _,
+            ) => return,
             (Meaning::BadCredentials, _) => refused = vec![scopes.credentials],
             (Meaning::KeyUnusable, [key]) => refused = vec![*key],
             // The code does not say which of two keys is meant.
@@ -187,6 +190,12 @@ mod tests {
         let refusals = after([(call("wider", "Decrypt", 1), Meaning::Allowed), (decrypt(1), Meaning::Denied)]);
         assert_eq!(refusals.find(&call("renewed", "Decrypt", 1)), Some("Denied"));
         assert_eq!(refusals.find(&call("wider", "Decrypt", 1)), None);
+    }
+
+    #[test]
+    fn the_end_of_a_session_does_not_concern_the_next_one() {
+        let refusals = after([(decrypt(1), Meaning::Allowed), (decrypt(1), Meaning::Expired)]);
+        assert_eq!(refusals.find(&call("renewed", "Decrypt", 1)), None);
     }
 
     #[test]

@@ -14,6 +14,8 @@ const BYTES_MAX: usize = 4 << 20;
 const SAMPLES_MAX: usize = 8;
 /// Pause after which a new request replaces a sample that can fail over.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(5);
+/// Age at which a sample is taken again. Its attestation document expires, and newer ciphertexts have newer material.
+const SAMPLE_AGE_MAX: Duration = Duration::from_secs(120);
 /// Time between two checks of a sample in one Region.
 const PERIOD: Duration = Duration::from_secs(30);
 /// The same while the answer is in doubt.
@@ -50,6 +52,9 @@ pub(crate) struct Sample {
     pub(crate) checks: Vec<Check>,
     /// Whether it is known to fail over, or home refuses it. Only such a sample makes room.
     pub(crate) is_replaceable: bool,
+    /// Whether it can no longer be checked, as after the end of its session.
+    is_stale: bool,
+    taken: Instant,
     last_call: Instant,
 }
 
@@ -77,7 +82,7 @@ impl Uses {
         Self { seen: BTreeMap::new(), last_overflow: None, regions, bytes: 0 }
     }
 
-    /// Records a call that home has not refused. Returns whether it is a new sample.
+    /// Records a call that home has not refused. Returns whether the use has to be judged again.
     pub(crate) fn record(&mut self, work: &Work, is_served_at_home: bool, now: Instant) -> bool {
         let key = (work.home, work.usage.clone());
         let is_full = self.bytes >= BYTES_MAX;
@@ -91,22 +96,21 @@ impl Uses {
         let unsigned = work.secret.as_ref().err().cloned();
         if let Some(sample) = seen.samples.iter_mut().find(|sample| sample.request.call.variant == work.call.variant) {
             // The next checks need credentials that are still valid, and a request that home accepts.
-            if sample.request.access_key != work.access_key()
-                || is_served_at_home && sample.checks[work.home].is_refusal()
-            {
+            let is_outdated = sample.checks[work.home].is_refusal() || now >= sample.taken + SAMPLE_AGE_MAX;
+            if sample.request.access_key != work.access_key() || is_served_at_home && is_outdated {
                 sample.request = Arc::new(Rehearsal::of(work));
+                sample.taken = now;
                 sample.checks.iter_mut().for_each(Check::hasten);
             }
-            sample.unsigned = unsigned;
             sample.last_call = now;
-            return false;
+            return std::mem::replace(&mut sample.unsigned, unsigned) != sample.unsigned;
         }
 
         // Half of the memory is kept for the first samples of further uses.
         let has_room = seen.samples.is_empty() || seen.samples.len() < SAMPLES_MAX && self.bytes < BYTES_MAX / 2;
         if !has_room {
             let is_time = !is_full && seen.last_added.is_none_or(|added| now >= added + REPLACEMENT_PAUSE);
-            match seen.samples.iter().position(|sample| sample.is_replaceable) {
+            match seen.samples.iter().position(|sample| sample.is_replaceable || sample.is_stale) {
                 Some(oldest) if is_time => drop(seen.samples.remove(oldest)),
                 Some(_) | None => return false,
             }
@@ -115,7 +119,15 @@ impl Uses {
         let request = Arc::new(Rehearsal::of(work));
         self.bytes += request.size();
         let checks = vec![Check { finding: None, ended: None, due: now }; self.regions];
-        seen.samples.push(Sample { request, unsigned, checks, is_replaceable: false, last_call: now });
+        seen.samples.push(Sample {
+            request,
+            unsigned,
+            checks,
+            is_replaceable: false,
+            is_stale: false,
+            taken: now,
+            last_call: now,
+        });
         seen.last_added = Some(now);
         true
     }
@@ -147,6 +159,7 @@ impl Uses {
     pub(crate) fn checked(&mut self, request: &Rehearsal, region: usize, finding: Option<Finding>, now: Instant) {
         let Some(seen) = self.seen.get_mut(&(request.home, request.usage.clone())) else { return };
         for sample in seen.samples.iter_mut().filter(|sample| sample.request.call.variant == request.call.variant) {
+            sample.is_stale = finding.is_none();
             let check = &mut sample.checks[region];
             let is_news = finding.is_some() && finding != check.finding;
             let is_in_doubt = is_news && finding != Some(Finding::Serves);
@@ -166,7 +179,8 @@ impl Uses {
             _ => now < sample.last_call + KEPT_FOR,
         };
         self.seen.retain(|_, seen| {
-            seen.samples.retain(is_kept);
+            let has_fresh = seen.samples.iter().any(|sample| !sample.is_stale);
+            seen.samples.retain(|sample| is_kept(sample) && !(sample.is_stale && has_fresh));
             !seen.samples.is_empty()
         });
 

@@ -55,6 +55,7 @@ impl Outcome {
             Meaning::WrongData | Meaning::Malformed | Meaning::IncorrectKey => Reply::Invalid,
             Meaning::BadSignature
             | Meaning::BadCredentials
+            | Meaning::Expired
             | Meaning::KeyUnusable
             | Meaning::NotFound
             | Meaning::Denied => Reply::Refused,

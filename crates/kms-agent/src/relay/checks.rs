@@ -43,8 +43,14 @@ impl Relay {
         if !is_served {
             uses.doubt(work);
         }
-        if is_use && uses.record(work, is_served, Instant::now()) {
-            drop(uses);
+        let had_room = uses.last_overflow.is_none();
+        let is_new = is_use && uses.record(work, is_served, Instant::now());
+        if had_room && uses.last_overflow.is_some() {
+            tracing::warn!("the program has more uses than the agent can check; some may not fail over");
+        }
+
+        drop(uses);
+        if is_new {
             self.review_one(work.home, &work.usage);
             self.regions.iter().for_each(|region| region.check_wanted.notify_one());
         }
@@ -83,6 +89,7 @@ impl Relay {
         let region = self.regions[region].name().to_string();
         Some(match (outcome.cause, outcome.meaning) {
             (Some(cause), _) => Finding::Passes(cause),
+            (None, Meaning::Expired) => return None,
             // A dry run has no valid signature or MAC. A Region looks at those last.
             (None, Meaning::Allowed | Meaning::WrongData) => Finding::Serves,
             (None, Meaning::Failure) if outcome.answer.is_none() => Finding::Passes(Cause::NoAnswer { region }),
