@@ -395,3 +395,17 @@ tests:
               summary: "eu is not healthy: incomplete"
               description: "`meridian status` names the cause and the next step."
               runbook: "docs/health.md#incomplete"
+  - name: a use behind an agent that cannot fail over
+    interval: 1m
+    input_series:
+      - {series: 'meridian_agent_uses_without_failover{job="orders", instance="web-1"}', values: "0 2"}
+      - {series: 'meridian_agent_uses_without_failover{job="orders", instance="web-2"}', values: "0 0"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: MeridianAgentCannotFailOver
+        exp_alerts:
+          - exp_labels: {severity: warning, job: orders, instance: web-1}
+            exp_annotations:
+              summary: "2 uses behind the agent web-1 cannot fail over"
+              description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
+              runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"

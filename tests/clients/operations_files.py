@@ -65,7 +65,9 @@ def promtool(*arguments, **options):
 def every_metric_of_rules_and_dashboard_is_exposed():
     wanted = names_in(RULES.read_text()) | names_in(" ".join(expressions()))
     holds(len(wanted) > 20, f"only {sorted(wanted)} are used")
-    equal(sorted(wanted - exposed()), [])
+    # The script `agent` compares this table with the agent's own metrics.
+    of_agent = re.findall(r"^\| `(meridian_agent_\w+)`", PAGE.with_name("applications.md").read_text(), re.MULTILINE)
+    equal(sorted(wanted - exposed() - set(of_agent)), [])
 
 
 @claim

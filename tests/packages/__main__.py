@@ -10,7 +10,7 @@ import sys
 
 from . import bases, sources
 
-PARTS = ["image", "compose", "chart_templates", "chart", "debian", "release"]
+PARTS = ["image", "compose", "chart_templates", "chart", "debian", "agent_unit", "release"]
 
 
 def main(parts: list[str]) -> int:

@@ -283,3 +283,23 @@ groups:
           summary: "the {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: "Without a valid certificate, applications (api), or operators and other Regions (cluster), cannot connect to the Region. Regions ignore the dates of their authority, but clients such as the AWS CLI do not. Replace the certificate and reload the node."
           runbook: "docs/install.md#renew-certificates"
+  - name: meridian-agents
+    rules:
+      - alert: MeridianAgentCannotFailOver
+        # Agents run beside applications, so they belong to any job but `meridian`.
+        expr: meridian_agent_uses_without_failover > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} uses behind the agent {{ $labels.instance }} cannot fail over"
+          description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
+          runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
+  - name: meridian-agents
+    rules:
+      - alert: MeridianAgentCannotFailOver
+        # Agents run beside applications, so they belong to any job but `meridian`.
+        expr: meridian_agent_uses_without_failover > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} uses behind the agent {{ $labels.instance }} cannot fail over"
+          description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
+          runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
