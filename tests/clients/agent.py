@@ -13,6 +13,7 @@ import signal
 import socket
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 from unittest import mock
 
@@ -31,7 +32,7 @@ from harness.checks import about, claim, equal, fail, holds, refused, run
 from harness.cluster import COMMAND_SECONDS, output_of
 from harness.installed import API_PORT, Installed
 from harness.page import blocks
-from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate
+from harness.regions import ACCOUNT, AP, EU, US, arn, create, replicate, session
 from harness.signed import Connection
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "applications.md"
@@ -137,6 +138,7 @@ def unchanged_clients_work(agent):
             holds(agent.metric("sessions") >= known + issued, f"{issued} sessions were issued")
     with about("the audit log"):
         new = [it for it in records(EU)[before:] if it["userIdentity"].get("arn") or "Assume" in it["eventName"]]
+        new = [it for it in new if "failoverCheck" not in it.get("additionalEventData", {})]
         equal({it.get("additionalEventData", {}).get("failoverFrom") for it in new}, {US})
         callers = {
             it["userIdentity"]["arn"].split(":")[5].rpartition("/")[0] for it in new if it["eventName"] == "Decrypt"
@@ -171,10 +173,10 @@ def it_sends_nothing_to_a_region_whose_certificate_it_cannot_verify_until_sighup
 
 
 @claim
-def a_refusal_is_final_and_an_unlisted_region_is_not_used():
+def no_further_region_is_asked_after_a_refusal_and_an_unlisted_region_is_not_used():
     proxies = [Proxy(cluster, region) for region in (US, EU, AP)]
     us, eu, ap = proxies
-    disabled = key_in(EU, AP)
+    disabled, disabled_in_europe = key_in(EU, AP), key_in(EU, AP)
     with Agent(cluster, PATIENT, *(proxy.option for proxy in proxies)) as agent:
         admin[US].disable_key(KeyId=disabled)
         for _ in range(5):
@@ -182,8 +184,11 @@ def a_refusal_is_final_and_an_unlisted_region_is_not_used():
         refused("NotFoundException", None, agent.client().encrypt, KeyId="alias/absent", Plaintext=PLAIN)
         equal([len(us.seen), eu.seen, ap.seen], [6, [], []])
         us.fault = (500, "KMSInternalException")
-        admin[EU].disable_key(KeyId=disabled)
-        refused("DisabledException", None, agent.client().encrypt, KeyId=disabled, Plaintext=PLAIN)
+        admin[EU].disable_key(KeyId=disabled_in_europe)
+        fails("KMSInternalException", "has refused this call", agent.client().encrypt, KeyId=disabled, Plaintext=PLAIN)
+        fails(
+            "KMSInternalException", f"{EU}: Disabled", agent.client().encrypt, KeyId=disabled_in_europe, Plaintext=PLAIN
+        )
         equal([eu.seen, ap.seen], [["Encrypt"], []])
     with Agent(cluster, PATIENT, f"--region={US}", f"--region={EU}") as agent:
         fails("InvalidSignatureException", f"and not {AP}", agent.client(region=AP).list_keys)
@@ -232,10 +237,11 @@ def unchanged_clients_work_while_their_region_is_frozen_and_return_to_it():
         kms = agent.client()
         agent.await_usable(*HOSTS)
         kms.encrypt(KeyId="alias/app", Plaintext=PLAIN)
-        with frozen(cluster, US):
+        with ThreadPoolExecutor() as pool, frozen(cluster, US):
             unchanged_clients_work(agent)
-            unavailable(f"{single} is a single-Region key", kms.encrypt, KeyId=single, Plaintext=PLAIN)
-            unavailable("The request was not sent", kms.create_key)
+            waiting = [pool.submit(kms.encrypt, KeyId=single, Plaintext=PLAIN), pool.submit(kms.create_key)]
+            equal(wait(waiting, timeout=1).done, set(), "calls that can go nowhere else wait for their Region")
+        equal([call.exception() for call in waiting], [None, None])
         agent.await_usable(US)
         answered = kms.encrypt(KeyId=key, Plaintext=PLAIN)["ResponseMetadata"]["RequestId"]
         (record,) = [it for it in records(US) if it.get("requestID") == answered]
@@ -273,22 +279,29 @@ def only_what_is_safe_fails_over_when_the_region_is_killed():
         # The agent has the secret of no session that was issued elsewhere.
         sts = cluster.client("sts", US, f"https://{HOSTS[US]}:{API_PORT}")
         issued = sts.assume_role(RoleArn=ROLE, RoleSessionName="elsewhere")["Credentials"]
+        equal(agent.status()[0], 1, "not every use can fail over")
         cluster.stop(US, signal.SIGKILL)
         unchanged_clients_work(agent)
 
         with about("aliases"):
-            unavailable(f"was last seen as {key}", kms.encrypt, KeyId=two_keys, Plaintext=PLAIN)
-            unavailable(f"was last seen as {other}", kms.encrypt, KeyId=moved, Plaintext=PLAIN)
-            unavailable(f"{local} is a single-Region key, so", kms.encrypt, KeyId=local, Plaintext=PLAIN)
-            unavailable(f"{unseen} is a single-Region key there", kms.encrypt, KeyId=unseen, Plaintext=PLAIN)
-            unavailable(f"was last seen as {signer}", kms.sign, **signed)
+            unavailable("does not name the key's replica", kms.encrypt, KeyId=two_keys, Plaintext=PLAIN)
+            unavailable("does not name the key's replica", kms.encrypt, KeyId=moved, Plaintext=PLAIN)
+            unavailable("This is a single-Region key", kms.encrypt, KeyId=local, Plaintext=PLAIN)
+            unavailable("does not name the key's replica", kms.encrypt, KeyId=unseen, Plaintext=PLAIN)
+            unavailable("does not name the key's replica", kms.sign, **signed)
             holds(kms.verify(**signed, Signature=signature)["SignatureValid"], "the key last seen verifies")
             refused("KMSInvalidSignatureException", None, kms.verify, **signed | {"Message": b"x"}, Signature=signature)
         with about("replicas and grants"):
             equal(kms.decrypt(CiphertextBlob=far_blob["CiphertextBlob"])["KeyId"], arn(US, far))
             equal(kms.encrypt(KeyId=key, Plaintext=PLAIN, GrantTokens=[grant])["KeyId"], arn(US, key))
-            unavailable("No listed Region", foreign.decrypt, CiphertextBlob=lent_blob["CiphertextBlob"])
-            refused("AccessDeniedException", None, foreign.encrypt, KeyId=arn(US, lent), Plaintext=PLAIN)
+            fails(
+                "AccessDeniedException", "No listed Region", foreign.decrypt, CiphertextBlob=lent_blob["CiphertextBlob"]
+            )
+            with Agent(cluster, PATIENT, **stranger) as started_late:
+                late = started_late.client(credentials=STRANGER)
+                unavailable("No listed Region", late.decrypt, CiphertextBlob=lent_blob["CiphertextBlob"])
+                equal(started_late.client().decrypt(CiphertextBlob=far_blob["CiphertextBlob"])["Plaintext"], PLAIN)
+            fails("AccessDeniedException", "No listed Region", foreign.encrypt, KeyId=arn(US, lent), Plaintext=PLAIN)
 
         failed_over, use = (
             agent.metric(f'attempts_total{{outcome="ok",region="{EU}"}}'),
@@ -301,6 +314,9 @@ def only_what_is_safe_fails_over_when_the_region_is_killed():
             unavailable(f"an ARN of {EU}", kms.encrypt, KeyId=arn(EU, key), Plaintext=PLAIN)
             unavailable("belongs to one Region", kms.list_aliases)
             unavailable("The request was not sent", kms.disable_key, KeyId=key)
+            again = Config(retries={"total_max_attempts": 2})
+            retrying = session(US, *cluster.credentials()).client("kms", endpoint_url=agent.url, config=again)
+            unavailable("an earlier one may have taken effect", retrying.disable_key, KeyId=key)
         with about("signatures"):
             wrong = agent.client(credentials=(cluster.credentials()[0], "wrong"))
             unavailable("does not match", wrong.encrypt, **use)
@@ -321,7 +337,7 @@ def the_example_of_the_page_works_when_the_agent_starts_after_the_region_has_die
     access_key, secret = cluster.credentials()
     settings = clean_environment(AWS_ACCESS_KEY_ID=access_key, AWS_SECRET_ACCESS_KEY=secret)
     settings["PATH"] = os.pathsep.join([str(Path(cluster.binary).parent), str(Path(sys.executable).parent), os.defpath])
-    script = ["bash", "-ec", f"{commands}kill $!; wait $!"]
+    script = ["bash", "-ec", commands]
     done = subprocess.run(
         script, cwd=cluster.authority.parent, env=settings, capture_output=True, timeout=COMMAND_SECONDS
     )

@@ -63,6 +63,15 @@ SCRIPTS = {
     "scenarios": ["MERIDIAN"],
     # Runs unchanged clients behind `meridian agent`, against an installed cluster that loses a Region.
     "agent": ["MERIDIAN"],
+    # The agent's rules, checks and credentials, for programs with narrow permissions.
+    "agent_checks": ["MERIDIAN"],
+    # Compares `meridian readiness` with real calls: for each cause, and for drawn policies.
+    "readiness": ["MERIDIAN"],
+    "readiness_seeds": ["MERIDIAN"],
+    # Compares, copies and replicates the properties of keys.
+    "key_sets": ["MERIDIAN"],
+    # Disables a key while Regions are dead, frozen or restored, and follows docs/compromised-key.md.
+    "disable_everywhere": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
     "xks": ["MERIDIAN"],
     # Runs the recipes of docs/migration.md with two installed clusters and SoftHSM.

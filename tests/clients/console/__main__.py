@@ -46,7 +46,7 @@ def every_page() -> None:
     question = urlencode({"principal": scene.ALICE, "action": "kms:Decrypt", "key": MARKUP, "context": f"a={MARKUP}"})
     pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", f"access?{question}"]
     browser.resize(400, 800)
-    for page in [*pages, "audit", "drills", "search?" + urlencode({"q": MARKUP})]:
+    for page in [*pages, "audit", "drills", "readiness", "search?" + urlencode({"q": MARKUP})]:
         with about(f"the page {page!r}"):
             visit(page)
             eventually("every reading has arrived", lambda: "Asking the Regions" not in browser.texts("main")[0])
@@ -203,6 +203,7 @@ def open_pages_add_no_audit_records() -> None:
         return it.cluster.run("audit", "search", "--principal", "operator", "--output", "json").count("eventName")
 
     pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", "access", "audit", "drills"]
+    pages.append("readiness")
     visit("")
     eventually(
         "every Region has sent records",

@@ -97,9 +97,17 @@ def the_role_calls_every_region_and_is_denied_only_the_payroll() -> None:
 
 
 @claim
-def calls_continue_elsewhere_when_a_region_is_killed() -> None:
+def the_console_names_the_application_that_would_stop() -> None:
     it.console = Console.of(it.cluster)
     it.console.sign_in(browser)
+    browser.open(f"{it.console.base}readiness")
+    browser.shows("#callers", "role/Billing")
+    browser.shows("#causes", f"Its grant exists only in {US}.")
+    browser.shows("#causes code", f"meridian keys sync alias/orders --from {US}")
+
+
+@claim
+def calls_continue_elsewhere_when_a_region_is_killed() -> None:
     press("kill", US)
     browser.shows(f"#region-{US}.bad")
     # Only a failover sends these here.

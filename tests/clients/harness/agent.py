@@ -9,10 +9,11 @@ import signal
 import ssl
 import subprocess
 import threading
+import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, Self
 
@@ -83,6 +84,12 @@ class Agent:
         found = re.search(rf"^meridian_agent_{re.escape(series)} (\S+)$", self.get("/metrics")[1], re.MULTILINE)
         return float(found[1]) if found else 0
 
+    def status(self) -> tuple[int, list[dict]]:
+        """Returns the exit code and the uses of `meridian agent status`."""
+        command = [self.cluster.binary, "agent", "status", f"--address={self.address}", "--output=json"]
+        done = subprocess.run(command, capture_output=True, timeout=COMMAND_SECONDS)
+        return done.returncode, json.loads(done.stdout)["uses"]
+
     def await_usable(self, *regions: str) -> None:
         for region in regions:
             eventually(f"{region} is usable", lambda region=region: self.metric(f'region_usable{{region="{region}"}}'))
@@ -102,8 +109,14 @@ class Proxy(http.server.ThreadingHTTPServer):
         self.host, self.tls = cluster.hosts[region], ssl.create_default_context(cafile=cluster.authority)
         self.option = f"--endpoint={region}=http://127.0.0.1:{self.server_port}"
         self.fault: tuple[int, str] | str | None = None
-        # The operations of all requests but probes.
+        # Seconds for which each call of the program waits.
+        self.delay = 0.0
+        # Whether answers keep the header that Regions before version 0.5 lack.
+        self.reports_keys = True
+        # The operations of the program's calls, and the bodies and hosts of all requests.
         self.seen: list[str] = []
+        self.bodies: list[bytes] = []
+        self.hosts: set[str] = set()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
 
@@ -114,8 +127,14 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         proxy, body = self.server, self.rfile.read(int(self.headers["Content-Length"]))
         is_probe = self.headers.get("User-Agent", "").startswith("meridian-probe")
-        proxy.seen += [] if is_probe else [self.headers["X-Amz-Target"].partition(".")[2]]
+        is_probe |= "x-meridian-failover-check" in self.headers
+        proxy.seen += [] if is_probe else [self.headers.get("X-Amz-Target", "").partition(".")[2]]
+        proxy.bodies.append(body)
+        proxy.hosts.add(self.headers["Host"])
         fault = None if is_probe else proxy.fault
+        time.sleep(0 if is_probe else proxy.delay)
+
+        keys = None
         if isinstance(fault, tuple):
             status, body = fault[0], json.dumps({"__type": fault[1], "message": "Injected."}).encode()
         else:
@@ -123,14 +142,22 @@ class _Handler(http.server.BaseHTTPRequestHandler):
             region.request("POST", self.path, body, dict(self.headers))
             answer = region.getresponse()
             status, body = answer.status, answer.read()
+            keys = answer.getheader("x-meridian-key-regions")
             region.close()
         if fault == "lose":
             self.close_connection = True
             return
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
+        if keys and proxy.reports_keys:
+            self.send_header("x-meridian-key-regions", keys)
         self.end_headers()
         self.wfile.write(body)
+
+    def handle(self) -> None:
+        # The agent hangs up when it needs an answer no more.
+        with suppress(BrokenPipeError, ConnectionResetError):
+            super().handle()
 
     def log_message(self, *_: object) -> None:
         pass

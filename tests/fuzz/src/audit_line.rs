@@ -3,8 +3,8 @@
 use crate::audit_log::{self, DAY_FILE, DAY_START};
 use crate::vectors;
 use kms_audit::{
-    Event, Filter, Found, HistoryQuery, MemoryVolume, Search, SignedArchiveNote, SignedCheckpoint, key_requests,
-    look_up, tail,
+    Event, Filter, Found, HistoryQuery, MemoryVolume, ReadLine, Search, SignedArchiveNote, SignedCheckpoint,
+    key_requests, look_up, tail,
 };
 use kms_types::Timestamp;
 use std::time::{Duration, Instant};
@@ -14,6 +14,10 @@ const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Checks that all readers end and agree on the records of a file, and that a signed line has only one form.
 pub fn check(input: &[u8]) -> bool {
     if let Ok(line) = str::from_utf8(input) {
+        if let (ReadLine::Use(call), _) = ReadLine::parse(line) {
+            assert!(call.keys().is_none_or(|keys| keys.len() <= 2));
+            assert_eq!(ReadLine::parse(&call.to_line()).0, ReadLine::Use(call));
+        }
         let checkpoint = SignedCheckpoint::parse_line(line).ok().map(|checkpoint| checkpoint.to_line());
         if let Some(written) = checkpoint.or_else(|| Some(SignedArchiveNote::parse_line(line)?.to_line())) {
             assert_eq!(written, line);
