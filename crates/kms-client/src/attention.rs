@@ -145,7 +145,7 @@ fn without_replica(snapshot: &Snapshot) -> Vec<Item> {
         Some(item(text).with(Step::ReviewKeys(name.to_string())))
     };
     let items: Vec<Item> = holders.iter().filter_map(of_region).collect();
-    // A replica may also lack its material.
+    // A replica may also lack its material, or be disabled.
     if items.is_empty() && status.can_lose_before_cryptography_stops == Some(0) && snapshot.silent().next().is_none() {
         return status.cryptography.iter().cloned().map(item).collect();
     }

@@ -7,6 +7,7 @@ use kms_core::recovery::copies::Loss;
 use kms_proto::cluster::v1::{self as pb, CountCopiesRequest, Departure, LossSummary, PlanLossRequest, PlannedKey};
 use kms_types::{Invalid, KeyId, KeyMaterialId, RegionName};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use tonic::{Code, Response, Status};
 
 /// The usable copies of all multi-Region keys.
@@ -24,6 +25,23 @@ pub struct Copies {
     pub unknown: Vec<String>,
     /// The Regions whose keys are unknown.
     pub silent: Vec<SilentRegion>,
+    /// The copies that serve requests; `None` from a Region before version 0.5.
+    pub enabled: Option<EnabledCopies>,
+}
+
+/// The usable copies without the disabled replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct EnabledCopies {
+    /// Their lowest number for any material version; `None` if no key counts.
+    pub least: Option<u64>,
+    /// The number of keys that are disabled in some of their Regions.
+    pub partly_disabled_count: u64,
+    /// The first 100 of them.
+    pub partly_disabled: Vec<String>,
+    /// For each Region, how many of these keys are enabled only there.
+    pub only_in: BTreeMap<String, u64>,
+    /// The number of keys that are disabled in all their Regions. They do not count for `least`.
+    pub disabled_count: u64,
 }
 
 /// A Region that has not answered another one.
@@ -59,6 +77,13 @@ pub async fn count(client: &Client, through: &RegionName) -> Result<Copies> {
         unknown_count: counted.unknown_count,
         unknown: counted.unknown,
         silent: silent_regions(counted.silent),
+        enabled: counted.enabled.map(|enabled| EnabledCopies {
+            least: enabled.least,
+            partly_disabled_count: enabled.partly_disabled_count,
+            partly_disabled: enabled.partly_disabled,
+            only_in: enabled.only_in,
+            disabled_count: enabled.disabled_count,
+        }),
     })
 }
 

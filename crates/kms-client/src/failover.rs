@@ -39,6 +39,8 @@ pub struct Plan {
     pub waiting_rotations: Vec<String>,
     /// The keys that move, and are disabled or pending deletion in their primary Region now.
     pub not_enabled: Vec<String>,
+    /// The keys that move to a disabled replica, because no candidate has an enabled one.
+    pub disabled_in_target: Vec<String>,
     /// The aliases of the plan's keys in the Regions that answer, by key ID. Empty until [`Plan::add_names`].
     pub aliases: BTreeMap<String, BTreeSet<String>>,
     /// What stays in the Region that is left; `None` until [`Plan::add_names`], or if that Region does not answer.
@@ -75,7 +77,7 @@ pub struct Done {
 }
 
 /// Plans the departure of all keys from their primary Region `from`. Each goes to `to`, or else to the first Region of the
-/// cluster file that can take it. Changes nothing.
+/// cluster file that can take it. A disabled replica is the last choice. Changes nothing.
 ///
 /// # Errors
 /// Fails when no candidate answers with a majority.
@@ -213,6 +215,7 @@ impl Plan {
         }
         let (mut ready, mut blocked, mut without_replica) = (Vec::new(), Vec::new(), Vec::new());
         let mut not_enabled = Vec::new();
+        let mut disabled_in_target = Vec::new();
         for (key_id, offers) in keys {
             let (key_id, replicas) =
                 (key_id.to_owned(), offers.first().map_or(&[][..], |(_, key)| &key.replica_regions));
@@ -220,7 +223,9 @@ impl Plan {
                 Some((_, key)) => key.obstacle.clone(),
                 None => failures.get(wanted).map_or_else(|| format!("{wanted} was not asked"), ToString::to_string),
             };
-            if let Some((to, key)) = offers.iter().find(|(_, key)| key.obstacle.is_empty()) {
+            let able = offers.iter().filter(|(_, key)| key.obstacle.is_empty());
+            if let Some((to, key)) = able.min_by_key(|(_, key)| key.is_disabled_here) {
+                disabled_in_target.extend(key.is_disabled_here.then(|| key_id.clone()));
                 not_enabled.extend(key.is_not_enabled.then(|| key_id.clone()));
                 ready.push(Ready { key_id, epoch: key.epoch, to_region: (*to).to_owned() });
             } else if is_departure && replicas.is_empty() {
@@ -238,6 +243,7 @@ impl Plan {
             without_replica,
             waiting_rotations: Vec::from_iter(rotations),
             not_enabled,
+            disabled_in_target,
             aliases: BTreeMap::new(),
             staying: None,
         }
@@ -260,6 +266,10 @@ impl Plan {
             facts.push(("Ready", "none".to_owned()));
         }
         facts.extend(self.by_reason(&self.blocked).into_iter().map(|line| ("Blocked", line)));
+        if !self.disabled_in_target.is_empty() {
+            facts.push(("Disabled", self.list(&self.disabled_in_target)));
+            facts.push(("", "each moves to a disabled replica, which serves no request until EnableKey".to_owned()));
+        }
         if !self.not_enabled.is_empty() {
             facts.extend([("Not enabled", self.list(&self.not_enabled)), ("", format!("for each: {STARTS_DELETION}"))]);
         }

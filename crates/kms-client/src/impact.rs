@@ -16,6 +16,8 @@ pub struct Impact {
     pub need_primary: Option<u64>,
     /// Multi-Region keys that no other Region holds.
     pub without_replica: Option<u64>,
+    /// Multi-Region keys that are disabled in all their other Regions.
+    pub disabled_elsewhere: Option<u64>,
     /// Its single-Region keys.
     pub single_region: Option<u64>,
     /// Keys with material that is on its disk only, and in no backup.
@@ -43,6 +45,7 @@ pub fn of(snapshot: &Snapshot, region: &str) -> Impact {
         majority_remains: (status.regions_up > 0).then_some(remains),
         need_primary: census.map(|census| census.primary.saturating_sub(census.alone)),
         without_replica: census.map(|census| census.alone),
+        disabled_elsewhere: status.keys_enabled_only_in.as_ref().map(|keys| keys.get(region).copied().unwrap_or(0)),
         single_region: own.map(|own| own.single_region_key_count),
         without_backup: own.and_then(|own| own.keys_without_backup),
     }
@@ -69,7 +72,7 @@ pub struct Outage {
     pub region: String,
     /// Whether no Region reaches it either. Otherwise it may still serve applications.
     pub is_down: bool,
-    /// Its single-Region keys, and its multi-Region keys without a replica.
+    /// Its single-Region keys, and its multi-Region keys without an enabled replica.
     pub keys: u64,
     /// Its aliases that no Region which answers has.
     pub aliases: u64,
@@ -91,6 +94,7 @@ fn outage(snapshot: &Snapshot, region: &Watched, now_ms: u64) -> Outage {
     let (name, lone) = (region.name.as_str(), lone_aliases(snapshot, region));
     let (impact, is_down, is_known) = (of(snapshot, name), snapshot.is_down(name), lone.is_some());
     let (single, alone) = (impact.single_region.unwrap_or_default(), impact.without_replica.unwrap_or_default());
+    let disabled = impact.disabled_elsewhere.unwrap_or_default();
     let lone = lone.unwrap_or_default();
     let aliases = lone.count as u64;
     let names: Vec<&str> = lone.first.iter().map(|(name, _)| name.as_str()).collect();
@@ -98,6 +102,7 @@ fn outage(snapshot: &Snapshot, region: &Watched, now_ms: u64) -> Outage {
     let kinds = [
         (single, "single-Region key", String::new()),
         (alone, "multi-Region key", " without a replica".to_owned()),
+        (disabled, "multi-Region key", " whose replicas are disabled".to_owned()),
         (aliases, "alias", format!(" ({}{more})", names.join(", "))),
     ];
     let present = kinds.iter().filter(|(count, ..)| *count > 0);
@@ -109,5 +114,5 @@ fn outage(snapshot: &Snapshot, region: &Watched, now_ms: u64) -> Outage {
     let age = age.map(|age| format!(" It last answered {age} ago.")).unwrap_or_default();
     let verb = if is_down { "Stopped with" } else { "Unknown in" };
     let sentence = format!("{verb} {name}: {}.{age}", parts.join("; "));
-    Outage { region: name.to_owned(), is_down, keys: single + alone, aliases, is_known, sentence }
+    Outage { region: name.to_owned(), is_down, keys: single + alone + disabled, aliases, is_known, sentence }
 }

@@ -11,6 +11,7 @@ pub mod attention;
 pub mod audit;
 pub mod cluster;
 pub mod copies;
+pub mod disable;
 pub mod failover;
 pub mod fault_tolerance;
 pub mod impact;

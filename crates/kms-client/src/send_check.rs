@@ -1,7 +1,9 @@
 //! A server can run every call in a task of its own: the client is cloned, and the futures are `Send`.
 
 use crate::members::{MemberList, Supervision};
-use crate::{Client, Result, add, keys, members, promote, recover, remove, replace, rotation, status, trust, upgrade};
+use crate::{
+    Client, Result, add, disable, keys, members, promote, recover, remove, replace, rotation, status, trust, upgrade,
+};
 use kms_types::RegionName;
 
 /// Calls every reading and every procedure.
@@ -14,6 +16,7 @@ async fn everything(client: Client, region: RegionName, node: replace::NewNode) 
     promote::apply(client, &promote::plan(client, "key", region).await?).await?;
     promote::unreviewed(client, "key", region).await?;
     promote::attempt(client, "key", region).await?;
+    disable::apply(client, &disable::plan(client, "key").await?).await?;
     rotation::apply(client, &rotation::plan(client, "key", &[]).await?).await?;
     crate::failover::apply(client, &crate::failover::plan_departure(client, region, None).await?).await?;
     crate::operators::revoke(client, &kms_types::OperatorName::founder()).await?;

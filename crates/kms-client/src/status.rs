@@ -29,6 +29,7 @@ use kms_types::RegionName;
 use outlook::Outlook;
 use redundancy::Redundancy;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 /// One Region's status, or the reason why it did not answer.
 pub type StatusAnswer = Answer<RegionStatus>;
@@ -45,13 +46,17 @@ pub struct Status {
     pub control_changes_work: bool,
     /// How many more Regions may be lost before no majority is left.
     pub can_lose_before_control_changes_stop: usize,
-    /// How many more Regions may be lost before a multi-Region key has no usable copy; `None` if that is unknown or no
-    /// key counts.
+    /// How many more Regions may be lost before a multi-Region key has no usable and enabled copy; `None` if that is
+    /// unknown or no key counts.
     pub can_lose_before_cryptography_stops: Option<u64>,
     /// Multi-Region keys with material of which no Region has a usable copy; `None` if that is unknown.
     pub keys_without_usable_copy: Option<u64>,
     /// Multi-Region keys with material that only silent Regions can have; `None` if that is unknown.
     pub keys_with_unknown_copies: Option<u64>,
+    /// Multi-Region keys that are disabled in all their Regions; `None` if that is unknown.
+    pub keys_disabled_everywhere: Option<u64>,
+    /// For each Region, the number of its keys that are disabled in all their other Regions; `None` if that is unknown.
+    pub keys_enabled_only_in: Option<BTreeMap<String, u64>>,
     /// Multi-Region keys whose primary Region is unreachable; `None` if that is unknown.
     pub keys_with_unreachable_primary: Option<u64>,
     /// Regions that the leader does not reach.
@@ -137,6 +142,8 @@ impl Status {
             can_lose_before_cryptography_stops: outlook.redundancy.spare(),
             keys_without_usable_copy: counted.map(|counted| counted.without_copy_count),
             keys_with_unknown_copies: counted.map(|counted| counted.unknown_count),
+            keys_disabled_everywhere: counted.and_then(|counted| Some(counted.enabled.as_ref()?.disabled_count)),
+            keys_enabled_only_in: counted.and_then(|counted| Some(counted.enabled.as_ref()?.only_in.clone())),
             keys_with_unreachable_primary: primaries::unreachable(&answers).map(|counts| counts.values().sum()),
             cut_off_regions: group.cut_off.clone(),
             regions_in_other_groups: group.strangers.clone(),

@@ -29,6 +29,7 @@
 #![cfg_attr(not(test), deny(clippy::indexing_slicing, clippy::arithmetic_side_effects))]
 
 pub mod control;
+pub mod disable;
 pub mod lease;
 pub mod orders;
 pub mod reconcile;

@@ -355,6 +355,11 @@ impl AuditDetails {
         }
     }
 
+    /// Records the key of an operator's call, about which no policy decides.
+    pub(crate) fn add_key(&self, arn: &kms_types::KeyArn) {
+        self.0.lock().resources.push((arn.to_string().into(), arn.account));
+    }
+
     /// Returns the data so far.
     #[must_use]
     pub fn collected(&self) -> Collected {

@@ -79,6 +79,11 @@ impl KeyEntry {
         Self { state: self.record.state_at(time), ..self }
     }
 
+    /// Returns the entry of a key whose store has yet to apply an order to disable it.
+    pub(crate) fn disabled(self) -> Self {
+        if self.state == KeyState::Enabled { Self { state: KeyState::Disabled, ..self } } else { self }
+    }
+
     /// Returns the key's ARN in this Region.
     #[must_use]
     pub fn arn(&self) -> KeyArn {

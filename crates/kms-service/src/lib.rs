@@ -15,6 +15,7 @@ mod call_record;
 mod caller;
 mod compiled_policies;
 mod confirmation;
+mod disable;
 mod entry;
 mod error;
 mod explain;
@@ -59,6 +60,7 @@ pub use authorise::key_access::{KeyAccess, ProposedGrant, ProposedKey};
 pub use background::{FormerKeys, Progress, SetAsideError};
 pub use call_record::{CallLog, CallRecord};
 pub use caller::{AuditDetails, Caller, Collected, Identity, IdentityKind, Origin, TlsConnection};
+pub use disable::{CommittedOrder, DisableConfirmation, DisableError};
 pub use entry::KeyEntry;
 pub use error::{KeyMisuse, KmsError, Validation};
 pub use explain::{AccessExplanation, AccessQuestion, ExplainedDecision, source_words};
@@ -83,7 +85,7 @@ pub use kms_policy::{Action, XKS_METADATA};
 pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, TokenKey, WebIdentity};
 pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};
-pub use operator::{FoundKey, MaterialReports};
+pub use operator::{FoundKey, HolderReports};
 pub use ports::{
     Clock, Committed, ControlLog, ControlLogError, KeyRoom, NotBegun, PeerError, Peers, PortFuture, RegionalLog,
     RegionalLogError, ReplicaAccess, ReplicaReport, Work, WorkKind, Workers,

@@ -1,15 +1,15 @@
 //! Operations for operators: finding keys of any account, and completing a rotation without some Regions.
 
 use crate::background::Progress;
-use crate::{AuditDetails, Identity, KmsError, Service};
+use crate::{AuditDetails, Identity, KmsError, ReplicaReport, Service};
 use kms_core::control::KeySet;
 use kms_core::regional::KeyRecord;
 use kms_types::{AccountId, KeyArn, KeyId, KeyMaterialId, KeyRef, RegionName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The materials of a key that each holding Region has installed; `None` for a Region that did not respond.
-pub type MaterialReports = BTreeMap<RegionName, Option<Vec<KeyMaterialId>>>;
+/// The report of each Region that holds a key; `None` for a Region that did not respond.
+pub type HolderReports = BTreeMap<RegionName, Option<ReplicaReport>>;
 
 /// A key that an operator has named, with the data that this Region has about it. The Region may hold no replica.
 #[derive(Clone, Debug)]
@@ -98,11 +98,11 @@ impl Service {
         }
     }
 
-    /// Asks every holding Region for the materials of the key that it has installed.
-    pub async fn reported_materials(&self, set: &KeySet) -> MaterialReports {
+    /// Asks every holding Region for its key state and its installed materials.
+    pub async fn holder_reports(&self, set: &KeySet) -> HolderReports {
         let asks = set.holders.keys().map(|region| async move {
             let report = self.peers().replica_report(region, &set.key_id, self.config().peer_deadline).await;
-            (region.clone(), report.ok().map(|report| report.materials))
+            (region.clone(), report.ok())
         });
         futures::future::join_all(asks).await.into_iter().collect()
     }

@@ -8,6 +8,7 @@ use crate::entry::{Home, Live};
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry, KmsError};
 use kms_core::control::{ControlChange, ControlState};
+use kms_core::disable::DisableOrder;
 use kms_core::recovery::behind::Knowledge;
 use kms_core::regional::{KeyRecord, LastUse, RegionalChange, RegionalState};
 use kms_types::{AccountId, AliasName, KeyId, Partition, RegionName, Timestamp};
@@ -48,6 +49,12 @@ struct States {
     time: Timestamp,
     /// Counts changes of keys, aliases and residency rules.
     revision: u64,
+}
+
+impl States {
+    fn has_disable_order(&self, key_id: &KeyId) -> bool {
+        self.control.key_set(key_id).is_some_and(|set| set.disable_order != DisableOrder::NONE)
+    }
 }
 
 impl PublishedState {
@@ -190,6 +197,8 @@ impl PublishedState {
     /// Publishes regional rows.
     pub fn absorb_regional(&self, changes: &[RegionalChange]) {
         let mut states = self.states.write();
+        // The state of these keys depends on two rows, so requests must not see one without the other.
+        let mut with_order = BTreeSet::new();
         for change in changes {
             if let RegionalChange::PutKey(new) = change
                 && let Some(old) = states.regional.key(&new.key_id)
@@ -199,6 +208,12 @@ impl PublishedState {
             }
             states.regional.absorb(change);
             match change {
+                RegionalChange::PutKey(record) if states.has_disable_order(&record.key_id) => {
+                    with_order.insert(record.key_id);
+                }
+                RegionalChange::PutStamps(key_id, _) if states.has_disable_order(key_id) => {
+                    with_order.insert(*key_id);
+                }
                 RegionalChange::PutKey(record) => self.publish(&mut states, &record.key_id),
                 RegionalChange::DeleteKey(key_id) => self.publish(&mut states, key_id),
                 RegionalChange::PutAlias(alias) => {
@@ -235,6 +250,10 @@ impl PublishedState {
                     self.with_live(key_id, |live| live.last_use.restore(last_use));
                 }
             }
+        }
+
+        for key_id in &with_order {
+            self.publish(&mut states, key_id);
         }
         states.regional.forget_revoked_grants();
     }
@@ -373,7 +392,9 @@ impl PublishedState {
             None => states.policies.compiled(&record.policy, record.policy_names, &key_id),
         };
         let aliases = states.regional.aliases_of(&key_id).cloned().collect();
+        let order = set.as_ref().and_then(|set| set.pending_order(&states.regional, &record));
         let entry = KeyEntry::new(Arc::clone(&self.home), record, set, policy, aliases, live).at(states.time);
+        let entry = if order.is_some() { entry.disabled() } else { entry };
         self.entries.pin().insert(key_id, Arc::new(entry));
     }
 }

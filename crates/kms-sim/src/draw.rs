@@ -380,6 +380,7 @@ fn set_key(body: &mut ControlBody, other: KeyId) {
         | ControlBody::MovePrimaries(_)
         | ControlBody::ReplicasReady(_)
         | ControlBody::Operators(_)
+        | ControlBody::DisableEverywhere(_)
         | ControlBody::ReportDestroyed(_)
         | ControlBody::Recovery(_)
         | ControlBody::Identity(_) => {}

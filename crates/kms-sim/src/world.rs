@@ -12,6 +12,7 @@ mod client;
 mod converge;
 mod departure;
 mod directory;
+mod disable;
 mod event;
 mod excuse;
 mod failover;

@@ -80,6 +80,8 @@ pub struct Holder {
     pub primary: bool,
     /// Its state in the control log.
     pub status: HolderState,
+    /// Its `KeyState`, as in the AWS KMS API; `None` if it did not answer, or has no key resource yet.
+    pub key_state: Option<String>,
     /// Whether it has the staged material; `None` if nothing is staged or it was not asked.
     pub has_staged_material: Option<bool>,
     /// Whether it has the current material; `None` if it did not answer.
@@ -136,6 +138,7 @@ impl Description {
             region: holder.region,
             primary: holder.primary,
             status: holder.status.into(),
+            key_state: holder.key_state,
             has_staged_material: holder.has_staged_material,
             has_current_material: holder.has_current_material,
             unopened_materials: holder.unopened_materials,

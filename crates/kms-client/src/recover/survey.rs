@@ -123,10 +123,11 @@ impl NewGroup {
         )
     }
 
-    /// Returns the Region to which the primary of a key can be moved; `None` if the key is lost.
+    /// Returns the Region to which the primary of a key can be moved, an enabled replica first; `None` if the key is lost.
     pub(super) fn promote_to<'a>(&'a self, key: &'a AffectedKey) -> Option<&'a String> {
-        let mut survivors = self.survivors().map(|survivor| &survivor.region);
-        survivors.find(|region| key.living_regions.contains(region)).or(key.living_regions.first())
+        let survivors = self.survivors().map(|survivor| &survivor.region);
+        let able = survivors.filter(|region| key.living_regions.contains(region)).chain(&key.living_regions);
+        able.min_by_key(|region| key.disabled_regions.contains(region))
     }
 
     /// Returns a text that identifies the plan: the epoch of the group, the logs of the survivors and the lost members.

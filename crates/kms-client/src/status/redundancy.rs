@@ -1,7 +1,7 @@
 //! How many Regions the multi-Region keys can still lose.
 
 use super::{StatusAnswer, group};
-use crate::copies::{self, Copies};
+use crate::copies::{self, Copies, EnabledCopies};
 use crate::text::list_of;
 use crate::{Client, ClientError, Result};
 use kms_core::control::FormatLevel;
@@ -17,7 +17,9 @@ impl Redundancy {
 
     /// Returns how many Regions may be lost; `None` if that is unknown or no key counts.
     pub(super) fn spare(&self) -> Option<u64> {
-        Some(self.0.as_ref().ok()?.least_copies?.saturating_sub(1))
+        let counted = self.0.as_ref().ok()?;
+        let least = counted.enabled.as_ref().map_or(counted.least_copies, |enabled| enabled.least);
+        Some(least?.saturating_sub(1))
     }
 
     pub(super) fn sentences(&self) -> Vec<String> {
@@ -43,8 +45,14 @@ impl Redundancy {
             ));
         }
         if sentences.is_empty() {
-            sentences.push(headline(counted.least_copies));
+            sentences.push(match &counted.enabled {
+                Some(enabled) if enabled.partly_disabled_count > 0 || enabled.disabled_count > 0 => {
+                    enabled_headline(enabled.least)
+                }
+                _ => headline(counted.least_copies),
+            });
         }
+        sentences.extend(counted.enabled.iter().flat_map(about_disabled_keys));
         sentences
     }
 }
@@ -75,6 +83,38 @@ fn headline(least_copies: Option<u64>) -> String {
             copies.saturating_sub(1)
         ),
     }
+}
+
+/// Returns the headline for a cluster with disabled keys.
+fn enabled_headline(least: Option<u64>) -> String {
+    match least {
+        None => "Cryptography: no multi-Region key is enabled.".to_owned(),
+        Some(0) => "Cryptography: at least one multi-Region key has no enabled copy in a reachable Region.".to_owned(),
+        Some(1) => {
+            "Cryptography: at least one multi-Region key has an enabled copy in one reachable Region only, and stops \
+             if that Region is lost."
+                .to_owned()
+        }
+        Some(copies) => format!(
+            "Cryptography: every multi-Region key in use is enabled in at least {copies} reachable Regions, and survives \
+             the loss of {} of them.",
+            copies.saturating_sub(1)
+        ),
+    }
+}
+
+fn about_disabled_keys(enabled: &EnabledCopies) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if enabled.partly_disabled_count > 0 {
+        let keys = list_of(enabled.partly_disabled_count, &enabled.partly_disabled);
+        sentences
+            .push(format!("Cryptography: these multi-Region keys are disabled in some of their Regions ({keys})."));
+    }
+    if enabled.disabled_count > 0 {
+        let keys = crate::text::counted(enabled.disabled_count, "multi-Region key");
+        sentences.push(format!("Cryptography: the count leaves out {keys}, disabled in all Regions."));
+    }
+    sentences
 }
 
 #[cfg(test)]

@@ -63,7 +63,7 @@ pub struct RegionStatus {
     pub single_region_key_count: u64,
     /// Multi-Region keys in the control log, whether held here or not.
     pub key_set_count: u64,
-    /// The fewest reachable Regions that have the newest material of a multi-Region key.
+    /// The fewest reachable Regions that have the newest material of a multi-Region key, and have not disabled it.
     pub least_living_holders: Option<u64>,
     /// Keys whose current material it lacks.
     pub keys_behind: u64,

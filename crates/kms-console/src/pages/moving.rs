@@ -120,6 +120,9 @@ fn shown(visit: &Visit, Planned { plan, facts }: &Planned) -> Shown {
     };
     let mut figures =
         vec![figure(plan.ready.len(), Badge::good, "ready to move"), figure(plan.blocked.len(), Badge::bad, "blocked")];
+    if !plan.disabled_in_target.is_empty() {
+        figures.push(figure(plan.disabled_in_target.len(), Badge::bad, "disabled in the new primary Region"));
+    }
     if plan.is_departure {
         figures.push(figure(plan.without_replica.len(), Badge::warn, "without a replica"));
         figures.push(figure(plan.waiting_rotations.len(), Badge::warn, "with a rotation that waits for the Region"));

@@ -117,6 +117,7 @@ fn cryptography(status: &Status, outages: &[Outage]) -> Badge {
     {
         (_, Some(keys @ 1..), _) => Badge::unknown(format!("Unknown for {}", counted(grouped(keys), "key"))),
         (None, ..) => Badge::unknown("Unknown"),
+        (.., None) if status.keys_disabled_everywhere > Some(0) => Badge::plain("No multi-Region key is enabled"),
         (.., None) => Badge::plain("No multi-Region key yet"),
         (.., Some(spare)) => can_lose(spare),
     }

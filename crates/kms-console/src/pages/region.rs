@@ -85,7 +85,7 @@ fn figures(region: &Watched, impact: Impact, lone: Option<u64>, can_move: bool) 
     };
     let known = |count: Option<u64>| count.ok_or_else(|| unknown_since(region));
     let keys = |filter| link("keys", &[("primary", name), (filter, "1")]);
-    let figures = vec![
+    let mut figures = vec![
         figure(
             known(impact.need_primary),
             Badge::warn,
@@ -117,6 +117,10 @@ fn figures(region: &Watched, impact: Impact, lone: Option<u64>, can_move: bool) 
             String::new(),
         ),
     ];
+    if let Some(count @ 1..) = impact.disabled_elsewhere {
+        let meaning = ["multi-Region key has only disabled replicas", "multi-Region keys have only disabled replicas"];
+        figures.push(figure(Ok(count), Badge::bad, meaning, String::new()));
+    }
     Figures { figures }
 }
 

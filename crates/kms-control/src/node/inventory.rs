@@ -97,6 +97,7 @@ pub(crate) fn page_to_pb(page: InventoryPage) -> pb::InventoryResponse {
         created_at_ms: stored.created_at.millis(),
         material_ids: stored.materials.iter().map(|id| id.as_bytes().to_vec().into()).collect(),
         awaits_deletion: stored.awaits_deletion,
+        is_disabled: stored.is_disabled,
     };
     pb::InventoryResponse { keys: page.keys.into_iter().map(key).collect(), truncated: page.truncated }
 }
@@ -107,6 +108,7 @@ fn key_from_pb(key: &pb::StoredKey) -> Option<(KeyId, StoredKey)> {
         created_at: Timestamp::from_millis(key.created_at_ms),
         materials: materials.collect::<Option<_>>()?,
         awaits_deletion: key.awaits_deletion,
+        is_disabled: key.is_disabled,
     };
     Some((KeyId::parse(&key.key_id).ok()?, stored))
 }

@@ -1,5 +1,6 @@
 //! Applies control commands to the state. Only these checks count: a proposer checks first just to fail early.
 
+mod disable;
 mod failover;
 mod identity;
 mod import;
@@ -16,6 +17,7 @@ use super::{
     Refusal, RegionEntry, RegionRecovery, RegionRole, RegisterRegion, SetRotation, SharedChange, StageMaterial,
     UpdatePrimary,
 };
+use crate::disable::DisableOrder;
 use crate::regional::KeyStamps;
 use crate::{LogPosition, RotationSchedule};
 use kms_types::{KeyId, KeySpec, Origin, RegionName, RotationType, Timestamp, limits};
@@ -85,6 +87,7 @@ impl ControlState {
             ControlBody::ActivateMaterial(body) => self.activate_material(region, at, body),
             ControlBody::SetRotation(body) => self.set_rotation(region, at, body),
             ControlBody::UpdatePrimary(body) => self.update_primary(body),
+            ControlBody::DisableEverywhere(key_id) => self.disable_everywhere(key_id, at),
             ControlBody::MovePrimaries(body) => self.move_primaries(body),
             ControlBody::Operators(body) => {
                 let operators = self.operators.as_deref().cloned().unwrap_or_default().changed(at, body)?;
@@ -183,6 +186,7 @@ impl ControlState {
             holders: BTreeMap::from([(region.clone(), holder)]),
             rotation: None,
             rotation_set_at: Timestamp::default(),
+            disable_order: DisableOrder::NONE,
             primary_claim: None,
             on_demand_rotations: 0,
             materials: first.collect(),
@@ -205,7 +209,7 @@ impl ControlState {
             let sealed = body.boxes.get(&material.material_id).ok_or(Refusal::BoxesMismatch)?;
             material.boxes.insert(body.replica.clone(), sealed.clone());
         }
-        let holder = Holder::new(at, body.initial.clone());
+        let holder = Holder { added_after: set.lifted_order(), ..Holder::new(at, body.initial.clone()) };
         set.holders.insert(body.replica.clone(), holder);
         put(set)
     }
@@ -216,8 +220,11 @@ impl ControlState {
         let before = std::mem::replace(&mut holder.status, HolderStatus::Ready);
         if let (HolderStatus::Creating(properties), true) = (before, self.format_level >= FormatLevel::RECOVERY) {
             let is_stamped = self.format_level >= FormatLevel::STAMPS;
-            let stamps =
-                is_stamped.then(|| KeyStamps { base: self.beginning(key_id, region, holder), ..KeyStamps::default() });
+            let stamps = is_stamped.then(|| KeyStamps {
+                base: self.beginning(key_id, region, holder),
+                disable_order: holder.added_after,
+                ..KeyStamps::default()
+            });
             // A key that returns from a backup has its own already.
             let restored = holder.kept.take().filter(|_| is_stamped);
             holder.kept =

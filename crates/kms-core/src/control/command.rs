@@ -110,6 +110,8 @@ pub enum ControlBody {
     RestoreKeySet(RestoreKeySet),
     /// Reports single-Region keys that the proposing Region has destroyed.
     ReportDestroyed(ReportDestroyed),
+    /// Disables a key in all its Regions; see [`crate::disable`].
+    DisableEverywhere(KeyId),
 }
 
 impl ControlBody {

@@ -9,6 +9,7 @@ use super::{
     AddReplica, ControlBody, ControlChange, ControlState, CreateKeySet, InitialProperties, KeptProperties,
     MembershipBody, PutResidencyRules, RecoveryBody,
 };
+use crate::disable::DisableOrder;
 use kms_types::{IamName, NameEpoch, limits};
 use std::collections::BTreeMap;
 
@@ -99,7 +100,8 @@ impl FormatLevel {
                  some."
             }
             Self::APPLICATIONS => {
-                "Every Region runs version 0.5 or later, so every new backup names its certificate authority."
+                "Every Region runs version 0.5 or later, so every new backup names its certificate authority. An \
+                 operator can disable a key in all its Regions."
             }
             _ => "",
         }
@@ -117,6 +119,15 @@ impl ControlBody {
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         match self {
+            Self::DisableEverywhere(_) | Self::Recovery(RecoveryBody::ReturnDisableOrder(..)) => {
+                FormatLevel::APPLICATIONS
+            }
+            Self::RestoreKeySet(body) if body.0.disable_order != DisableOrder::NONE => FormatLevel::APPLICATIONS,
+            Self::Recovery(RecoveryBody::RestoreMaterial(body))
+                if body.joins.as_ref().is_some_and(KeptProperties::has_disable_order) =>
+            {
+                FormatLevel::APPLICATIONS
+            }
             Self::RestoreKeySet(body) if body.0.primary_claim.is_some() => FormatLevel::EVIDENCE,
             Self::Recovery(RecoveryBody::RestoreMaterial(body))
                 if body.joins.as_ref().is_some_and(KeptProperties::has_lineage) =>

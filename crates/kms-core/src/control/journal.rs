@@ -41,11 +41,12 @@ pub enum SharedChange {
     ChangeMembers,
     RestoreKeySet,
     ChangeOperators,
+    DisableEverywhere,
 }
 
 impl SharedChange {
     /// Every kind.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::CreateKeySet,
         Self::AddReplica,
         Self::RemoveReplica,
@@ -63,6 +64,7 @@ impl SharedChange {
         Self::ChangeMembers,
         Self::RestoreKeySet,
         Self::ChangeOperators,
+        Self::DisableEverywhere,
     ];
 
     /// Returns the kind of change that a command makes, or `None` if the journal does not record it.
@@ -78,6 +80,7 @@ impl SharedChange {
             ControlBody::SetRotation(_) => Self::SetRotation,
             ControlBody::UpdatePrimary(_) | ControlBody::MovePrimaries(_) => Self::UpdatePrimary,
             ControlBody::Operators(_) => Self::ChangeOperators,
+            ControlBody::DisableEverywhere(_) => Self::DisableEverywhere,
             ControlBody::OfferImportedMaterial(_) => Self::OfferImportedMaterial,
             ControlBody::WithdrawImportedMaterial { .. } => Self::WithdrawImportedMaterial,
             ControlBody::PutResidencyRules(_) => Self::PutResidencyRules,
@@ -129,6 +132,7 @@ impl SharedChange {
             Self::WithdrawImportedMaterial => "WithdrawImportedMaterial",
             Self::PutResidencyRules => "PutResidencyRules",
             Self::ChangeOperators => "ChangeOperators",
+            Self::DisableEverywhere => "DisableEverywhere",
             Self::ChangePrincipals => "ChangePrincipals",
             Self::CreateSessionKey => "CreateSessionKey",
             Self::TrustSealingKey => "TrustSealingKey",

@@ -2,6 +2,7 @@
 
 use super::{FormatLevel, InitialProperties, KeptProperties};
 use crate::RotationSchedule;
+use crate::disable::DisableOrder;
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, Origin, RegionName, RotationType, Timestamp};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +40,8 @@ pub struct KeySet {
     pub rotation: Option<RotationSchedule>,
     /// When a caller last set `rotation`, by which a restore orders its sources. Zero below [`super::FormatLevel::STAMPS`].
     pub rotation_set_at: Timestamp,
+    /// The latest order to disable the key in all its Regions.
+    pub disable_order: DisableOrder,
     /// On-demand rotations so far.
     pub on_demand_rotations: u32,
     /// All material versions, oldest first. Only the last one may be staged, that is, not activated yet. An EXTERNAL
@@ -51,6 +54,8 @@ pub struct KeySet {
 pub struct Holder {
     /// When the Region was added.
     pub added_at: Timestamp,
+    /// The order that does not bind this replica, because the primary key was enabled again before it was replicated.
+    pub added_after: DisableOrder,
     /// Whether the Region's key resource is ready.
     pub status: HolderStatus,
     /// Versions whose box the Region reported as not opening. Other holders seal them again.
@@ -64,7 +69,13 @@ impl Holder {
     /// Creates the entry of a Region that was just added.
     #[must_use]
     pub fn new(added_at: Timestamp, initial: InitialProperties) -> Self {
-        Self { added_at, status: HolderStatus::Creating(initial), unopened: BTreeSet::new(), kept: None }
+        Self {
+            added_at,
+            added_after: DisableOrder::NONE,
+            status: HolderStatus::Creating(initial),
+            unopened: BTreeSet::new(),
+            kept: None,
+        }
     }
 }
 

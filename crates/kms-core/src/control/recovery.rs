@@ -3,6 +3,7 @@
 use super::{
     FileKind, Fingerprints, FormatLevel, InitialProperties, Positions, ReportPositions, RestoreMaterial, SealedBox,
 };
+use crate::disable::DisableOrder;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -136,6 +137,11 @@ impl KeptProperties {
         }
     }
 
+    /// Returns whether the key state carries an order to disable the key.
+    pub(super) fn has_disable_order(&self) -> bool {
+        self.stamps.as_ref().is_some_and(|stamps| stamps.disable_order != DisableOrder::NONE)
+    }
+
     /// Returns whether the resource has returned from a source.
     pub(super) fn has_lineage(&self) -> bool {
         self.stamps.as_ref().is_some_and(|stamps| stamps.lineage.is_some())
@@ -143,7 +149,9 @@ impl KeptProperties {
 
     /// Returns the level of a command with these properties. `otherwise` is its level without them.
     pub(super) fn level(&self, otherwise: FormatLevel) -> FormatLevel {
-        if self.has_lineage() {
+        if self.has_disable_order() {
+            FormatLevel::APPLICATIONS
+        } else if self.has_lineage() {
             FormatLevel::EVIDENCE
         } else if self.stamps.is_some() || self.awaits_deletion {
             FormatLevel::STAMPS
@@ -162,6 +170,9 @@ fn kept_stamps(record: &KeyRecord, stamps: &KeyStamps, level: FormatLevel) -> Op
     let lineage = stamps.lineage.filter(|_| level >= FormatLevel::EVIDENCE);
     let mut kept = KeyStamps { listed: Stamp::UNKNOWN, lineage, ..stamps.clone() };
     kept.own.retain(|property, _| !matches!(property, Property::Import(id) if record.has_material(id)));
+    if level < FormatLevel::APPLICATIONS {
+        kept.disable_order = DisableOrder::NONE;
+    }
     // The key set has the schedule with its own time.
     kept.own.remove(&Property::Rotation);
     let deleted = record.materials.iter().filter(|it| !it.is_present() && stamps.listed > Stamp::at(record.created_at));
@@ -231,6 +242,9 @@ pub enum RecoveryBody {
     ReportFingerprints(BTreeMap<FileKind, String>),
     /// Reports how far the proposing Region's own changes go. Needs [`FormatLevel::EVIDENCE`].
     ReportPositions(ReportPositions),
+    /// Returns an order that the proposing holder has applied, and that the control log has lost. Needs
+    /// [`FormatLevel::APPLICATIONS`].
+    ReturnDisableOrder(KeyId, DisableOrder),
 }
 
 impl super::KeySet {

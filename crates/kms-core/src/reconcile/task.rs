@@ -12,7 +12,8 @@ use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::recovery::unstamped::migrated_expiries;
 use crate::regional::{
-    InstallMaterial, KeyRecord, KeyStamps, NewMaterial, Property, RegionalBody, RegionalState, Removal, Stamp,
+    InstallMaterial, KeyRecord, KeyStamps, Lifecycle, NewMaterial, Property, RegionalBody, RegionalState, Removal,
+    Stamp,
 };
 use crate::steady_clock::STEP;
 use kms_types::{AccountId, DayLength, KeyId, KeyMaterialId, RegionName, Timestamp};
@@ -118,6 +119,10 @@ impl Place<'_> {
         if let Some(body) = migrated.and_then(|cells| change(self.regional, cells)) {
             return Some(Task::Submit(body));
         }
+        if let Some(task) = set.zip(record).and_then(|(set, record)| self.exchange_disable_order(set, record)) {
+            return Some(task);
+        }
+
         let may_hold = |holder: &RegionName| {
             (holder != self.region || self.has_sealing_key)
                 && set.is_none_or(|set| forbidding(self.control, set, record, holder).is_none())
@@ -156,6 +161,21 @@ impl Place<'_> {
         }
         let step = step?;
         Some(self.task_for(step, *key_id, set, record).unwrap_or(Task::Wait))
+    }
+
+    /// Returns the task that applies the latest order to disable the key, or returns it to a control log that lacks it.
+    fn exchange_disable_order(&self, set: &KeySet, record: &KeyRecord) -> Option<Task> {
+        if set.holders.get(self.region)?.added_at != record.created_at {
+            return None;
+        }
+        if let Some(order) = set.pending_order(self.regional, record) {
+            let body = RegionalBody::ApplyDisableOrder(set.key_id, order);
+            return (record.lifecycle != Lifecycle::Creating).then_some(Task::Submit(body));
+        }
+
+        let applied = self.regional.stamps(record).disable_order;
+        let is_lost = applied > set.disable_order && self.control.format_level() >= FormatLevel::APPLICATIONS;
+        is_lost.then_some(Task::Propose(ControlBody::Recovery(RecoveryBody::ReturnDisableOrder(set.key_id, applied))))
     }
 
     /// Returns the task that brings the control log's copy of the properties and the key resource to their merge. The
@@ -335,7 +355,8 @@ impl Place<'_> {
             // A control log that has gone back lacks the key state with which the resource was created.
             let logged = kept.stamps.as_ref().map(|stamps| stamps.of(&Property::State));
             let own = self.regional.stamps(record).own.get(&Property::State).copied();
-            disabled = !kept.enabled || own > logged;
+            let logged_order = kept.stamps.as_ref().map(|stamps| stamps.disable_order).unwrap_or_default();
+            disabled = !kept.enabled || own > logged || self.regional.stamps(record).disable_order > logged_order;
         }
         Some(Task::Install(Install { set: Arc::clone(set), materials: ids, complete, disabled }))
     }
@@ -350,7 +371,10 @@ impl Place<'_> {
                 awaits_deletion: false,
                 stamps: match &holder.kept {
                     Some(kept) => kept.stamps.clone(),
-                    None => Some(KeyStamps::since(self.control.beginning(&set.key_id, self.region, holder))),
+                    None => Some(KeyStamps {
+                        disable_order: holder.added_after,
+                        ..KeyStamps::since(self.control.beginning(&set.key_id, self.region, holder))
+                    }),
                 },
             },
             HolderStatus::Ready => self.lost_properties(set)?,

@@ -117,8 +117,7 @@ impl KeyBackup {
 fn without_boxes(set: &KeySet) -> KeySet {
     let mut set = set.clone();
     for holder in set.holders.values_mut() {
-        *holder =
-            Holder { added_at: holder.added_at, status: HolderStatus::Ready, unopened: BTreeSet::new(), kept: None };
+        *holder = Holder { status: HolderStatus::Ready, unopened: BTreeSet::new(), kept: None, ..*holder };
     }
     for sealed in set.materials.iter_mut().flat_map(|version| version.boxes.values_mut()) {
         sealed.bytes.clear();

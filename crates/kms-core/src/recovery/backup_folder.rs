@@ -51,6 +51,7 @@ impl RegionalBody {
             | Self::ExpectMaterial(_)
             | Self::SettleMaterial { .. }
             | Self::ForgetMaterial { .. }
+            | Self::ApplyDisableOrder(..)
             | Self::RecordUse(_)
             | Self::StartDeletionClock { .. }
             | Self::AwaitReplicaDeletion(_)

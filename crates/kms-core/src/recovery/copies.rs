@@ -4,16 +4,18 @@
 //! The control state says which Regions may hold a key. Only a Region's own store shows that it has the material, so a
 //! Region that does not answer is unknown, whatever the control state says.
 
+mod enabled;
 mod loss;
 mod redundancy;
 mod resealing;
 
+pub use enabled::EnabledCopies;
 pub use loss::{AffectedKey, Departure, Loss, LossPlan};
 pub use redundancy::Redundancy;
 pub use resealing::Resealing;
 
 use crate::control::{ControlState, KeySet, MemberStanding};
-use crate::regional::{KeyRecord, RegionalState};
+use crate::regional::{KeyRecord, Lifecycle, RegionalState};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::BTreeMap;
 
@@ -81,6 +83,8 @@ pub struct StoredKey {
     pub materials: Vec<KeyMaterialId>,
     /// Whether the key's deletion is scheduled.
     pub awaits_deletion: bool,
+    /// Whether the key is disabled. It is still a copy of the material, but serves no request.
+    pub is_disabled: bool,
 }
 
 impl StoredKey {
@@ -92,6 +96,7 @@ impl StoredKey {
             created_at: record.created_at,
             materials: present.map(|material| material.material_id).collect(),
             awaits_deletion: record.state().is_pending_deletion(),
+            is_disabled: record.lifecycle == Lifecycle::Disabled,
         }
     }
 }

@@ -7,6 +7,7 @@ use crate::control::{
     Activation, ControlBody, ControlState, FormatLevel, Holder, HoldingEnd, InitialProperties, KeptProperties, KeyEnd,
     KeySet, Mark, MaterialVersion, MemberStanding, RecoveryBody, RestoreKeySet, SealedBox, SharedChange,
 };
+use crate::disable::DisableOrder;
 use crate::recovery::lost_versions::versions_of;
 use crate::recovery::restore::{Addition, Offered};
 use crate::regional::{KeyRecord, Lifecycle, LocalMaterial, Property};
@@ -198,6 +199,7 @@ pub(crate) fn key_set_of(region: &RegionName, record: &KeyRecord, boxes: &Boxes)
         holders: BTreeMap::from([(region.clone(), holder)]),
         rotation: None,
         rotation_set_at: Timestamp::default(),
+        disable_order: DisableOrder::NONE,
         primary_claim: None,
         on_demand_rotations: 0,
         materials: versions_of(record).map(version).collect(),

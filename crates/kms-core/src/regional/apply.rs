@@ -11,9 +11,10 @@ mod renew;
 mod stamps;
 
 use super::{
-    CreateKey, CreateReplica, KeyRecord, LastUse, Lifecycle, LocalMaterial, RegionalApplied, RegionalBody,
+    CreateKey, CreateReplica, KeyRecord, KeyStamps, LastUse, Lifecycle, LocalMaterial, RegionalApplied, RegionalBody,
     RegionalChange, RegionalCommand, RegionalOutcome, RegionalRefusal, RegionalState,
 };
+use crate::disable::DisableOrder;
 use crate::state_matrix;
 use kms_types::{KeyId, KmsOperation, Origin, Timestamp, limits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +82,7 @@ impl RegionalState {
             RegionalBody::DisableKey(key_id) => {
                 self.edit(key_id, Op::DisableKey, |r| r.lifecycle = Lifecycle::Disabled)
             }
+            RegionalBody::ApplyDisableOrder(key_id, order) => self.apply_disable_order(key_id, *order),
             RegionalBody::SetDescription(key_id, text) => {
                 self.edit(key_id, Op::UpdateKeyDescription, |r| r.description.clone_from(text))
             }
@@ -177,6 +179,26 @@ impl RegionalState {
         };
         let stamps = self.put_stamps(&record, body.stamps.clone());
         Ok([put(record)].into_iter().chain(stamps).collect())
+    }
+
+    /// Disables a key without a new stamp, so that a later request which this store has missed still wins a merge. With
+    /// equal stamps the disabled state wins.
+    fn apply_disable_order(&self, key_id: &KeyId, order: DisableOrder) -> Step {
+        let mut record = self.record(key_id)?;
+        if !record.is_multi_region() {
+            return Err(RegionalRefusal::WrongKind);
+        }
+        let stamps = self.stamps(&record).into_owned();
+        // A replica gets its key state together with its material. The order stays pending until then.
+        if stamps.disable_order >= order || record.lifecycle == Lifecycle::Creating {
+            return Ok(Vec::new());
+        }
+
+        if record.lifecycle == Lifecycle::Enabled {
+            record.lifecycle = Lifecycle::Disabled;
+        }
+        let stamps = KeyStamps { disable_order: order, waits_disabled: false, ..stamps };
+        Ok(vec![put(record), RegionalChange::PutStamps(*key_id, Arc::new(stamps))])
     }
 
     fn tag(&self, key_id: &KeyId, tags: &BTreeMap<String, String>) -> Step {

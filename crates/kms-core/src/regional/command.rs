@@ -2,6 +2,7 @@
 
 use super::{KeyDate, KeyStamps, LastUse, NewGrant, Removal, Resolution};
 use crate::RotationSchedule;
+use crate::disable::DisableOrder;
 use crate::recovery::merge::Cells;
 use kms_types::{
     AccountId, AliasName, GrantId, ImportType, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin,
@@ -81,6 +82,8 @@ pub enum RegionalBody {
     EnableKey(KeyId),
     /// `DisableKey`.
     DisableKey(KeyId),
+    /// Applies an operator's order to disable the key, once. A scheduled deletion stays.
+    ApplyDisableOrder(KeyId, DisableOrder),
     /// `UpdateKeyDescription`.
     SetDescription(KeyId, String),
     /// `PutKeyPolicy`: the document, and whom the names in it mean.
@@ -193,6 +196,7 @@ impl RegionalBody {
             | Self::ForgetMaterial { .. }
             | Self::EnableKey(_)
             | Self::DisableKey(_)
+            | Self::ApplyDisableOrder(..)
             | Self::SetDescription(..)
             | Self::PutKeyPolicy(..)
             | Self::Tag(..)

@@ -1,6 +1,7 @@
 //! Stamps and tombstones: when a request has set a property, or has removed something. [`crate::recovery::merge`] compares them.
 
 use super::KeyRecord;
+use crate::disable::DisableOrder;
 use kms_types::{AccountId, AliasName, GrantId, KeyId, KeyMaterialId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -97,6 +98,8 @@ pub struct KeyStamps {
     /// Whether the key was disabled when it began to wait for an import. AWS reports no such state, but a merge that
     /// returns the material must leave the key disabled.
     pub waits_disabled: bool,
+    /// The last order that was applied to the key state. A merge takes it together with that state.
+    pub disable_order: DisableOrder,
     /// The replica that this resource continues, if it has returned from a source and so has a later creation time.
     /// Needs [`crate::control::FormatLevel::EVIDENCE`].
     pub lineage: Option<Lineage>,
@@ -117,7 +120,14 @@ impl KeyStamps {
     /// Returns the stamps of a resource that was complete at one moment, and has not changed since.
     #[must_use]
     pub const fn since(stamp: Stamp) -> Self {
-        Self { base: stamp, listed: stamp, own: BTreeMap::new(), waits_disabled: false, lineage: None }
+        Self {
+            base: stamp,
+            listed: stamp,
+            own: BTreeMap::new(),
+            waits_disabled: false,
+            disable_order: DisableOrder::NONE,
+            lineage: None,
+        }
     }
 
     /// Returns the stamp of a property.

@@ -18,7 +18,7 @@ use kms_core::control::{FormatLevel, HolderStatus, KeySet, MaterialVersion};
 use kms_core::regional::KeyRecord;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::cluster_server::Cluster;
-use kms_service::{AuditDetails, ControlLog as _, ControlLogError, FoundKey, MaterialReports};
+use kms_service::{AuditDetails, ControlLog as _, ControlLogError, FoundKey, HolderReports};
 use kms_types::{KeyId, RegionName, RotationType, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -198,7 +198,7 @@ impl Cluster for ClusterService {
         let found = self.find(&request.into_inner().key_id).await?;
         let service = &self.handles.service;
         let reports = match &found.set {
-            Some(set) => service.reported_materials(set).await,
+            Some(set) => service.holder_reports(set).await,
             None => BTreeMap::new(),
         };
         let aliases = service
@@ -341,13 +341,13 @@ pub(super) fn summary_of_set(set: &KeySet) -> pb::KeySummary {
 pub(super) fn description(
     found: &FoundKey,
     aliases: Vec<String>,
-    reports: &MaterialReports,
+    reports: &HolderReports,
     applied_index: u64,
 ) -> pb::DescribeKeyResponse {
     let set = found.set.as_deref();
     let has = |region: &RegionName, version: Option<&MaterialVersion>| {
         let reported = reports.get(region)?.as_ref()?;
-        version.map(|version| reported.contains(&version.material_id))
+        version.map(|version| reported.materials.contains(&version.material_id))
     };
     let staged = set.and_then(KeySet::staged);
     let without_staged = |set: &KeySet| -> Vec<String> {
@@ -371,6 +371,7 @@ pub(super) fn description(
             status: if holder.status == HolderStatus::Ready { "READY" } else { "CREATING" }.to_owned(),
             has_staged_material: staged.is_some().then(|| has(region, staged) == Some(true)),
             has_current_material: has(region, set.current()),
+            key_state: reports.get(region).and_then(|report| report.as_ref()?.state).map(|state| state.to_string()),
             unopened_materials: u64::try_from(holder.unopened.len()).unwrap_or(u64::MAX),
         };
         set.holders.iter().map(holder).collect()

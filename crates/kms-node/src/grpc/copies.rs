@@ -54,6 +54,7 @@ impl Copies for CopiesService {
     ) -> Result<Response<pb::CountCopiesResponse>, Status> {
         let survey = Survey::take(&self.handles, &BTreeSet::new()).await;
         let found = survey.copies().redundancy();
+        let enabled = survey.copies().enabled();
         let named = |keys: &[KeyId]| texts(keys.iter().take(NAMED_MAX));
         Ok(Response::new(pb::CountCopiesResponse {
             least_copies: found.least_copies.map(|copies| copies as u64),
@@ -61,6 +62,13 @@ impl Copies for CopiesService {
             without_copy: named(&found.without_copy),
             unknown_count: found.unknown.len() as u64,
             unknown: named(&found.unknown),
+            enabled: Some(pb::EnabledCopies {
+                least: enabled.least.map(|copies| copies as u64),
+                partly_disabled_count: enabled.partly_disabled.len() as u64,
+                partly_disabled: named(&enabled.partly_disabled),
+                only_in: enabled.only_in.iter().map(|(region, keys)| (region.to_string(), *keys)).collect(),
+                disabled_count: enabled.disabled,
+            }),
             silent: survey.silent,
         }))
     }

@@ -1,4 +1,6 @@
-//! `meridian.cluster.v1.Failover`: makes this Region the primary Region of many keys.
+//! `meridian.cluster.v1.Failover`: makes this Region the primary Region of many keys, and disables a key everywhere.
+
+mod disable;
 
 use super::recording::{Call, record_move};
 use super::status::{check_count, from_control_log, invalid};
@@ -7,8 +9,8 @@ use kms_audit::{Elements, Member, ServiceEvent};
 use kms_core::control::KEYS_PER_COMMAND_MAX;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::failover_server::Failover;
-use kms_service::ControlLog as _;
-use kms_types::{KeyId, RegionName};
+use kms_service::{AuditDetails, ControlLog as _};
+use kms_types::{KeyId, KeyState, RegionName};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::{Request, Response, Status};
@@ -50,6 +52,22 @@ async fn promote(handles: Arc<Handles>, asked: pb::PromoteKeysRequest) -> Result
 }
 
 impl Failover for FailoverService {
+    async fn disable_everywhere(
+        &self,
+        request: Request<pb::DisableEverywhereRequest>,
+    ) -> Result<Response<pb::DisableEverywhereResponse>, Status> {
+        let shown = Elements::new().text(Member::KEY_ID, request.get_ref().key_id.clone());
+        let work = async |asked: pb::DisableEverywhereRequest, details: Arc<AuditDetails>| {
+            disable::everywhere(&self.handles, &details, &asked.key_id).await
+        };
+        let answered = |answer: &pb::DisableEverywhereResponse| {
+            let unconfirmed = answer.regions.iter().filter(|holder| !holder.confirmed);
+            let names: Vec<_> = unconfirmed.map(|holder| holder.region.clone()).collect();
+            Elements::new().texts(Member::WITHOUT_REGIONS, names)
+        };
+        Call::change("DisableEverywhere", shown).make_and_show(&self.handles, request, work, answered).await
+    }
+
     async fn plan_promotions(
         &self,
         request: Request<pb::PlanPromotionsRequest>,
@@ -61,6 +79,7 @@ impl Failover for FailoverService {
             self.handles.control.read_barrier(BARRIER_DEADLINE).await.map_err(|error| from_control_log(&error))?;
         }
         let page = self.handles.service.plan_promotions(from.as_ref(), after.as_ref());
+        let published = self.handles.service.published();
         let keys = page.keys.into_iter().map(|(set, obstacle)| pb::PlannedPromotion {
             key_id: set.key_id.to_string(),
             primary_region: set.primary.to_string(),
@@ -72,6 +91,7 @@ impl Failover for FailoverService {
                 .map(ToString::to_string)
                 .collect(),
             is_not_enabled: set.is_not_enabled_in_primary(),
+            is_disabled_here: published.key(&set.key_id).is_some_and(|entry| entry.state() == KeyState::Disabled),
             obstacle: obstacle.unwrap_or_default(),
         });
         Ok(Response::new(pb::PlanPromotionsResponse {

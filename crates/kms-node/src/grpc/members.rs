@@ -241,11 +241,13 @@ impl Members for MembersService {
 fn held_key(set: &KeySet, region: &RegionName, state: &ControlState, probed: &Probed<'_>) -> pb::HeldKey {
     let others = || set.holders.iter().filter(|(other, _)| *other != region);
     let able = others().filter(|(other, it)| it.status == HolderStatus::Ready && probed.is_usable(state, set, other));
+    let mut successors: Vec<_> = able.map(|(other, _)| other).collect();
+    successors.sort_by_key(|other| set.is_disabled_in(other));
     pb::HeldKey {
         key_id: set.key_id.to_string(),
         primary: set.primary == *region,
         other_regions: texts(others().map(|(other, _)| other)),
-        successors: texts(able.map(|(other, _)| other)),
+        successors: texts(successors),
     }
 }
 

@@ -34,6 +34,7 @@ impl RecoveryService {
                 account: set.account.to_string(),
                 primary_region: set.primary.to_string(),
                 living_regions: texts(usable_in),
+                disabled_regions: texts(usable_in.iter().filter(|region| survey.copies().is_disabled(set, region))),
             });
         pages::fill(described, usize::MAX, pages::PAGE_BYTES_MAX)
     }

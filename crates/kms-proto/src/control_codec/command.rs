@@ -134,6 +134,7 @@ fn body(body: &ControlBody) -> Body {
         ControlBody::RestoreKeySet(b) => Body::RestoreKeySet(key_set::message(&b.0)),
         ControlBody::MovePrimaries(b) => Body::MovePrimaries(failover::moves(b)),
         ControlBody::Operators(b) => Body::ChangeOperators(operators::change(b)),
+        ControlBody::DisableEverywhere(key_id) => Body::DisableEverywhere(key_id.to_string()),
         ControlBody::ReportDestroyed(b) => Body::ReportDestroyed(membership::report_destroyed(b)),
         ControlBody::WithdrawImportedMaterial { key_id, expected_epoch, material_id } => {
             Body::WithdrawImportedMaterial(pb::WithdrawImportedMaterial {
@@ -248,6 +249,7 @@ fn parse_body(body: Body) -> Result<ControlBody, FormatError> {
         Body::RestoreKeySet(m) => ControlBody::RestoreKeySet(RestoreKeySet(Arc::new(key_set::parse(m)?))),
         Body::MovePrimaries(m) => ControlBody::MovePrimaries(failover::parse_moves(F, &m)?),
         Body::ChangeOperators(m) => ControlBody::Operators(operators::parse_change(F, m)?),
+        Body::DisableEverywhere(key_id) => ControlBody::DisableEverywhere(F.key_id(&key_id)?),
         Body::ReportDestroyed(m) => ControlBody::ReportDestroyed(membership::parse_report_destroyed(F, &m)?),
         Body::RaiseFormat(level) => ControlBody::RaiseFormat(super::parse_level(F, level)?),
         Body::WithdrawImportedMaterial(m) => ControlBody::WithdrawImportedMaterial {

@@ -4,6 +4,7 @@ use super::{parts, recovery};
 use crate::format::{Format, VERSION, names, parse_schedule, rotation_type, schedule};
 use crate::{FormatError, state::v1 as pb};
 use kms_core::control::{Activation, Holder, HolderStatus, KeySet, MaterialVersion};
+use kms_core::disable::DisableOrder;
 use kms_types::{RegionName, Timestamp};
 use pb::holder::{Ready, Status};
 use prost::Message;
@@ -29,6 +30,7 @@ pub(super) fn message(set: &KeySet) -> pb::KeySet {
         rotation: set.rotation.map(schedule),
         primary_claim: set.primary_claim,
         rotation_set_at_ms: set.rotation_set_at.millis(),
+        disable_order: set.disable_order.0,
         on_demand_rotations: set.on_demand_rotations,
         materials: set.materials.iter().map(material).collect(),
     }
@@ -59,6 +61,7 @@ pub(super) fn parse(m: pb::KeySet) -> Result<KeySet, FormatError> {
         rotation: m.rotation.map(parse_schedule),
         primary_claim: m.primary_claim,
         rotation_set_at: Timestamp::from_millis(m.rotation_set_at_ms),
+        disable_order: DisableOrder(m.disable_order),
         on_demand_rotations: m.on_demand_rotations,
         materials: m.materials.into_iter().map(parse_material).collect::<Result<_, _>>()?,
     })
@@ -72,6 +75,7 @@ fn holder(region: &RegionName, holder: &Holder) -> pb::Holder {
     pb::Holder {
         region: region.to_string(),
         added_at_ms: holder.added_at.millis(),
+        added_after: holder.added_after.0,
         status: Some(status),
         unopened: recovery::material_ids(&holder.unopened),
         kept: holder.kept.as_ref().map(recovery::kept),
@@ -85,7 +89,9 @@ fn parse_holder(m: pb::Holder) -> Result<(RegionName, Holder), FormatError> {
     };
     let unopened = recovery::parse_material_ids(F, &m.unopened)?;
     let kept = m.kept.map(|kept| recovery::parse_kept(F, kept)).transpose()?;
-    Ok((F.region(&m.region)?, Holder { added_at: Timestamp::from_millis(m.added_at_ms), status, unopened, kept }))
+    let added_at = Timestamp::from_millis(m.added_at_ms);
+    let added_after = DisableOrder(m.added_after);
+    Ok((F.region(&m.region)?, Holder { added_at, added_after, status, unopened, kept }))
 }
 
 pub(super) fn material(version: &MaterialVersion) -> pb::MaterialVersion {

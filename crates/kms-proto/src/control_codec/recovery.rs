@@ -8,6 +8,7 @@ use kms_core::control::{
     FileKind, Fingerprints, KeptProperties, Position, Positions, RecoveryBody, RegionRecovery, ReportPositions,
     ResealMaterial, RestoreMaterial, UnconfirmedKeys,
 };
+use kms_core::disable::DisableOrder;
 use kms_types::{KeyMaterialId, Timestamp};
 use pb::recovery_command::Body;
 use std::collections::BTreeSet;
@@ -66,6 +67,9 @@ pub(super) fn command(body: &RecoveryBody) -> pb::RecoveryCommand {
         RecoveryBody::ReportFingerprints(report) => {
             let all = Fingerprints(report.iter().map(|(kind, it)| (*kind, vec![it.clone()])).collect());
             Body::ReportFingerprints(pb::ReportFingerprints { fingerprints: fingerprints(&all) })
+        }
+        RecoveryBody::ReturnDisableOrder(key_id, order) => {
+            Body::ReturnDisableOrder(pb::ReturnDisableOrder { key_id: key_id.to_string(), order: order.0 })
         }
         RecoveryBody::ReportPositions(report) => Body::ReportPositions(pb::ReportPositions {
             reached: report.reached.iter().map(position).collect(),
@@ -127,6 +131,9 @@ pub(super) fn parse_command(format: Format, m: pb::RecoveryCommand) -> Result<Re
             let all = parse_fingerprints(format, m.fingerprints)?.0.into_iter();
             let report = all.map(|(kind, mut values)| Ok((kind, format.required(values.pop(), "fingerprint")?)));
             RecoveryBody::ReportFingerprints(report.collect::<Result<_, FormatError>>()?)
+        }
+        Body::ReturnDisableOrder(m) => {
+            RecoveryBody::ReturnDisableOrder(format.key_id(&m.key_id)?, DisableOrder(m.order))
         }
         Body::ReportPositions(m) => RecoveryBody::ReportPositions(ReportPositions {
             reached: m.reached.iter().map(parse_position).collect(),

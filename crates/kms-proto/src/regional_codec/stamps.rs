@@ -4,6 +4,7 @@ use super::{REMOVAL_PREFIX, ROW, parse_key_id};
 use crate::format::{Format, VERSION};
 use crate::state::v1::key_stamps::{Own, own};
 use crate::{FormatError, state::v1 as pb};
+use kms_core::disable::DisableOrder;
 use kms_core::regional::{KeyStamps, Lineage, Property, Removal, Stamp};
 use kms_types::GrantId;
 use prost::Message;
@@ -29,7 +30,15 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
         returned: it.returned.0,
         is_estimate: it.is_estimate,
     });
-    pb::KeyStamps { format: VERSION, base: base.0, listed: listed.0, own: own.collect(), waits_disabled, lineage }
+    pb::KeyStamps {
+        format: VERSION,
+        base: base.0,
+        listed: listed.0,
+        own: own.collect(),
+        waits_disabled,
+        disable_order: stamps.disable_order.0,
+        lineage,
+    }
 }
 
 pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
@@ -48,7 +57,14 @@ pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
         returned: Stamp(it.returned),
         is_estimate: it.is_estimate,
     });
-    Ok(KeyStamps { base: Stamp(m.base), listed: Stamp(m.listed), own, waits_disabled: m.waits_disabled, lineage })
+    Ok(KeyStamps {
+        base: Stamp(m.base),
+        listed: Stamp(m.listed),
+        own,
+        waits_disabled: m.waits_disabled,
+        disable_order: DisableOrder(m.disable_order),
+        lineage,
+    })
 }
 
 pub(super) fn decode_of_key(bytes: &[u8]) -> Result<KeyStamps, FormatError> {

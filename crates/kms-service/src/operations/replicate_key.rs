@@ -147,6 +147,10 @@ impl Service {
     ) -> Result<(), KmsError> {
         let key_id = &entry.record.key_id;
         self.check_new_replica(entry, replica, &initial.tags).await?;
+        if entry.set.as_ref().is_some_and(|set| set.lifted_order() < set.disable_order) {
+            // The new replica starts disabled unless the control log knows that this key was enabled again.
+            self.synchronise(key_id).await?;
+        }
         for _ in 0..ATTEMPTS {
             let (set, line) = self
                 .published()

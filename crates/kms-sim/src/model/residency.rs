@@ -153,6 +153,7 @@ impl Model {
             | ControlBody::MovePrimaries(_)
             | ControlBody::ReplicasReady(_)
             | ControlBody::Operators(_)
+            | ControlBody::DisableEverywhere(_)
             | ControlBody::ReportDestroyed(_)
             | ControlBody::Recovery(_)
             | ControlBody::PutResidencyRules(_) => {}

@@ -140,6 +140,9 @@ impl World {
         if record.state_at(self.latest_time(at)) != KeyState::Enabled || self.served(at, &record.key_id).is_none() {
             return Ok(());
         }
+        if self.pending_order(at, record).is_none() {
+            self.check_orders(at, record.key_id)?;
+        }
         let is_undone = |what: &Withdrawal| match what {
             Withdrawal::Disabled | Withdrawal::Destroyed => true,
             Withdrawal::Policy(policies) => policies.iter().all(|policy| **policy != *record.policy),

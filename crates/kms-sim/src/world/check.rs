@@ -162,6 +162,7 @@ impl World {
                         let policies = [initial.policy.clone()].into_iter().chain(later).collect();
                         let number = self.note_withdrawal(at, key_id, Withdrawal::Policy(policies));
                         self.ledger().first_policies.insert((at, key_id, is.unwrap().added_at), number);
+                        self.inherit_lifted_orders(at, key_id, self.site(&sent.command.region).unwrap());
                     }
                     _ => {}
                 }

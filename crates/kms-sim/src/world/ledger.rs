@@ -6,6 +6,7 @@ use super::access::{Withdrawal, Withdrawn};
 use super::health::Change;
 use super::stored::Addition;
 use kms_core::control::{KeptProperties, ProposalId};
+use kms_core::disable::DisableOrder;
 use kms_core::recovery::copies::Loss;
 use kms_core::regional::RegionalBody;
 use kms_types::{AccessKeyId, KeyId, KeyMaterialId, PrincipalId, Timestamp};
@@ -35,6 +36,8 @@ pub(crate) struct Ledger {
     pub(super) ciphertexts: BTreeSet<Version>,
     /// Deletions that were requested and not cancelled, by site and key, with the start of their waiting periods.
     pub(super) deletions: BTreeMap<(usize, KeyId), Timestamp>,
+    /// The last order to disable a key everywhere after which a client has enabled it at a site.
+    pub(super) lifted_orders: BTreeMap<(usize, KeyId), DisableOrder>,
     /// When a client has last enabled a key.
     pub(super) enabled: BTreeMap<(usize, KeyId), Timestamp>,
     /// Resources whose store has carried out a deletion from before that time, because it lacked the later requests.
@@ -135,6 +138,7 @@ impl World {
             RegionalBody::DeleteGrant { grant_id, .. } => self.withdraw_here(at, key_id, Withdrawal::Grant(grant_id)),
             RegionalBody::EnableKey(_) => {
                 self.ledger().enabled.insert((at, key_id), now);
+                self.lift_orders(at, key_id);
                 self.allow(at, key_id, |it| matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed));
             }
             RegionalBody::ScheduleDeletion(_) => {
@@ -157,6 +161,9 @@ impl World {
                 self.ledger().destroyed.extend(body.expires_at.map(|_| (at, (key_id, material_id))));
                 self.ledger().enabled.extend(was_waiting.then_some(((at, key_id), now)));
                 // As in AWS, the import that a key waits for enables it.
+                if was_waiting {
+                    self.lift_orders(at, key_id);
+                }
                 let is_lifted =
                     |it: &Withdrawal| was_waiting && matches!(it, Withdrawal::Disabled | Withdrawal::Destroyed);
                 self.allow(at, key_id, |it| *it == Withdrawal::Import(material_id) || is_lifted(it));

@@ -276,6 +276,7 @@ impl<'a> Print<'a> {
             | ControlBody::MovePrimaries(_)
             | ControlBody::ReplicasReady(_)
             | ControlBody::Operators(_)
+            | ControlBody::DisableEverywhere(_)
             | ControlBody::ReportDestroyed(_) => unreachable!("an exploration proposes no {body:?}"),
         }
     }
@@ -315,6 +316,7 @@ impl<'a> Print<'a> {
             RecoveryBody::ReportDestructions(_) | RecoveryBody::WithdrawDestruction { .. } => {
                 unreachable!("an exploration has no single-Region keys")
             }
+            RecoveryBody::ReturnDisableOrder(..) => unreachable!("an exploration disables no key everywhere"),
             RecoveryBody::ReportFingerprints(_) | RecoveryBody::ReportPositions(_) => {
                 unreachable!("an exploration has no files")
             }

@@ -63,6 +63,8 @@ pub enum Request {
     CancelDeletion,
     /// `DisableKey`.
     Disable,
+    /// `meridian keys disable --everywhere`.
+    DisableEverywhere,
     /// `EnableKey`.
     Enable,
     /// `PutKeyPolicy`.
@@ -118,12 +120,13 @@ impl World {
     fn request_about(&mut self, at: usize, request: Request, record: &KeyRecord) -> bool {
         let (key_id, site) = (record.key_id, &self.sites[at]);
         let set = site.view.state.key_set(&key_id).filter(|set| set.primary == site.region).cloned();
-        let enabled = record.state() == KeyState::Enabled;
+        let enabled = record.state() == KeyState::Enabled && self.pending_order(at, record).is_none();
         let body = match (request, set) {
             (Request::Delete, _) => return self.schedule_deletion(at, key_id),
             (Request::CancelDeletion, _) => return self.acknowledge(at, key_id, RegionalBody::CancelDeletion(key_id)),
             (Request::Disable, _) => return self.acknowledge(at, key_id, RegionalBody::DisableKey(key_id)),
-            (Request::Enable, _) => return self.acknowledge(at, key_id, RegionalBody::EnableKey(key_id)),
+            (Request::DisableEverywhere, _) => return self.disable_everywhere(at, key_id),
+            (Request::Enable, _) => return self.enable(at, record),
             (Request::PutPolicy, _) => return self.put_policy(at, key_id),
             (Request::ChangeGrant, _) => return self.change_grant(at, key_id),
             (Request::ChangeAlias, _) => return self.change_alias(at, key_id),
@@ -240,6 +243,9 @@ impl World {
     pub(crate) fn encrypts_with(&self, at: usize, key_id: &KeyId) -> Option<KeyMaterialId> {
         let site = &self.sites[at];
         let record = self.served(at, key_id).filter(|it| it.state_at(self.earliest(at)) == KeyState::Enabled)?;
+        if self.pending_order(at, record).is_some() {
+            return None;
+        }
         if record.is_multi_region() {
             encrypts_with(site.view.state.key_set(key_id)?, record)
         } else {

@@ -148,6 +148,7 @@ impl Run {
                 rotation: None,
                 primary_claim: None,
                 rotation_set_at: kms_types::Timestamp::default(),
+                disable_order: Default::default(),
                 on_demand_rotations: 0,
                 materials: vec![version(id, &region, [&region].into_iter())],
             };

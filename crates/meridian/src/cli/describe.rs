@@ -47,9 +47,10 @@ pub(super) fn print(described: &Description) {
                 }
                 _ => holder.status.to_string(),
             };
-            vec![holder.region.clone(), role.to_owned(), status, staged.to_owned()]
+            let state = holder.key_state.as_deref().unwrap_or("unknown");
+            vec![holder.region.clone(), role.to_owned(), status, staged.to_owned(), state.to_owned()]
         });
-        output::line(output::table(&["REGION", "ROLE", "STATUS", "STAGED MATERIAL"], rows));
+        output::line(output::table(&["REGION", "ROLE", "STATUS", "STAGED MATERIAL", "KEY STATE"], rows));
     }
     output::line("");
     let rows = described.materials.iter().map(material_row);

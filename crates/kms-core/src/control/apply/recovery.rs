@@ -37,6 +37,7 @@ impl ControlState {
             RecoveryBody::ResealMaterial(body) => self.reseal_material(region, body),
             RecoveryBody::RestoreMaterial(body) => self.restore_material(region, at, body),
             RecoveryBody::ReportFingerprints(report) => self.report_fingerprints(region, report),
+            RecoveryBody::ReturnDisableOrder(key_id, order) => self.return_disable_order(region, key_id, *order),
             RecoveryBody::ReportPositions(report) => self.report_positions(region, report),
             RecoveryBody::KeepProperties { key_id, added_at, kept } => {
                 self.keep_properties(region, key_id, *added_at, kept)

@@ -36,7 +36,7 @@ pub struct AffectedKey {
     pub holders: Vec<RegionName>,
     /// Those of them that have a usable copy of every version.
     pub usable_in: Vec<RegionName>,
-    /// Those of these that can become the primary Region now.
+    /// Those of these that can become the primary Region now. Regions in which the key is disabled come last.
     pub successors: Vec<RegionName>,
     /// The holders that do not answer.
     pub unknown_in: Vec<RegionName>,
@@ -178,12 +178,15 @@ impl<'a> Copies<'a> {
             let report = self.report(&set.key_id, None, region);
             super::availability(self.control, &set.key_id, region, report) == Availability::Unknown
         };
+        let mut successors = staying(&|region| self.has_whole_key(set, region) && is_ready(region));
+        successors.sort_by_key(|region| self.is_disabled(set, region));
+
         AffectedKey {
             key_id: set.key_id,
             primary_departs: departing.contains(&set.primary),
             holders: staying(&|_| true),
             usable_in: staying(&|region| self.has_whole_key(set, region)),
-            successors: staying(&|region| self.has_whole_key(set, region) && is_ready(region)),
+            successors,
             unknown_in: staying(&is_unknown),
         }
     }

@@ -3,6 +3,7 @@
 use super::successor::may_give_access;
 use super::{Replica, keep_greater};
 use crate::RotationSchedule;
+use crate::disable::DisableOrder;
 use crate::regional::{
     ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,
 };
@@ -27,6 +28,8 @@ pub(crate) struct KeyCells {
     lineage: Option<Lineage>,
     pub(crate) listed: Stamp,
     pub(crate) state: Cell<Lifecycle>,
+    /// Part of the cell `state`.
+    pub(crate) disable_order: DisableOrder,
     pub(crate) policy: Cell<(Arc<str>, NameEpoch)>,
     description: Cell<String>,
     rotation: Cell<Option<RotationSchedule>>,
@@ -82,6 +85,7 @@ impl KeyCells {
             lineage: stamps.lineage,
             listed: stamps.listed,
             state,
+            disable_order: stamps.disable_order,
             policy: cell(stamps.of(&Property::Policy), (Arc::clone(&record.policy), record.policy_names)),
             description: cell(stamps.of(&Property::Description), record.description.clone()),
             rotation: cell(scheduled, record.rotation),
@@ -160,7 +164,10 @@ impl KeyCells {
         keep(&mut self.resource, other.resource);
         keep(&mut self.base, other.base);
         keep(&mut self.listed, other.listed);
-        keep(&mut self.state, other.state);
+        if (&other.state, other.disable_order) > (&self.state, self.disable_order) {
+            self.state = other.state;
+            self.disable_order = other.disable_order;
+        }
         keep(&mut self.policy, other.policy);
         keep(&mut self.description, other.description);
         keep(&mut self.rotation, other.rotation);
@@ -217,7 +224,10 @@ impl KeyCells {
             *cell = Cell { stamp: cell.stamp.next_step(), value };
         }
         match property {
-            Property::State => take(&mut self.state, other.state.value),
+            Property::State => {
+                take(&mut self.state, other.state.value);
+                self.disable_order = other.disable_order;
+            }
             Property::Policy => take(&mut self.policy, other.policy.value.clone()),
             Property::Description => take(&mut self.description, other.description.value.clone()),
             Property::Tag(name) => {
@@ -269,7 +279,12 @@ impl KeyCells {
             on_demand_rotations: self.on_demand_rotations,
         };
         let lineage = self.lineage.and_then(|_| self.replica().continued_at(record.created_at));
-        let mut stamps = KeyStamps { listed: self.listed, lineage, ..KeyStamps::since(self.base) };
+        let mut stamps = KeyStamps {
+            listed: self.listed,
+            lineage,
+            disable_order: self.disable_order,
+            ..KeyStamps::since(self.base)
+        };
         // Only the recovery from a lost disk shows a key as disabled underneath while it waits for an import.
         let may_wait = stored.is_some_and(|it| it.lifecycle == Lifecycle::Disabled && it.lacks_import());
         if record.lifecycle == Lifecycle::Disabled && record.lacks_import() && !may_wait {

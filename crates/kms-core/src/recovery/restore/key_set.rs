@@ -158,7 +158,7 @@ impl Restorer {
         let Some(existing) = existing.filter(is_settled) else { return Some(Step(Draft::Reconcile)) };
         // The key decrypts with the versions that have returned, and can be rotated.
         self.is_stuck(existing, set, control).then(|| {
-            let disabled = holder.kept.as_ref().is_some_and(|kept| !kept.enabled);
+            let disabled = holder.kept.as_ref().is_some_and(|kept| !kept.enabled) || set.is_disabled_in(&self.region);
             let body = InstallMaterial { key_id: set.key_id, materials: Vec::new(), complete: true, disabled };
             Step(Draft::Ready(Box::new(Action::Submit(RegionalBody::InstallMaterial(body)))))
         })

@@ -214,6 +214,9 @@ impl FolderMerge {
             Some(known) => (set, known),
             None => (Arc::clone(&set), set),
         };
+        if other.disable_order > set.disable_order {
+            Arc::make_mut(&mut set).disable_order = other.disable_order;
+        }
         if other.rotation_set_at > set.rotation_set_at {
             let set = Arc::make_mut(&mut set);
             (set.rotation, set.rotation_set_at) = (other.rotation, other.rotation_set_at);

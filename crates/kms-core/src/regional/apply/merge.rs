@@ -147,6 +147,10 @@ impl RegionalState {
         }
         let own = stored.map(|it| Cell { stamp: self.stamps(it).of(&Property::State), value: it.lifecycle });
         key.state = merged_state(key.state, own, destroyed);
+        if let (Some(stored), Lifecycle::Creating | Lifecycle::Deleting { .. }) = (stored, key.state.value) {
+            // The store has kept its own key state.
+            key.disable_order = self.stamps(stored).disable_order;
+        }
         if range.until.is_some() {
             // Grants beyond the range are not compared yet.
             key.listed = stored.map_or(key.listed, |stored| self.stamps(stored).listed.min(key.listed));

@@ -29,7 +29,8 @@ impl RegionalState {
     ) -> Vec<RegionalChange> {
         let mut rows = Vec::new();
         // These bring their stamps along.
-        if matches!(body, RegionalBody::Merge(_) | RegionalBody::CreateReplica(_)) {
+        if matches!(body, RegionalBody::Merge(_) | RegionalBody::CreateReplica(_) | RegionalBody::ApplyDisableOrder(..))
+        {
             return rows;
         }
         let mut keys: BTreeMap<KeyId, (Option<&KeyRecord>, Vec<_>)> = BTreeMap::new();

@@ -1,6 +1,7 @@
 //! A Region that may be behind: after a start, from an older copy of its store, and with an empty disk.
 
 mod around_finish;
+mod disable_orders;
 mod missing_imports;
 mod stale_folders;
 

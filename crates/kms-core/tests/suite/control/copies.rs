@@ -34,7 +34,8 @@ fn give_up(log: &mut Log, nodes: &[u64]) {
 fn answers(log: &Log, versions: &[(RegionName, &[u8])]) -> Inventories {
     let answer = |(region, versions): &(RegionName, &[u8])| {
         let materials = versions.iter().copied().map(material).collect();
-        let stored = StoredKey { created_at: log.added_at(region), materials, awaits_deletion: false };
+        let stored =
+            StoredKey { created_at: log.added_at(region), materials, awaits_deletion: false, is_disabled: false };
         (region.clone(), BTreeMap::from([(key(), stored)]))
     };
     versions.iter().map(answer).chain([(c(), BTreeMap::new())]).collect()
@@ -223,7 +224,12 @@ fn a_plan_names_material_that_only_the_departing_store_has_and_the_control_log_l
     // The control log has lost a replica in `c()`, and another key wholly.
     let mut inventories = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
     let other = KeyId::multi_region([0; 16]);
-    let late = StoredKey { created_at: super::at(0), materials: [1, 3].map(material).into(), awaits_deletion: false };
+    let late = StoredKey {
+        created_at: super::at(0),
+        materials: [1, 3].map(material).into(),
+        awaits_deletion: false,
+        is_disabled: false,
+    };
     inventories.insert(c(), BTreeMap::from([(key(), late.clone()), (other, late)]));
     let plan = plan(&log, &inventories, c(), Departure::Region);
     assert_eq!(lost(&plan), Some(vec![3]));
@@ -251,4 +257,22 @@ fn a_version_is_only_newer_than_a_survey_if_a_region_that_stays_has_its_box() {
     let copies = Copies { control: &first.state, inventories: &inventories };
     assert_eq!(copies.newer_versions(&[a()].into(), &later.state), [(key(), material(3))]);
     assert_eq!(copies.newer_versions(&[a(), b()].into(), &later.state), []);
+}
+
+#[test]
+fn a_disabled_replica_is_a_copy_but_no_survivor() {
+    let log = log();
+    let enabled = |inventories: &Inventories| Copies { control: &log.state, inventories }.enabled();
+    let mut whole = answers(&log, &[(a(), &[1, 2]), (b(), &[1, 2])]);
+    assert_eq!(enabled(&whole).least, Some(2));
+
+    stored(&mut whole, &b()).is_disabled = true;
+    assert_eq!((enabled(&whole).least, enabled(&whole).only_in), (Some(1), [(a(), 1)].into()));
+    assert!(plan(&log, &whole, a(), Departure::Region).loss.is_empty());
+
+    stored(&mut whole, &a()).is_disabled = true;
+    assert_eq!((enabled(&whole).least, enabled(&whole).disabled), (None, 1));
+
+    whole.remove(&a());
+    assert_eq!(enabled(&whole).least, Some(0), "the control log has the silent Region as enabled");
 }

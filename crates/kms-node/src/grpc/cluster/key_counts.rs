@@ -18,7 +18,7 @@ pub(crate) struct KeyCounts {
     pub(crate) single_region: usize,
     /// Key sets in the control log.
     pub(crate) key_sets: usize,
-    /// The smallest number of Regions within reach that have the newest material of a key set.
+    /// The smallest number of Regions within reach that have the newest material of a key set, and have not disabled it.
     pub(super) least_living_holders: Option<usize>,
     /// Keys with a rotation in progress.
     pub(super) staged: usize,
@@ -37,7 +37,11 @@ impl KeyCounts {
         let stranded = unreachable_primaries::count(&handles.service, peers).into_iter();
         let by_unreachable_primary = stranded.map(|(region, keys)| (region.to_string(), keys)).collect();
         handles.service.published().read(|regional, control| {
-            let living = |set: &Arc<KeySet>| set.holders.keys().filter(|it| probed.is_usable(control, set, it)).count();
+            let living = |set: &Arc<KeySet>| {
+                let mut enabled = set.holders.keys().filter(|holder| !set.is_disabled_in(holder)).peekable();
+                enabled.peek()?;
+                Some(enabled.filter(|holder| probed.is_usable(control, set, holder)).count())
+            };
             let held = || control.key_sets().filter(|set| set.is_held_by(region));
             let resources = regional.multi_region_keys().count();
             Self {
@@ -45,7 +49,7 @@ impl KeyCounts {
                 held: held().count(),
                 single_region: regional.key_count().saturating_sub(resources),
                 key_sets: control.key_sets().count(),
-                least_living_holders: control.key_sets().map(living).min(),
+                least_living_holders: control.key_sets().filter_map(living).min(),
                 staged: held().filter(|set| set.staged().is_some()).count(),
                 without_backup,
                 by_unreachable_primary,

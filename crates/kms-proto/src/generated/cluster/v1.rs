@@ -235,7 +235,7 @@ pub struct StatusResponse {
     #[prost(uint64, tag = "20")]
     pub key_set_count: u64,
     /// The lowest number of reachable Regions that have the newest material of a key set, over all key sets. Absent if
-    /// there are none.
+    /// there are none. Disabled replicas do not count, nor do keys that are disabled in all their Regions.
     #[prost(uint64, optional, tag = "21")]
     pub least_living_holders: ::core::option::Option<u64>,
     /// Key sets held here whose current material is not installed yet.
@@ -504,6 +504,9 @@ pub struct HolderStatus {
     /// Key materials whose sealed box does not open in that Region. Other Regions seal them again.
     #[prost(uint64, tag = "6")]
     pub unopened_materials: u64,
+    /// The `KeyState` in that Region. Absent if it did not answer, or has no key resource yet.
+    #[prost(string, optional, tag = "7")]
+    pub key_state: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RotationStatus {
@@ -861,6 +864,26 @@ pub struct CountCopiesResponse {
     pub unknown: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, repeated, tag = "6")]
     pub silent: ::prost::alloc::vec::Vec<SilentRegion>,
+    /// The fields above include disabled replicas, which keep the material but serve no request. Absent before version 0.5.
+    #[prost(message, optional, tag = "7")]
+    pub enabled: ::core::option::Option<EnabledCopies>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EnabledCopies {
+    /// The lowest number of usable and enabled copies of any material version. Absent if no key counts.
+    #[prost(uint64, optional, tag = "1")]
+    pub least: ::core::option::Option<u64>,
+    /// Keys that are disabled in some of their Regions: their number, and the first 100.
+    #[prost(uint64, tag = "2")]
+    pub partly_disabled_count: u64,
+    #[prost(string, repeated, tag = "3")]
+    pub partly_disabled: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For each Region, how many of these are enabled only there.
+    #[prost(btree_map = "string, uint64", tag = "4")]
+    pub only_in: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, u64>,
+    /// The number of keys that are disabled in all their Regions. They do not count for `least`.
+    #[prost(uint64, tag = "5")]
+    pub disabled_count: u64,
 }
 /// A member whose keys are unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -902,7 +925,7 @@ pub struct PlannedKey {
     /// Those of them that have a usable copy of every version.
     #[prost(string, repeated, tag = "4")]
     pub usable_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Those of these that can become the primary Region now.
+    /// Those of these that can become the primary Region now. Regions in which the key is disabled come last.
     #[prost(string, repeated, tag = "5")]
     pub successors: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The other holders that do not answer.
@@ -1833,6 +1856,9 @@ pub struct AffectedKey {
     /// Surviving Regions with a usable copy of all of the key's material. Without one, the key or a part of it may be lost.
     #[prost(string, repeated, tag = "4")]
     pub living_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Those of them in which the key is disabled.
+    #[prost(string, repeated, tag = "5")]
+    pub disabled_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GiveUpRequest {
@@ -4359,6 +4385,9 @@ pub struct PlannedPromotion {
     /// replicas once the key has moved.
     #[prost(bool, tag = "50")]
     pub is_not_enabled: bool,
+    /// The replica in the answering Region is disabled.
+    #[prost(bool, tag = "51")]
+    pub is_disabled_here: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PromoteKeysRequest {
@@ -4374,6 +4403,29 @@ pub struct PromoteKeysResponse {
     /// The keys whose primary Region is another one after the call, each with the reason.
     #[prost(btree_map = "string, string", tag = "1")]
     pub skipped: ::prost::alloc::collections::BTreeMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DisableEverywhereRequest {
+    /// Key ID, key ARN, or an alias of the answering Region.
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DisableEverywhereResponse {
+    /// Every Region that holds the key.
+    #[prost(message, repeated, tag = "1")]
+    pub regions: ::prost::alloc::vec::Vec<DisableConfirmation>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DisableConfirmation {
+    #[prost(string, tag = "1")]
+    pub region: ::prost::alloc::string::String,
+    /// Whether the Region has applied the order, and refuses to use the key.
+    #[prost(bool, tag = "2")]
+    pub confirmed: bool,
+    /// The `KeyState` there. Absent if the Region did not answer.
+    #[prost(string, optional, tag = "3")]
+    pub key_state: ::core::option::Option<::prost::alloc::string::String>,
 }
 pub mod failover_client {
     use crate::rpc;
@@ -4401,6 +4453,12 @@ pub mod failover_client {
         ) -> rpc::Reply<'_, super::PromoteKeysResponse> {
             self.0.unary("/meridian.cluster.v1.Failover/PromoteKeys", request)
         }
+        pub fn disable_everywhere(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DisableEverywhereRequest>,
+        ) -> rpc::Reply<'_, super::DisableEverywhereResponse> {
+            self.0.unary("/meridian.cluster.v1.Failover/DisableEverywhere", request)
+        }
     }
 }
 pub mod failover_server {
@@ -4415,6 +4473,10 @@ pub mod failover_server {
             &self,
             request: tonic::Request<super::PromoteKeysRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::PromoteKeysResponse>>> + Send;
+        fn disable_everywhere(
+            &self,
+            request: tonic::Request<super::DisableEverywhereRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::DisableEverywhereResponse>>> + Send;
     }
     pub fn serve(it: std::sync::Arc<impl Failover>) -> rpc::Service {
         rpc::Service::new(SERVICE_NAME, move |call| {
@@ -4425,6 +4487,9 @@ pub mod failover_server {
                 }
                 "/meridian.cluster.v1.Failover/PromoteKeys" => {
                     call.unary(it, |it, request| Box::pin(it.promote_keys(request)))
+                }
+                "/meridian.cluster.v1.Failover/DisableEverywhere" => {
+                    call.unary(it, |it, request| Box::pin(it.disable_everywhere(request)))
                 }
 
                 _ => rpc::unknown_method(),

@@ -310,6 +310,9 @@ pub struct StoredKey {
     pub material_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(bool, tag = "4")]
     pub awaits_deletion: bool,
+    /// Versions before 0.5 do not set it.
+    #[prost(bool, tag = "5")]
+    pub is_disabled: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetClosedRequest {

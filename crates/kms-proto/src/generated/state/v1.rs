@@ -78,7 +78,7 @@ pub struct ControlCommand {
     pub at_ms: u64,
     #[prost(
         oneof = "control_command::Body",
-        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131, 132, 133, 140"
+        tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 45, 40, 41, 48, 49, 50, 51, 52, 56, 60, 80, 100, 101, 102, 110, 130, 131, 132, 133, 140, 150"
     )]
     pub body: ::core::option::Option<control_command::Body>,
 }
@@ -173,6 +173,9 @@ pub mod control_command {
         /// Needs format level 9.
         #[prost(message, tag = "140")]
         ReplicasReady(super::Replicas),
+        /// The ID of a key to disable in all its Regions. Needs format level 10.
+        #[prost(string, tag = "150")]
+        DisableEverywhere(::prost::alloc::string::String),
     }
 }
 /// The replica of the proposing Region that was added at `added_at_ms`.
@@ -192,7 +195,7 @@ pub struct Replicas {
 /// Recovery of a Region that lost its disk. Needs format level 2.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RecoveryCommand {
-    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51")]
+    #[prost(oneof = "recovery_command::Body", tags = "1, 2, 3, 4, 5, 10, 11, 40, 50, 51, 60")]
     pub body: ::core::option::Option<recovery_command::Body>,
 }
 /// Nested message and enum types in `RecoveryCommand`.
@@ -224,7 +227,18 @@ pub mod recovery_command {
         /// Needs format level 9.
         #[prost(message, tag = "51")]
         ReportPositions(super::ReportPositions),
+        /// Needs format level 10.
+        #[prost(message, tag = "60")]
+        ReturnDisableOrder(super::ReturnDisableOrder),
     }
+}
+/// An order to disable a key that the proposing Region has applied, and that the control log has lost.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReturnDisableOrder {
+    #[prost(string, tag = "1")]
+    pub key_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub order: u64,
 }
 /// How far the proposing Region's own changes go.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1278,6 +1292,9 @@ pub struct KeySet {
     /// Needs format level 9.
     #[prost(uint64, optional, tag = "71")]
     pub primary_claim: ::core::option::Option<u64>,
+    /// The latest order to disable the key in all its Regions; 0 if there was none. Needs format level 10.
+    #[prost(uint64, tag = "80")]
+    pub disable_order: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Holder {
@@ -1290,6 +1307,9 @@ pub struct Holder {
     pub unopened: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
     #[prost(message, optional, tag = "6")]
     pub kept: ::core::option::Option<KeptProperties>,
+    /// The `disable_order` that does not bind this replica. Needs format level 10.
+    #[prost(uint64, tag = "7")]
+    pub added_after: u64,
     #[prost(oneof = "holder::Status", tags = "3, 4")]
     pub status: ::core::option::Option<holder::Status>,
 }
@@ -1621,6 +1641,9 @@ pub struct KeyStamps {
     /// The replica that a restored resource continues. In the control log it needs format level 9.
     #[prost(message, optional, tag = "6")]
     pub lineage: ::core::option::Option<key_stamps::Lineage>,
+    /// The last `disable_order` of the key set that was applied to the key state. Needs format level 10.
+    #[prost(uint64, tag = "7")]
+    pub disable_order: u64,
 }
 /// Nested message and enum types in `KeyStamps`.
 pub mod key_stamps {

@@ -83,7 +83,10 @@ pub(crate) fn rows() -> Vec<(&'static str, ControlChange)> {
     let mut set = crate::state_formats::samples::key_set();
     let kept = Some(KeptProperties { properties: initial(), enabled: false, awaits_deletion: false, stamps: None });
     let unopened = BTreeSet::from([material(1), material(2)]);
-    set.holders.insert(ireland(), Holder { added_at: at(2), status: HolderStatus::Ready, unopened, kept });
+    set.holders.insert(
+        ireland(),
+        Holder { added_at: at(2), added_after: Default::default(), status: HolderStatus::Ready, unopened, kept },
+    );
     let ControlChange::PutRegion(mut with_position) = line(Vec::new(), Fingerprints::default()) else { unreachable!() };
     Arc::make_mut(&mut with_position).recovery.positions = Positions(vec![position()]);
     vec![

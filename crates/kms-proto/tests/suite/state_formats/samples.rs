@@ -414,6 +414,7 @@ pub(crate) fn key_set() -> KeySet {
         rotation: Some(schedule()),
         primary_claim: None,
         rotation_set_at: kms_types::Timestamp::default(),
+        disable_order: Default::default(),
         on_demand_rotations: 1,
         materials: vec![
             version(1, None, Some(Activation { at: at(1), without: BTreeSet::new(), by: None })),
@@ -439,6 +440,7 @@ fn external_key_set(versions: Vec<u8>) -> KeySet {
         rotation: None,
         primary_claim: None,
         rotation_set_at: kms_types::Timestamp::default(),
+        disable_order: Default::default(),
         on_demand_rotations: 0,
         materials: versions.into_iter().map(version).collect(),
         ..key_set()

@@ -4,6 +4,7 @@ use crate::state_formats::samples::{at, grant, initial, material, multi, single}
 use crate::state_formats::strategies;
 use kms_core::control::identity::{IdentityChange, Position, Revision, Switch, Switched};
 use kms_core::control::{ControlBody, ControlChange, KeptProperties, RecoveryBody};
+use kms_core::disable::DisableOrder;
 use kms_core::regional::{KeyStamps, Lineage, Property, RegionalChange, Removal, Stamp};
 use kms_types::{AliasName, GrantId, Timestamp};
 use proptest::collection::btree_map;
@@ -16,7 +17,7 @@ const SINGLE: [Property; 4] = [Property::State, Property::Policy, Property::Desc
 fn sample() -> KeyStamps {
     let properties = SINGLE.into_iter().chain([Property::Tag("team".to_owned()), Property::Import(material(1))]);
     let own = properties.zip(3..).map(|(property, day)| (property, Stamp::at(at(day)).next_step())).collect();
-    KeyStamps { base: Stamp::at(at(2)), listed: Stamp::at(at(1)), own, waits_disabled: true, lineage: None }
+    KeyStamps { base: Stamp::at(at(2)), listed: Stamp::at(at(1)), own, waits_disabled: true, ..KeyStamps::default() }
 }
 
 pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
@@ -24,6 +25,8 @@ pub(crate) fn bodies() -> Vec<(&'static str, ControlBody)> {
     let keep = RecoveryBody::KeepProperties { key_id: multi(), added_at: at(2), kept };
     vec![
         ("keep-stamped-properties", ControlBody::Recovery(keep)),
+        ("disable-everywhere", ControlBody::DisableEverywhere(multi())),
+        ("return-disable-order", ControlBody::Recovery(RecoveryBody::ReturnDisableOrder(multi(), DisableOrder(7)))),
         ("report-destructions", ControlBody::Recovery(RecoveryBody::ReportDestructions([(single(), at(3))].into()))),
     ]
 }
@@ -32,11 +35,22 @@ pub(crate) fn control_rows() -> Vec<(&'static str, ControlChange)> {
     let revision = Revision { group_epoch: 2, at: at(3), inherited: at(1) };
     let switch = |of, position| ControlChange::Identity(IdentityChange::PutSwitch(Switch { of, position, at: at(3) }));
     vec![
+        ("key-set-disable-order", key_set_with_order()),
         ("directory-revision", ControlChange::Identity(IdentityChange::PutRevision(revision))),
         ("switch-of-access-key", switch(access_key(1), Position::Deleted)),
         ("switch-of-principal", switch(Switched::Principal("AIDAEXAMPLE".to_owned()), Position::Off)),
         ("switch-of-iam-api", switch(Switched::IamApi, Position::On)),
     ]
+}
+
+fn key_set_with_order() -> ControlChange {
+    let mut set = crate::state_formats::samples::key_set();
+    set.disable_order = DisableOrder(9);
+    let stamps = Some(KeyStamps { disable_order: DisableOrder(8), ..sample() });
+    let holder = set.holders.get_mut(&set.primary).unwrap();
+    holder.added_after = DisableOrder(7);
+    holder.kept = Some(KeptProperties { stamps, ..KeptProperties::default() });
+    ControlChange::PutKeySet(Arc::new(set))
 }
 
 fn access_key(number: u32) -> Switched {
@@ -73,9 +87,15 @@ pub(crate) fn of_key() -> impl Strategy<Value = KeyStamps> {
     let lineage = (stamp(), stamp(), any::<bool>());
     let lineage =
         prop::option::of(lineage.prop_map(|(began, returned, is_estimate)| Lineage { began, returned, is_estimate }));
-    (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>(), lineage).prop_map(
-        |(base, listed, own, waits_disabled, lineage)| KeyStamps { base, listed, own, waits_disabled, lineage },
-    )
+    (stamp(), stamp(), btree_map(property, stamp(), 0..5), any::<bool>(), lineage, any::<u64>().prop_map(DisableOrder))
+        .prop_map(|(base, listed, own, waits_disabled, lineage, disable_order)| KeyStamps {
+            base,
+            listed,
+            own,
+            waits_disabled,
+            disable_order,
+            lineage,
+        })
 }
 
 pub(crate) fn control_row() -> impl Strategy<Value = ControlChange> {

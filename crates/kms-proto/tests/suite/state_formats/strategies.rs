@@ -9,6 +9,7 @@ use kms_core::control::{
     RegionRole, RegisterRegion, ReportImport, ResidencyRule, ResidencyRules, SealedBox, SetRotation, SharedChange,
     StageMaterial, UpdatePrimary,
 };
+use kms_core::disable::DisableOrder;
 use kms_core::regional::{
     AliasRecord, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse, Lifecycle,
     LocalMaterial, NewMaterial, RegionalChange,
@@ -291,6 +292,7 @@ pub(crate) fn key_set() -> impl Strategy<Value = KeySet> {
             let set = KeySet {
                 key_id, account, spec, usage, origin, created_at, primary, epoch, holders, rotation,
                 rotation_set_at, on_demand_rotations, materials, primary_claim,
+                disable_order: DisableOrder(created_at.millis() / 2),
             };
             set
         },
@@ -406,7 +408,8 @@ fn lifecycle() -> impl Strategy<Value = Lifecycle> {
 
 fn holder() -> impl Strategy<Value = Holder> {
     let status = prop_oneof![Just(HolderStatus::Ready), initial().prop_map(HolderStatus::Creating)];
-    (time(), status, option::of(recovery::kept())).prop_map(|(added_at, status, kept)| Holder {
+    (time(), any::<u64>(), status, option::of(recovery::kept())).prop_map(|(added_at, order, status, kept)| Holder {
+        added_after: DisableOrder(order),
         added_at,
         status,
         unopened: BTreeSet::new(),

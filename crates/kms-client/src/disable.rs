@@ -1,0 +1,156 @@
+//! Disables a key in all its Regions, also in those that are down.
+
+use crate::keys::{self, Description};
+use crate::{Client, ClientError, ErrorKind, Event, Result, Role};
+use kms_core::control::FormatLevel;
+use kms_proto::cluster::v1::{DisableEverywhereRequest, DisableEverywhereResponse};
+use kms_types::RegionName;
+use serde::Serialize;
+use std::cmp::Reverse;
+
+/// What an operator can do while the control log accepts no order.
+const FALLBACK: &str = "Until then, run `aws kms disable-key` in each Region that answers";
+
+/// The key to disable.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// The key.
+    pub key_id: String,
+    /// The Regions that hold it.
+    pub regions: Vec<String>,
+    /// The Regions that can take the request, the best one first.
+    through: Vec<RegionName>,
+}
+
+/// An order that is in force.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Done {
+    /// The key.
+    pub key_id: String,
+    /// Every Region that holds it.
+    pub regions: Vec<Confirmation>,
+    /// The names of those that have not confirmed.
+    pub unconfirmed_regions: Vec<String>,
+}
+
+/// What one Region has reported after the order.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Confirmation {
+    /// The Region's name.
+    pub region: String,
+    /// Whether it has applied the order, and refuses to use the key.
+    pub confirmed: bool,
+    /// The `KeyState` there; `None` if it did not answer.
+    pub key_state: Option<String>,
+}
+
+/// Finds a key by ID, alias or the ARN of either. Changes nothing.
+///
+/// # Errors
+/// Fails when no Region that answers knows the key, when an alias names different keys, and during an upgrade.
+pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
+    let statuses = client.statuses_once_started(&[]).await?.into_iter();
+    let mut living: Vec<_> = statuses.filter_map(|(region, answer)| Some((region, answer.ok()?))).collect();
+    living.retain(|(_, status)| status.role != Role::Witness);
+    // A Region that is cut off would use up the whole deadline of a proposal.
+    living.sort_by_key(|(_, status)| {
+        let reached = status.peers.iter().filter(|peer| peer.reachable).count();
+        Reverse((status.group_epoch, reached, status.applied_index))
+    });
+    let through: Vec<_> = living.iter().map(|(region, _)| region.clone()).collect();
+
+    let described = find(client, &through, key).await?;
+    let key_id = described.key.key_id;
+    if !described.key.multi_region {
+        return Ok(Plan {
+            key_id,
+            regions: vec![described.answered_by.to_string()],
+            through: vec![described.answered_by],
+        });
+    }
+
+    let level = living.iter().map(|(_, status)| status.format_level).max();
+    if level.is_some_and(|level| level < Some(FormatLevel::APPLICATIONS.0)) {
+        return Err(ClientError::failed(format!(
+            "upgrade every Region and run `meridian upgrade finish` first. {FALLBACK}"
+        )));
+    }
+    Ok(Plan { key_id, regions: described.holders.into_iter().map(|holder| holder.region).collect(), through })
+}
+
+/// Gives the order, and waits for the Regions' confirmations. It can be repeated.
+///
+/// # Errors
+/// Fails when the operator lacks the permission, or no Region reaches a majority. The order may still take effect then.
+pub async fn apply(client: &Client, plan: &Plan) -> Result<Done> {
+    let mut failure = None;
+    for region in &plan.through {
+        if let Some(error) = failure.take() {
+            client.report(Event::Setback(error));
+        }
+        let request = DisableEverywhereRequest { key_id: plan.key_id.clone() };
+        match client.change(region, client.failover(region)?.disable_everywhere(request)).await {
+            Ok(answer) => return Ok(Done::of(plan, answer)),
+            Err(error) if error.is_refusal() => return Err(error),
+            Err(error) => failure = Some(error),
+        }
+    }
+
+    let cause = failure.map_or_else(|| "only witnesses answer".to_owned(), |error| error.to_string());
+    let regions = plan.regions.join(", ");
+    Err(ClientError::unavailable(format!(
+        "the key may still be enabled in {regions} ({cause}). Repeat the command when a majority answers. {FALLBACK}"
+    )))
+}
+
+/// Describes the key. Each Region has its own aliases, so all that know the name must mean the same key.
+async fn find(client: &Client, regions: &[RegionName], key: &str) -> Result<Description> {
+    let answers = futures::future::join_all(regions.iter().map(|region| keys::describe_in(client, region, key))).await;
+    let found: Vec<Description> = answers.into_iter().flatten().collect();
+    let Some(first) = found.first() else {
+        // Its error says whether a silent Region could have the key.
+        return keys::describe(client, key).await;
+    };
+
+    if found.iter().any(|other| other.key.key_id != first.key.key_id) {
+        let targets: Vec<_> = found.iter().map(|one| format!("{} in {}", one.key.key_id, one.answered_by)).collect();
+        let message = format!("{key} names different keys ({}); name the key by its ID", targets.join(", "));
+        return Err(ClientError::new(ErrorKind::InvalidArgument, message));
+    }
+    Ok(first.clone())
+}
+
+impl Plan {
+    /// Returns the question that an operator answers before [`apply`].
+    pub fn question(&self) -> String {
+        format!("Disable {} in {}? Every application that uses it stops.", self.key_id, self.regions.join(", "))
+    }
+}
+
+impl Done {
+    fn of(plan: &Plan, answer: DisableEverywhereResponse) -> Self {
+        let unconfirmed = answer.regions.iter().filter(|holder| !holder.confirmed);
+        let unconfirmed_regions = unconfirmed.map(|holder| holder.region.clone()).collect();
+        let regions = answer.regions.into_iter().map(|holder| Confirmation {
+            region: holder.region,
+            confirmed: holder.confirmed,
+            key_state: holder.key_state,
+        });
+        Self { key_id: plan.key_id.clone(), regions: regions.collect(), unconfirmed_regions }
+    }
+
+    /// Checks that every Region has confirmed.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Unavailable`], with the names of the other Regions.
+    pub fn check(&self) -> Result<()> {
+        if self.unconfirmed_regions.is_empty() {
+            return Ok(());
+        }
+        Err(ClientError::unavailable(format!(
+            "not confirmed by {}. The order is on record, and a Region applies it as soon as it reaches a majority. A \
+             Region that runs while it is cut off may still use the key: stop its node, or run `aws kms disable-key` there",
+            self.unconfirmed_regions.join(", ")
+        )))
+    }
+}

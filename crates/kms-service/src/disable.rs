@@ -1,0 +1,112 @@
+//! Disables a key in all its Regions for an operator; see [`kms_core::disable`].
+
+use crate::{AuditDetails, ControlLogError, FoundKey, KeyEntry, KmsError, Service};
+use kms_core::control::{ControlBody, KeySet, Refusal};
+use kms_core::regional::RegionalBody;
+use kms_types::{KeyState, RegionName};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest wait for the read barrier after the order. It includes an election.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
+
+/// An order that the control log has committed.
+#[derive(Debug)]
+pub struct CommittedOrder {
+    /// The key set with the order.
+    pub set: Arc<KeySet>,
+    /// An index of the control log at or after the order.
+    index: u64,
+}
+
+/// What one Region has reported after the order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DisableConfirmation {
+    /// The Region.
+    pub region: RegionName,
+    /// Whether it has applied the order, and refuses to use the key.
+    pub is_confirmed: bool,
+    /// The key state there; `None` if it did not answer.
+    pub state: Option<KeyState>,
+}
+
+/// Why a key may not be disabled.
+#[derive(Debug, thiserror::Error)]
+pub enum DisableError {
+    /// The order is not known to be committed.
+    #[error(transparent)]
+    ControlLog(#[from] ControlLogError),
+    /// The control log has refused the order.
+    #[error("{0}")]
+    Refused(Refusal),
+}
+
+impl Service {
+    /// Commits the order to disable a multi-Region key in every Region that holds it.
+    ///
+    /// # Errors
+    /// [`DisableError`]. It is always correct to call again.
+    pub async fn disable_everywhere(
+        &self,
+        details: &AuditDetails,
+        found: &FoundKey,
+    ) -> Result<CommittedOrder, DisableError> {
+        details.add_key(&found.arn);
+        let committed = self.control().propose(ControlBody::DisableEverywhere(found.key_id)).await?;
+        details.settled(committed).map_err(DisableError::Refused)?;
+
+        let index = self.control().read_barrier(BARRIER_DEADLINE).await?;
+        let set = self.published().read(|_, control| control.key_set(&found.key_id).cloned());
+        Ok(CommittedOrder { set: set.ok_or(DisableError::Refused(Refusal::KeyNotFound))?, index })
+    }
+
+    /// Applies an order that this Region knows and its store lacks, so that it does not undo the request which follows.
+    pub(crate) async fn apply_pending_order(&self, entry: &KeyEntry) -> Result<(), KmsError> {
+        let Some(set) = &entry.set else { return Ok(()) };
+        match self.published().read(|regional, _| set.pending_order(regional, &entry.record)) {
+            Some(order) => self.change_key(entry, RegionalBody::ApplyDisableOrder(set.key_id, order)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Disables a single-Region key of this Region.
+    ///
+    /// # Errors
+    /// [`KmsError`] when the regional log fails, or the key is gone.
+    pub async fn disable_single_region_key(
+        &self,
+        details: &AuditDetails,
+        found: &FoundKey,
+    ) -> Result<DisableConfirmation, KmsError> {
+        details.add_key(&found.arn);
+        // A key that waits for its deletion or for an import refuses the command. Its state shows that it is not usable.
+        let _refused = self.submit(RegionalBody::DisableKey(found.key_id)).await?;
+        let entry = self.published().key(&found.key_id).ok_or_else(|| KmsError::KeyNotFound(found.arn.clone()))?;
+        let state = entry.state();
+        Ok(DisableConfirmation {
+            region: self.region().clone(),
+            is_confirmed: state != KeyState::Enabled,
+            state: Some(state),
+        })
+    }
+
+    /// Asks a holder whether it has applied an order.
+    pub async fn confirmation_of(&self, order: &CommittedOrder, region: &RegionName) -> DisableConfirmation {
+        let report = self.peers().replica_report(region, &order.set.key_id, self.config().peer_deadline).await.ok();
+        let state = report.as_ref().map(|report| report.state.unwrap_or(KeyState::Creating));
+        let has_order = report.is_some_and(|report| report.applied_index >= order.index);
+        let is_confirmed = match state {
+            None | Some(KeyState::Enabled) => false,
+            Some(KeyState::Creating) => has_order,
+            Some(_) => has_order && self.has_stored_order(&order.set, region),
+        };
+        DisableConfirmation { region: region.clone(), is_confirmed, state }
+    }
+
+    fn has_stored_order(&self, set: &KeySet, region: &RegionName) -> bool {
+        self.published().read(|_, control| {
+            let holder = control.key_set(&set.key_id).and_then(|latest| latest.holders.get(region));
+            holder.is_some_and(|holder| holder.reported_order() >= set.disable_order)
+        })
+    }
+}
