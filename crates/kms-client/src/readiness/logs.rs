@@ -1,4 +1,4 @@
-//! Reads a period of a Region's audit log page by page: from the Region, or from a mirror if it does not answer.
+//! Reads a period of a Region's audit log page by page: from the Region, and from a mirror what the Region lacks.
 
 use crate::{Client, ClientError, Result};
 use kms_audit::{Filter, MirrorDirectory, PageBounds, ReadLine, Search};
@@ -42,19 +42,29 @@ enum Source {
         after: Option<AuditCursor>,
     },
     /// A mirror has a further log for each lost disk.
-    Mirror(VecDeque<Search>),
+    Mirror {
+        searches: VecDeque<Search>,
+        continues_in_region: bool,
+    },
     Ended,
 }
 
 impl Logs<'_> {
     pub(super) fn open<'a>(&'a self, region: &'a RegionName, period_ms: Range<u64>) -> Result<Log<'a>> {
-        let source = match self.mirror {
-            _ if !self.silent.contains(region) => Source::Region { stream: None, after: None },
-            Some(mirror) => Source::Mirror(self.searches(mirror, region, period_ms.start)?),
-            None => {
-                return Err(ClientError::unavailable(format!("{region} does not answer, and no --mirror is given")));
-            }
+        let mirrored = self.mirror.map(|mirror| self.searches(mirror, region, period_ms.start));
+        let continues_in_region = !self.silent.contains(region);
+        let searches = if continues_in_region {
+            // The Region itself has its present log, and the forecast states where that begins.
+            let mut of_lost_disks = mirrored.and_then(Result::ok).unwrap_or_default();
+            of_lost_disks.pop_back();
+            of_lost_disks
+        } else {
+            mirrored.ok_or_else(|| {
+                ClientError::unavailable(format!("{region} does not answer, and no --mirror is given"))
+            })??
         };
+
+        let source = Source::Mirror { searches, continues_in_region };
         Ok(Log { client: self.client, region, period_ms, source })
     }
 
@@ -105,8 +115,12 @@ impl Log<'_> {
                 self.source =
                     after.take().map_or(Source::Ended, |after| Source::Region { stream: None, after: Some(after) });
             }
-            Source::Mirror(searches) => {
-                let Some(mut search) = searches.pop_front() else { return Ok(None) };
+            Source::Mirror { searches, continues_in_region } => {
+                let Some(mut search) = searches.pop_front() else {
+                    self.source =
+                        if *continues_in_region { Source::Region { stream: None, after: None } } else { Source::Ended };
+                    return Ok(Some(Vec::new()));
+                };
                 let read =
                     tokio::task::spawn_blocking(move || search.page(MIRROR_PAGE).map(|page| (search, page))).await;
                 let (search, page) = read.map_err(ClientError::caused_by)?.map_err(ClientError::caused_by)?;
