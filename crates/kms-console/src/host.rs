@@ -50,6 +50,8 @@ pub struct CheckedDrill {
     pub passed: bool,
     /// The number of promises that it did not try.
     pub not_tried: usize,
+    /// The number of applications that did not fail over.
+    pub stopped_applications: u64,
     /// The Region that signed the report.
     pub signed_by: String,
     /// When, in milliseconds since 1970.

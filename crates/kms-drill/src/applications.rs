@@ -86,10 +86,17 @@ impl Observer {
             }
         };
 
+        let served = self.calls.iter().filter(|(_, calls)| !calls.served.is_empty());
+        let moved: BTreeSet<&String> = served.map(|((principal, _), _)| principal).collect();
         let observe = |usage: &UseForecast| {
             let calls = self.calls.get(&(usage.principal.clone(), usage.operation))?;
             let refusal = calls.refused.get(&Some(usage.key.clone()));
             let is_served = calls.served.contains(&(usage.key.clone(), usage.key_ids.clone()));
+            // A program that has failed over need not make each kind of call during a short outage.
+            if usage.verdict == Verdict::Continues && refusal.is_none() && moved.contains(&usage.principal) {
+                return None;
+            }
+
             let (has_failed_over, observed) = match (is_served, refusal) {
                 (true, Some(refusal)) if usage.verdict == Verdict::Stops => {
                     (false, format!("Only some calls were served. {refusal}"))

@@ -69,6 +69,16 @@ pub struct Summary {
     /// The promises that the drill did not try. Reports before version 0.4 do not list them.
     #[serde(default)]
     pub not_tried: Vec<IgnoredAny>,
+    #[serde(default)]
+    impact: serde_json::Value,
+}
+
+impl Summary {
+    /// Returns the number of applications that did not fail over. Reports before version 0.5 count none.
+    #[must_use]
+    pub fn stopped_applications(&self) -> u64 {
+        self.impact["applications"]["count"].as_u64().unwrap_or_default()
+    }
 }
 
 /// A saved report whose signature is valid.

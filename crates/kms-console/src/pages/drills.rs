@@ -113,8 +113,13 @@ async fn drill(visit: &Visit, found: &Found) -> Drill {
         (true, 0) => Badge::good("passed"),
         (true, untried) => Badge::warn(format!("passed, {untried} not tried")),
     };
+    let mut badges = vec![result, Badge::good("signature valid")];
+    if checked.stopped_applications > 0 {
+        let applications = kms_client::text::counted(checked.stopped_applications, "application");
+        badges.push(Badge::warn(format!("{applications} did not fail over")));
+    }
     Drill {
-        badges: vec![result, Badge::good("signature valid")],
+        badges,
         text: format!("Drill {}, signed by {} at {}.", checked.drill, checked.signed_by, date(checked.signed_at_ms)),
         chart,
         report: Some(link("drill-report", &[("name", &name)])),

@@ -43,6 +43,7 @@ pub(super) fn run(
             "drill": summary.drill,
             "passed": summary.passed,
             "not_tried": summary.not_tried.len(),
+            "stopped_applications": summary.stopped_applications(),
             "signed_by": statement.region.as_str(),
             "signed_at_ms": statement.stated_at.millis(),
             "requester": statement.requester,
@@ -57,6 +58,9 @@ pub(super) fn run(
         (true, untried) => format!("kept the promises that it tried, and did not try {}", counted(untried, "promise")),
     };
     output::line(format_args!("The files are unchanged. The drill {} {result}.", summary.drill));
+    if let stopped @ 1.. = summary.stopped_applications() {
+        output::line(format_args!("{} did not fail over.", counted(stopped, "application")));
+    }
     output::line(format_args!(
         "Signed by {} at {}, for the operator `{}` at {} (request {}).",
         statement.region,
@@ -79,6 +83,7 @@ pub(crate) async fn for_console(
     let Verified { summary, statement, page } = tokio::task::spawn_blocking(check).await??;
     let page = String::from_utf8(page)?;
     Ok(CheckedDrill {
+        stopped_applications: summary.stopped_applications(),
         drill: summary.drill,
         passed: summary.passed,
         not_tried: summary.not_tried.len(),
