@@ -28,8 +28,8 @@ IAM = f"arn:aws:iam::{ACCOUNT}:"
 ENCRYPT = {"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"}
 ROOT = ENCRYPT | {"Action": "kms:*", "Principal": {"AWS": IAM + "root"}}
 TEAM = [{"TagKey": "team", "TagValue": "a"}]
-# One more than a Region returns in one answer.
-MANY_GRANTS = 501
+# With the largest constraints, these are more than the 512 KiB of one answer.
+MANY_GRANTS = 180
 access_keys = {}
 
 
@@ -130,6 +130,10 @@ def replicate_fills_a_region_and_names_what_it_leaves_out():
     key = key_in(Policy=document(ROOT, allow("ada")), Tags=TEAM)
     admin[US].create_alias(AliasName="alias/filled", TargetKeyId=key)
     single = create(admin[US])
+    bound = key_in()
+    rules = Path(cluster.work.name) / "rules.toml"
+    rules.write_text(f'[[rule]]\nname = "stay-home"\nkeys = ["{bound}"]\nallow = ["{US}"]\n')
+    cluster.run("residency", "put", str(rules), "--yes")
     disabled = key_in()
     admin[US].disable_key(KeyId=disabled)
     imported = key_in(Origin="EXTERNAL")
@@ -139,7 +143,8 @@ def replicate_fills_a_region_and_names_what_it_leaves_out():
         grant(granted, "bob")
 
     result = report("replicate", "--all", "--to", EU, "--yes")
-    for other, reason in ((single, "single-Region"), (disabled, "Disabled"), (imported, "Imported material")):
+    reasons = {single: "single-Region", bound: "stay-home", disabled: "Disabled", imported: "Imported material"}
+    for other, reason in reasons.items():
         holds(reason in left_out(result, other), result)
     equal({listed["KeyId"] for listed in admin[EU].list_keys()["Keys"]}, {key, imported, idle, used_elsewhere})
     holds(all(may_encrypt(user, EU, "alias/filled") for user in ("ada", "bob", "tagged")), "a user is refused")
@@ -163,7 +168,7 @@ def sync_gives_and_takes_the_access_that_its_plan_names():
 
     (change,) = report("sync", "alias/orders", "--from", US, "--to", EU, "--plan")["plan"]["changes"]
     equal((names(change["gains"]), names(change["losses"])), ({"ada", "bob", "tagged"}, {"local"}))
-    holds(f"Loses access  {IAM}user/local: Encrypt" in keys("sync", home, "--from", US, code=2), "no plan is shown")
+    holds(f"Loses access   {IAM}user/local: Encrypt" in keys("sync", home, "--from", US, code=2), "no plan is shown")
     equal(differing("alias/orders"), {"state", "policy", "grants", "aliases", "tags"})
     sync(key, "--only", "tags,aliases")
     equal(differing(key), {"state", "policy", "grants"})
@@ -260,11 +265,20 @@ def a_session_can_sync_and_its_token_is_not_shown():
 
 
 @claim
+def a_deny_for_one_session_is_a_loss_and_its_removal_a_gain():
+    one_session = {"AWS": f"arn:aws:sts::{ACCOUNT}:assumed-role/tagger/nightly"}
+    key = key_in(EU, Policy=document(ROOT, ROOT | {"Effect": "Deny", "Principal": one_session}))
+    for source, expected in ((US, (set(), {"nightly"})), (EU, ({"nightly"}, set()))):
+        (change,) = report("sync", key, "--from", source, "--plan")["plan"]["changes"]
+        equal((names(change["gains"]), names(change["losses"])), expected)
+
+
+@claim
 def grants_beyond_one_page_are_copied_once_despite_an_interruption():
     key = key_in(EU)
-    constraints = [{"EncryptionContextEquals": {"n": str(number)}} for number in range(MANY_GRANTS)]
+    contexts = [dict.fromkeys("abcdefgh", f"{number:0384}") for number in range(MANY_GRANTS)]
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda constraint: grant(key, "bob", Constraints=constraint), constraints))
+        list(pool.map(lambda context: grant(key, "bob", Constraints={"EncryptionContextEquals": context}), contexts))
 
     with subprocess.Popen(**invocation("sync", key, "--from", US, "--yes"), stdout=subprocess.DEVNULL) as command:
         eventually("the first grant is copied", lambda: grants(key, EU))

@@ -15,7 +15,7 @@ use super::survey::{Replica, Replicas, Silent, Survey, alias_target};
 use super::who_can::{self, Access};
 use crate::{Client, ClientError, Event, Result, serialise};
 use futures::future::join_all;
-use kms_proto::cluster::v1::ListKeyPropertiesRequest;
+use kms_proto::cluster::v1::{ListKeyAccessRequest, ListKeyPropertiesRequest};
 use kms_types::RegionName;
 use planner::{Draft, Planner};
 use serde::{Serialize, Serializer};
@@ -263,12 +263,18 @@ async fn effect(
     target: Option<&Replica>,
     steps: &[Step],
 ) -> Result<Effect> {
+    let (proposed, grants_not_evaluated) = step::result_of(steps, target);
+    let request = ListKeyAccessRequest { key_id: key_id.to_owned(), proposed: Some(proposed), ..Default::default() };
+
     let before = match target {
-        Some(_) => who_can::read(client, region, key_id, None).await?.access,
+        Some(_) => {
+            who_can::read(client, region, ListKeyAccessRequest { before_proposal: true, ..request.clone() })
+                .await?
+                .access
+        }
         None => Vec::new(),
     };
-    let (proposed, grants_not_evaluated) = step::result_of(steps, target);
-    let after = who_can::read(client, region, key_id, Some(proposed)).await?.access;
+    let after = who_can::read(client, region, request).await?.access;
 
     Ok(Effect {
         gains: who_can::beyond(&after, &before),

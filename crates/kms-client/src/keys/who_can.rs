@@ -3,7 +3,7 @@
 use super::diff::NOT_INSTALLED;
 use super::survey::{Silent, Survey};
 use crate::{Client, ClientError, Result};
-use kms_proto::cluster::v1::{KeyAccess, ListKeyAccessRequest, ProposedKey};
+use kms_proto::cluster::v1::{KeyAccess, ListKeyAccessRequest};
 use kms_types::{GrantOperation, RegionName};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -63,12 +63,13 @@ pub async fn list(client: &Client, key: &str, region: Option<&RegionName>) -> Re
     }
 
     let mut answer = WhoCan { key_id: replicas.key.key_id.clone(), regions: Vec::new(), silent_regions: Silent::new() };
+    let request = ListKeyAccessRequest { key_id: answer.key_id.clone(), ..Default::default() };
     for holder in holders {
         let region = holder.to_owned();
         let read = match (silent.remove(holder), replicas.get(holder)) {
             (Some(reason), _) => Err(reason),
             (None, None) => Ok(RegionAccess { region, key_state: NOT_INSTALLED.to_owned(), ..Default::default() }),
-            (None, Some(replica)) => match read(client, &client.known(holder)?, &answer.key_id, None).await {
+            (None, Some(replica)) => match read(client, &client.known(holder)?, request.clone()).await {
                 Ok(read) => Ok(RegionAccess { key_state: replica.key.key_state.clone(), ..read }),
                 Err(error) => Err(error.to_string()),
             },
@@ -85,11 +86,9 @@ pub async fn list(client: &Client, key: &str, region: Option<&RegionName>) -> Re
 pub(super) async fn read(
     client: &Client,
     region: &RegionName,
-    key_id: &str,
-    proposed: Option<ProposedKey>,
+    mut request: ListKeyAccessRequest,
 ) -> Result<RegionAccess> {
     let mut answer = RegionAccess { region: region.to_string(), ..Default::default() };
-    let mut request = ListKeyAccessRequest { key_id: key_id.to_owned(), from: None, proposed };
     loop {
         let page = client.ask(region, client.inspection(region)?.list_key_access(request.clone())).await?;
         answer.unknown_principals.extend(page.unknown_principals);

@@ -122,8 +122,10 @@ async fn remaining_steps(client: &Client, options: &Options, change: &Change) ->
     let Change { key_id, from, region, .. } = change;
     let outdated = || ClientError::failed("the key has changed since the plan was made");
 
-    // Only a Region that has the whole control log knows which principals were deleted.
-    client.ask(from, client.operator(from)?.sync(SyncRequest::default())).await?;
+    // Only a Region that has the whole control log knows which principal a name means.
+    let catch_up = async |asked| client.ask(asked, client.operator(asked)?.sync(SyncRequest::default())).await;
+    futures::future::try_join(catch_up(from), catch_up(region)).await?;
+
     let source = Replica::read(client, from, key_id).await?.ok_or_else(outdated)?;
     let target = Replica::read(client, region, key_id).await?;
     let planner = Planner { options, source: &source, to: region.as_str(), target: target.as_ref() };

@@ -25,12 +25,15 @@ pub(super) fn list(
     let service = &handles.service;
     let found = service.find_published(&request.key_id).map_err(|error| from_kms(&error))?;
     let proposed = request.proposed.map(proposed_key).transpose()?;
-    let key = service.key_access(&found, proposed).map_err(|error| from_kms(&error))?;
+    let before = service.key_access(&found, None);
+    let after = service.key_access(&found, proposed);
+    let key = if request.before_proposal { &before } else { &after };
+    let key = key.as_ref().map_err(from_kms)?;
 
     let mut page = pb::ListKeyAccessResponse::default();
     let now = handles.clock.now();
     let mut principals = callers.all(now);
-    for name in key.named_principals() {
+    for name in before.iter().chain(&after).flat_map(KeyAccess::named_principals).collect::<BTreeSet<_>>() {
         if principals.contains_key(name) || name.ends_with(":root") {
             continue;
         }
@@ -50,7 +53,7 @@ pub(super) fn list(
         }
 
         let skip = if *arn == from.principal { from.skip } else { 0 };
-        for (index, entry) in (0..).zip(entries(service, &key, &arn, &identities)).filter(|(index, _)| *index >= skip) {
+        for (index, entry) in (0..).zip(entries(service, key, &arn, &identities)).filter(|(index, _)| *index >= skip) {
             if bytes >= PAGE_BYTES {
                 return Ok(pb::ListKeyAccessResponse { next: cursor(index), ..page });
             }

@@ -4793,6 +4793,9 @@ pub struct ListKeyAccessRequest {
     /// Answer as if the key had been changed like this, or replicated to this Region. Nothing is changed.
     #[prost(message, optional, tag = "3")]
     pub proposed: ::core::option::Option<ProposedKey>,
+    /// Answer for the present key, but also for the sessions that `proposed` names, so that both answers can be compared.
+    #[prost(bool, tag = "4")]
+    pub before_proposal: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyAccessCursor {

@@ -6,7 +6,7 @@ use kms_client::keys::Silent;
 
 /// Prints an indented value with its label. The value is never shortened, and cannot control the terminal.
 pub(super) fn detail(label: &str, value: &str) {
-    output::line(format_args!("  {label:<13} {}", value.replace(char::is_control, "\u{fffd}")));
+    output::line(format_args!("  {label:<14} {}", value.replace(char::is_control, "\u{fffd}")));
 }
 
 /// Returns a key's ID with its aliases.
