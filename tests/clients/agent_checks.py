@@ -13,9 +13,9 @@ from harness.agent import Agent, Proxy, clean_environment
 from harness.alone import alone
 from harness.checks import about, claim, equal, eventually, holds, run
 from harness.cluster import COMMAND_SECONDS
-from harness.company import HOSTS, IAM, Company, allow, credentials_of, key_policy, outcome
+from harness.company import HOSTS, IAM, Company, allow, credentials_of, document, key_policy, outcome
 from harness.installed import OPERATIONS_PORT, Installed
-from harness.regions import AP, EU, US, create
+from harness.regions import AP, EU, US, arn, create
 
 PLAIN = b"a card number"
 THROTTLED = (400, "ThrottlingException")
@@ -246,6 +246,42 @@ def a_session_from_before_a_restart_is_reported_at_its_first_call():
         equal([encrypt(company.client(issued, url=agent.url), app), agent.metric("uses_without_failover")], ["ok", 1])
         (warning,) = eventually("a warning", lambda: agent.lines("a use cannot fail over"))
         holds("before the agent started" in warning["cause"], f"{warning}")
+
+
+@claim
+def a_session_policy_or_a_trust_policy_that_names_home_is_found():
+    at_home = {
+        "Principal": {"AWS": IAM + "root"},
+        "Action": "sts:AssumeRole",
+        "Condition": {"StringEquals": {"aws:RequestedRegion": US}},
+    }
+    local = company.role("local", trust=at_home)
+    with behind_agent(cluster.credentials()) as (agent, _, _):
+        assume = agent.client("sts").assume_role
+        assume(RoleArn=local, RoleSessionName="one")
+        for terms in ({"Policy": document(allow(Resource=arn(US, "*")))}, {}):
+            issued = credentials_of(assume(RoleArn=worker, RoleSessionName="checked", **terms))
+            equal(encrypt(company.client(issued, url=agent.url), app), "ok")
+        equal(
+            {use["key"]: use["regions"] for use in agent.status()[1]},
+            {"role/local": [], "role/worker": [EU, AP], app: []},
+        )
+
+    sessions = cluster.run(
+        "audit", "search", f"--region={EU}", "--operation=AssumeRole", "--outcome=success", "--output=json"
+    )
+    equal(json.loads(sessions), [], "a check begins no session")
+
+
+@claim
+def a_ciphertext_that_home_denies_under_a_new_alias_stays_there_under_any_name():
+    key = company.key(EU, alias="alias/revoked")
+    company.grant(key, "user/grantee", EU)
+    blob = company.admin[US].encrypt(KeyId=key, Plaintext=PLAIN)["CiphertextBlob"]
+    with behind_agent(grantee) as (_, kms, proxies):
+        equal(outcome(kms.decrypt, CiphertextBlob=blob, KeyId="alias/revoked"), "AccessDeniedException")
+        proxies[US].fault = THROTTLED
+        equal(outcome(kms.decrypt, CiphertextBlob=blob), "ThrottlingException")
 
 
 @claim

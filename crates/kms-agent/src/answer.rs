@@ -18,7 +18,7 @@ pub(crate) enum Meaning {
     Allowed,
     /// The Region, or a proxy before it, throttles or fails.
     Failure,
-    /// The caller may use the key, but the ciphertext, signature or MAC is wrong.
+    /// The caller is authorised, but the ciphertext, signature, MAC or session policy is wrong.
     WrongData,
     /// The request is malformed.
     Malformed,
@@ -74,7 +74,10 @@ fn meaning_of(code: &str) -> Meaning {
     match code {
         "DryRunOperationException" => Meaning::Allowed,
         "Throttling" | "ThrottlingException" | "IDPCommunicationError" => Meaning::Failure,
-        "InvalidCiphertextException" | "KMSInvalidSignatureException" | "KMSInvalidMacException" => Meaning::WrongData,
+        "InvalidCiphertextException"
+        | "KMSInvalidSignatureException"
+        | "KMSInvalidMacException"
+        | "MalformedPolicyDocument" => Meaning::WrongData,
         "ValidationException" | "ValidationError" | "SerializationException" | "InvalidKeyUsageException" => {
             Meaning::Malformed
         }

@@ -10,6 +10,7 @@ use kms_types::{AliasArn, AliasName, KeyArn, KeyId, KeyRef, KmsOperation, Region
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::LazyLock;
 
@@ -41,6 +42,8 @@ pub(crate) struct Named {
     pub(crate) key: Option<KeyRef>,
     /// Whether the key opens a ciphertext. That succeeds with the right key only.
     pub(crate) is_source: bool,
+    /// The key that this ciphertext names.
+    pub(crate) of_blob: Option<KeyId>,
 }
 
 /// The members of requests that name keys. A repeated member is an error, so the Region cannot read another key.
@@ -108,10 +111,8 @@ impl Call {
             _ => Kind::Change,
         };
 
-        let form =
-            form_urlencoded::parse(body).chain(form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()));
         // SDKs choose a new name for each session.
-        let form: Vec<_> = form.filter(|(name, _)| name != "RoleSessionName").collect();
+        let form: Vec<_> = form(head, body).filter(|(name, _)| name != "RoleSessionName").collect();
         let role = form.iter().find(|(name, _)| name == "RoleArn").map(|(_, arn)| kms_failover::caller_name(arn));
         Self { kind, operation: None, keys: Vec::new(), role, variant: digest(&form), new_alias: None }
     }
@@ -152,8 +153,8 @@ impl Call {
             Some(_) => parse(text),
             None => of_blob.map(KeyRef::Id),
         };
-        let named = |member, answered_in, key| Named { member, answered_in, key, is_source: false };
-        let source = |member, key| Named { member, answered_in: member, key, is_source: true };
+        let named = |member, answered_in, key| Named { member, answered_in, key, is_source: false, of_blob: None };
+        let source = |member, key| Named { member, answered_in: member, key, is_source: true, of_blob };
         let keys = match operation {
             O::Decrypt => vec![source("KeyId", or_of_blob(&members.key_id))],
             O::ReEncrypt => vec![
@@ -207,6 +208,17 @@ impl Call {
         }
         serde_json::to_vec(&members).ok()
     }
+}
+
+/// Returns the parameters of a request to STS.
+pub(crate) fn form<'a>(head: &'a Parts, body: &'a [u8]) -> impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)> {
+    form_urlencoded::parse(body).chain(form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes()))
+}
+
+/// Returns a digest of what gives a session other permissions than the further sessions of its role.
+pub(crate) fn session_terms(head: &Parts, body: &[u8]) -> u64 {
+    let is_term = |name: &str| ["Policy", "Tags", "SourceIdentity"].iter().any(|start| name.starts_with(start));
+    digest(form(head, body).filter(|(name, _)| is_term(name)).collect::<Vec<_>>())
 }
 
 /// Returns the name that a key has in a Region.

@@ -56,8 +56,9 @@ impl Knowledge {
     }
 
     pub(crate) fn scopes(&self, Subject { home, home_name, access_key, usage, call }: Subject<'_>) -> Scopes {
-        let name =
-            |named: &Named| named.key_id(home_name, &self.aliases).map_or_else(|| named.name(), |id| id.to_string());
+        let name = |named: &Named| {
+            named.key_id(home_name, &self.aliases).or(named.of_blob).map_or_else(|| named.name(), |id| id.to_string())
+        };
         let keys: Vec<String> = call.keys.iter().map(name).chain(call.role.clone()).collect();
         Scopes::new(home, access_key, usage, &keys, call.variant)
     }

@@ -20,8 +20,12 @@ const DENIALS_IN_A_ROW: u8 = 8;
 #[derive(Clone, Debug)]
 pub(crate) struct Scopes {
     credentials: u64,
+    /// The names of the keys for this caller, whose account they depend on.
+    by_name: u64,
     /// Each key whose state matters.
     keys: Vec<u64>,
+    /// The same by their names, under which a refusal is stored while the key of an alias is unknown.
+    names: Vec<u64>,
     /// This call with this access key.
     exact: u64,
     /// The same with any credentials of the caller, and any name of the key.
@@ -34,10 +38,15 @@ impl Scopes {
     /// `keys` has the ID of each key of the use, or its alias if the ID is unknown.
     pub(crate) fn new(home: usize, access_key: &str, usage: &Use, keys: &[String], variant: u64) -> Self {
         let needs_state = !["DescribeKey", "GetPublicKey"].contains(&usage.operation);
+        let of_state = |keys: &[String]| {
+            if needs_state { keys.iter().map(|key| digest((home, "key", key))).collect() } else { Vec::new() }
+        };
         let whole_use = digest((home, &usage.caller, usage.operation, keys));
         Self {
+            by_name: digest((home, &usage.caller, &usage.keys)),
             credentials: digest((home, "credentials", access_key)),
-            keys: if needs_state { keys.iter().map(|key| digest((home, "key", key))).collect() } else { Vec::new() },
+            keys: of_state(keys),
+            names: of_state(&usage.keys),
             exact: digest((home, access_key, usage.operation, &usage.keys, variant)),
             similar: digest((whole_use, variant)),
             whole_use,
@@ -45,7 +54,7 @@ impl Scopes {
     }
 
     fn unconditional(&self) -> impl Iterator<Item = u64> {
-        self.keys.iter().copied().chain([self.credentials])
+        self.keys.iter().chain(&self.names).copied().chain([self.credentials, self.by_name])
     }
 }
 
@@ -86,8 +95,10 @@ impl Refusals {
             (Meaning::BadCredentials, _) => refused = vec![scopes.credentials],
             (Meaning::KeyUnusable, [key]) => refused = vec![*key],
             // The code does not say which of two keys is meant.
-            (Meaning::KeyUnusable | Meaning::NotFound, _) => refused.push(scopes.whole_use),
-            (Meaning::IncorrectKey, _) => {}
+            (Meaning::KeyUnusable, _) => refused.push(scopes.whole_use),
+            // A wrong name says nothing about the key's other names.
+            (Meaning::NotFound, _) => refused = vec![scopes.by_name],
+            (Meaning::IncorrectKey, _) => refused = vec![scopes.exact],
             (Meaning::Denied, _) => {
                 let is_withdrawn = self.allowed.contains(&scopes.exact);
                 if is_withdrawn || self.count_denial(scopes) >= DENIALS_IN_A_ROW {

@@ -52,7 +52,7 @@ pub(crate) struct Rehearsal {
 }
 
 impl Rehearsal {
-    /// Returns the dry run of a request. STS has none, so its requests only ask whether the Region knows the caller.
+    /// Returns the dry run of a request.
     pub(crate) fn of(work: &Work) -> Self {
         let mut headers = HeaderMap::new();
         for name in [SESSION_TOKEN, "user-agent", "referer"] {
@@ -72,7 +72,7 @@ impl Rehearsal {
             home: work.home,
             home_name: work.home_name.clone(),
             headers,
-            body: work.call.operation.map_or_else(|| WHO_AM_I.into(), |operation| dry_run(operation, &work.body)),
+            body: work.call.operation.map_or_else(|| without_session(work), |operation| dry_run(operation, &work.body)),
         }
     }
 
@@ -128,6 +128,15 @@ impl Rehearsal {
             was_missing: false.into(),
         })
     }
+}
+
+/// STS has no dry run. But a Region checks a session policy last, so an invalid one shows its decision and begins no session.
+fn without_session(work: &Work) -> Bytes {
+    if work.call.role.is_none() {
+        return WHO_AM_I.into();
+    }
+    let kept = crate::call::form(&work.head, &work.body).filter(|(name, _)| name != "Policy");
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(kept).append_pair("Policy", "{}").finish().into()
 }
 
 fn dry_run(operation: KmsOperation, body: &[u8]) -> Bytes {

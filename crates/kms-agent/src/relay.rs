@@ -5,7 +5,7 @@ mod checks;
 mod other_region;
 
 use crate::answer::{self, Answer};
-use crate::call::{Call, Kind};
+use crate::call::{Call, Kind, digest, session_terms};
 use crate::connections::Connections;
 use crate::health::Condition;
 use crate::keychain::Keychain;
@@ -108,7 +108,8 @@ impl Relay {
         let (region, answer) = self.conduct(&work).await?;
 
         if answer.status().is_success() && matches!(work.call.kind, Kind::Sts | Kind::WebIdentity) {
-            self.keychain.credentials().learn(answer.body(), work.call.role.as_deref(), crate::now());
+            let terms = session_terms(head, &work.body);
+            self.keychain.credentials().learn(answer.body(), work.call.role.as_deref(), terms, crate::now());
         }
         self.metrics.count_request(if region == work.home { "own_region" } else { "failover" });
         Ok(answer)
@@ -117,7 +118,7 @@ impl Relay {
     /// Reads a request, and verifies its signature if the agent has the secret.
     async fn begin(&self, head: &Parts, body: Bytes) -> Result<Work, Unanswered> {
         let signed = SignedRequest::of(head);
-        let call = Call::read(head, &body, signed.as_ref());
+        let mut call = Call::read(head, &body, signed.as_ref());
         let home = self.home(&call, signed.as_ref())?;
         let home_name = self.regions[home].name().clone();
 
@@ -125,6 +126,10 @@ impl Relay {
             Some(signed) if call.kind != Kind::WebIdentity => {
                 let known = self.keychain.find(&signed.access_key, self.patience).await;
                 let caller = known.as_ref().map_or(&signed.access_key, |known| &known.caller).clone();
+                if let Some(terms) = known.as_ref().and_then(|known| known.terms) {
+                    call.variant = digest((call.variant, terms));
+                }
+
                 let secret = match known {
                     _ if signed.is_presigned => Err(Cause::NotRepeatable("it is presigned".to_owned())),
                     None => Err(Cause::UnknownAccessKey { is_session: head.headers.contains_key(SESSION_TOKEN) }),

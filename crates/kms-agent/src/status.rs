@@ -29,6 +29,8 @@ pub struct UseStatus {
     pub home: String,
     /// Its calls since the agent started.
     pub calls: u64,
+    /// Whether only some of its encryption contexts or sessions are checked.
+    pub is_sampled: bool,
     /// The other Regions that would serve it. Empty unless it can fail over.
     pub regions: Vec<String>,
     /// Why it cannot fail over. Also absent before its first check.

@@ -4,6 +4,7 @@ use crate::rehearsal::Rehearsal;
 use crate::work::Work;
 use kms_failover::{Cause, Use};
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -11,7 +12,7 @@ use tokio::time::Instant;
 /// Memory for all samples, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 /// Requests of one use that are checked. They differ in their encryption context, for example.
-const SAMPLES_MAX: usize = 8;
+const SAMPLES_MAX: usize = 16;
 /// Pause after which a new request replaces a sample that can fail over.
 const REPLACEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// Age at which a sample is taken again. Its attestation document expires, and newer ciphertexts have newer material.
@@ -62,6 +63,8 @@ pub(crate) struct Sample {
 pub(crate) struct Seen {
     pub(crate) calls: u64,
     pub(crate) samples: Vec<Sample>,
+    /// Whether it has had more different requests than samples.
+    pub(crate) is_sampled: bool,
     /// The cause that was last logged.
     pub(crate) logged: Option<Cause>,
     last_added: Option<Instant>,
@@ -73,13 +76,15 @@ pub(crate) struct Uses {
     pub(crate) seen: BTreeMap<(usize, Use), Seen>,
     /// The last call of a use that found no room.
     pub(crate) last_overflow: Option<Instant>,
+    /// Checks that began before this time have to be repeated.
+    pub(crate) outdated_before: Option<Instant>,
     regions: usize,
     bytes: usize,
 }
 
 impl Uses {
     pub(crate) const fn new(regions: usize) -> Self {
-        Self { seen: BTreeMap::new(), last_overflow: None, regions, bytes: 0 }
+        Self { seen: BTreeMap::new(), last_overflow: None, outdated_before: None, regions, bytes: 0 }
     }
 
     /// Records a call that home has not refused. Returns whether the use has to be judged again.
@@ -109,6 +114,7 @@ impl Uses {
         // Half of the memory is kept for the first samples of further uses.
         let has_room = seen.samples.is_empty() || seen.samples.len() < SAMPLES_MAX && self.bytes < BYTES_MAX / 2;
         if !has_room {
+            seen.is_sampled = true;
             let is_time = !is_full && seen.last_added.is_none_or(|added| now >= added + REPLACEMENT_PAUSE);
             match seen.samples.iter().position(|sample| sample.is_replaceable || sample.is_stale) {
                 Some(oldest) if is_time => drop(seen.samples.remove(oldest)),
@@ -143,6 +149,7 @@ impl Uses {
 
     /// Makes every check due.
     pub(crate) fn check_again(&mut self, now: Instant) {
+        self.outdated_before = Some(now);
         for check in self.seen.values_mut().flat_map(|seen| &mut seen.samples).flat_map(|sample| &mut sample.checks) {
             check.due = check.due.min(now);
         }
@@ -156,14 +163,22 @@ impl Uses {
     }
 
     /// Records the end of a check. Without a finding, the former one stays.
-    pub(crate) fn checked(&mut self, request: &Rehearsal, region: usize, finding: Option<Finding>, now: Instant) {
+    pub(crate) fn checked(
+        &mut self,
+        request: &Rehearsal,
+        region: usize,
+        finding: Option<Finding>,
+        during: Range<Instant>,
+    ) {
+        let now = during.end;
+        let repetition = self.outdated_before.filter(|outdated| during.start < *outdated);
         let Some(seen) = self.seen.get_mut(&(request.home, request.usage.clone())) else { return };
         for sample in seen.samples.iter_mut().filter(|sample| sample.request.call.variant == request.call.variant) {
             sample.is_stale = finding.is_none();
             let check = &mut sample.checks[region];
             let is_news = finding.is_some() && finding != check.finding;
             let is_in_doubt = is_news && finding != Some(Finding::Serves);
-            check.due = now + if is_in_doubt { SHORT_PERIOD } else { PERIOD };
+            check.due = repetition.unwrap_or(now + if is_in_doubt { SHORT_PERIOD } else { PERIOD });
             check.ended = Some(now);
             if is_news {
                 check.finding.clone_from(&finding);

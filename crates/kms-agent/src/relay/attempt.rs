@@ -216,6 +216,7 @@ impl Relay {
         }
         // A request without the secret must not end the failover of the real caller.
         let may_be_forged = work.secret.is_err() && reading.meaning == Meaning::BadCredentials;
+        // The program may have signed its own request for the global endpoint.
         let is_other_request = work.is_check && work.call.role.is_some();
         let stays_anyway =
             !work.call.is_portable() || work.call.bound_by_key(&work.home_name, &knowledge.aliases).is_some();

@@ -59,14 +59,15 @@ impl Relay {
     /// Sends the checks of one Region, one at a time.
     pub(crate) async fn check_uses(&self, region: usize) -> Infallible {
         loop {
-            let due = self.uses.lock().due(region, Instant::now());
+            let began = Instant::now();
+            let due = self.uses.lock().due(region, began);
             let Some(request) = due else {
                 let _idle = timeout(IDLE_PAUSE, self.regions[region].check_wanted.notified()).await;
                 continue;
             };
 
             let finding = self.check(&request, region).boxed().await;
-            self.uses.lock().checked(&request, region, finding, Instant::now());
+            self.uses.lock().checked(&request, region, finding, began..Instant::now());
             self.review_one(request.home, &request.usage);
             sleep(PAUSE).await;
         }
@@ -90,7 +91,7 @@ impl Relay {
         Some(match (outcome.cause, outcome.meaning) {
             (Some(cause), _) => Finding::Passes(cause),
             (None, Meaning::Expired) => return None,
-            // A dry run has no valid signature or MAC. A Region looks at those last.
+            // A dry run has no valid signature, MAC or session policy. A Region looks at those last.
             (None, Meaning::Allowed | Meaning::WrongData) => Finding::Serves,
             (None, Meaning::Failure) if outcome.answer.is_none() => Finding::Passes(Cause::NoAnswer { region }),
             (None, Meaning::Failure) => Finding::Passes(Cause::Refused { region, code: outcome.reason }),
@@ -113,7 +114,10 @@ impl Relay {
         self.regions.iter().for_each(|region| region.check_wanted.notify_one());
 
         let is_busy = |region: usize| {
-            self.regions[region].condition() != Condition::Silent && self.uses.lock().due(region, asked).is_some()
+            // A check that finds a moved alias makes the others due once more.
+            let uses = self.uses.lock();
+            self.regions[region].condition() != Condition::Silent
+                && uses.due(region, uses.outdated_before.unwrap_or(asked)).is_some()
         };
         while (0..self.regions.len()).any(is_busy) && asked.elapsed() < STATUS_WAIT {
             sleep(PAUSE).await;
@@ -159,6 +163,7 @@ impl Relay {
             operation: usage.operation.to_owned(),
             home: self.regions[home].name().to_string(),
             calls: seen.calls,
+            is_sampled: seen.is_sampled,
             regions: regions.into_iter().map(|region| self.regions[region].name().to_string()).collect(),
             cause: cause.as_ref().map(Cause::to_string),
             repair: cause.as_ref().map(Cause::repair),

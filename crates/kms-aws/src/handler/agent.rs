@@ -45,6 +45,7 @@ fn is_harmless(request: &InProgress) -> bool {
         Some(ApiOperation::Kms(operation)) => {
             operation.uses_material() && request.record.parameters.is_set(Member::DRY_RUN)
         }
+        Some(ApiOperation::Sts(StsOperation::AssumeRole)) => request.record.response.is_empty(),
         Some(_) => false,
         None => !request.record.is_authenticated(),
     }

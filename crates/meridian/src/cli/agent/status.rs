@@ -65,5 +65,6 @@ fn row(usage: &UseStatus) -> (Vec<String>, Vec<String>) {
     };
     let repair = usage.repair.iter().map(|repair| format!("Repair: {repair}"));
     let cells = vec![usage.caller.clone(), usage.key.clone(), usage.operation.clone(), grouped(usage.calls), regions];
-    (cells, usage.cause.iter().cloned().chain(repair).collect())
+    let sampled = usage.is_sampled.then(|| "Only some of its encryption contexts are checked.".to_owned());
+    (cells, usage.cause.iter().cloned().chain(repair).chain(sampled).collect())
 }
