@@ -71,6 +71,7 @@ def each_difference_has_its_cause():
     key = company.key(EU, AP, Policy=key_policy(statement), Tags=[{"TagKey": "team", "TagValue": "a"}])
     company.grant(key, "user/grantee", US)
     us.create_alias(AliasName="alias/home", TargetKeyId=key)
+    eu.create_alias(AliasName="alias/home", TargetKeyId=create(eu))
     us.create_alias(AliasName="alias/cards", TargetKeyId=create(us))
     eu.disable_key(KeyId=(disabled := company.key(EU)))
     import_material(us, imported := company.key(Origin="EXTERNAL"), "SYMMETRIC_DEFAULT", bytes(32))
@@ -159,6 +160,18 @@ def a_call_that_home_now_denies_is_no_use_but_is_named_if_others_allow_it():
     us.disable_key(KeyId=key)
     found = forecast("--principal=former")[1]
     equal((found["uses"], [(it["key"], it["regions"]) for it in found["allowed_elsewhere"]]), ([], [(key, [EU])]))
+
+
+@claim
+def a_chain_of_roles_stops_with_its_first_link():
+    credentials = LOCAL
+    for name, action in (("first", "sts:AssumeRole"), ("second", "kms:Encrypt")):
+        role = company.role(name, allow(action))
+        credentials = credentials_of(
+            company.client(credentials, US, "sts").assume_role(RoleArn=role, RoleSessionName="one")
+        )
+    uses("role/second", credentials, company.key(EU))
+    equal(by_caller()["role/second"]["cause"], f"It works until its session ends, which {EU} would not renew.")
 
 
 @claim

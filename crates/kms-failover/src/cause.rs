@@ -63,7 +63,7 @@ impl Cause {
             }
             Self::NotInRegion { key, region } => format!("meridian keys replicate {key} --to {region}"),
             Self::AliasDiffers { alias, home, region } => {
-                format!("Point {alias} to the replica in {region}: meridian keys sync {alias} --from {home}")
+                format!("Point {alias} to the replica in {region}: meridian keys sync {alias} --from {home} --repoint")
             }
             Self::GrantAtHome { key, home }
             | Self::NoGrant { key, home, .. }
@@ -72,11 +72,13 @@ impl Cause {
                 format!("meridian keys sync {key} --from {home}")
             }
             Self::RegionInPolicy { region, .. } => {
-                format!("Add {region} to the policy's ARNs or to its aws:RequestedRegion.")
+                format!(
+                    "Add {region} to the ARNs or to aws:RequestedRegion in the policy of the caller, its session or the key."
+                )
             }
             Self::KeyState { region, state } => match state.as_str() {
                 "Disabled" => format!("Enable the key in {region}."),
-                "PendingImport" => format!("Import the key material in {region}."),
+                "PendingImport" => format!("Import every version of the key material in {region}."),
                 "PendingDeletion" | "PendingReplicaDeletion" => {
                     format!("Cancel the deletion in {region}, and enable the key.")
                 }
@@ -90,9 +92,10 @@ impl Cause {
                 format!("Give {region} the same token issuers and principals, and allow AssumeRole there.")
             }
             Self::MissingFact(_) => "Try the call in another Region, for example with DryRun.".to_owned(),
-            Self::Refused { region, code } | Self::RefusedAtHome { home: region, code } => {
-                repair_of_refusal(region, code)
+            Self::RefusedAtHome { home, .. } => {
+                format!("None, if that is intended. Otherwise allow the call in {home} again.")
             }
+            Self::Refused { region, code } => repair_of_refusal(region, code),
             Self::NoAnswer { region } => format!("Check {region} and the connection to it."),
             Self::NoOtherRegion => "Add a second Region.".to_owned(),
             Self::UnknownAccessKey { is_session: true } => {
@@ -110,10 +113,13 @@ impl Cause {
 fn repair_of_refusal(region: &str, code: &str) -> String {
     match code {
         "AccessDeniedException" => {
-            format!("Allow the call in {region} too. Each replica has its own ARN, key policy and grants.")
+            format!("Allow the call in {region} too. Each replica has its own ARN, aliases, key policy and grants.")
         }
         "NotFoundException" => format!("Name a key that {region} has. An ARN is valid only in its own Region."),
-        "DisabledException" | "KMSInvalidStateException" => format!("Enable the key in {region}."),
+        "DisabledException" => format!("Enable the key in {region}."),
+        "KMSInvalidStateException" => {
+            format!("Cancel the key's deletion in {region} and enable it, or import its material.")
+        }
         "UnrecognizedClientException" | "InvalidClientTokenId" => format!("Use an access key that {region} knows."),
         _ => format!("Compare this call and its key in {region} with those that succeed."),
     }

@@ -18,14 +18,14 @@ use std::collections::BTreeSet;
 const ENCRYPTION_CONTEXT: &str = "kms:encryptioncontext:";
 
 /// A call to decide about.
-#[derive(Clone, Copy, Debug)]
-pub struct Replay<'a> {
+#[derive(Clone, Debug)]
+pub struct Replay {
     /// Its record.
-    pub call: &'a RecordedCall,
+    pub call: RecordedCall,
     /// When the caller's session began, if the caller is a session.
     pub session_began: Option<Timestamp>,
     /// The call that began that session, if its record was found.
-    pub session_start: Option<&'a RecordedCall>,
+    pub session_start: Option<Box<Self>>,
 }
 
 /// What this Region would do with a call.
@@ -100,7 +100,7 @@ impl Service {
     /// # Errors
     /// A validation error if the record is not that of a use of keys. An error to retry while this Region's state is not
     /// the one with which it will serve.
-    pub fn replay(&self, callers: &KnownCallers<'_>, replay: Replay<'_>) -> Result<Replayed, KmsError> {
+    pub fn replay(&self, callers: &KnownCallers<'_>, replay: &Replay) -> Result<Replayed, KmsError> {
         let no_use = || KmsError::service("The record is not that of a use of keys.");
         let (operation, keys) = replay.call.operation().zip(replay.call.keys()).ok_or_else(no_use)?;
         self.published().check_complete()?;

@@ -209,7 +209,9 @@ impl Forecast {
         } else if !self.gaps.is_empty() {
             Err(ClientError::failed("the forecast is incomplete"))
         } else if self.uses.is_empty() {
-            Err(ClientError::failed("there is no forecast without calls; a longer --since reads more"))
+            Err(ClientError::failed(
+                "there is no forecast without calls; --since reads further back, and --mirror adds the log of a lost disk",
+            ))
         } else {
             Ok(())
         }

@@ -69,7 +69,9 @@ impl Logs<'_> {
     }
 
     fn searches(&self, mirror: &Path, region: &RegionName, from_ms: u64) -> Result<VecDeque<Search>> {
-        let wrong = |reason: String| ClientError::failed(format!("the mirror {} {reason}", mirror.display()));
+        let wrong = |reason: String| {
+            ClientError::unavailable(format!("{region} does not answer, and the mirror {} {reason}", mirror.display()))
+        };
         let logs = MirrorDirectory::logs(mirror).map_err(|error| wrong(format!("cannot be read: {error}")))?;
 
         let name = kms_audit::LogName::new(self.client.cluster_id().clone(), region.clone());

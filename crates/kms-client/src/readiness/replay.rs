@@ -173,9 +173,9 @@ impl Replayer<'_> {
         let mut bytes = 0;
         for (call, _) in calls.iter().take(REQUEST_CALLS) {
             let record = call.to_line();
-            let session_record = self.sessions.start_of(call, &self.survey.logs).await.to_string();
-            bytes += record.len() + session_record.len();
-            request.calls.push(replay_calls_request::Call { record, session_record });
+            let session_records = self.sessions.chain_of(call, &self.survey.logs).await;
+            bytes += record.len() + session_records.iter().map(String::len).sum::<usize>();
+            request.calls.push(replay_calls_request::Call { record, session_records });
             if bytes >= REQUEST_BYTES {
                 break;
             }

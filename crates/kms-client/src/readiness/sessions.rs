@@ -11,6 +11,8 @@ use std::sync::Arc;
 const BYTES_MAX: usize = 32 << 20;
 /// Memory of an entry beside its record.
 const ENTRY_BYTES: usize = 200;
+/// Most sessions of a chain of roles that a Region accepts.
+const CHAIN_MAX: usize = 5;
 /// A session's record is written within this time after the start that it states.
 const RECORDED_WITHIN_MS: u64 = 12_000;
 
@@ -44,8 +46,21 @@ impl Sessions {
         }
     }
 
+    /// Returns the starts of a call's session and of the sessions that led to it.
+    pub(super) async fn chain_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Vec<String> {
+        let mut chain = Vec::new();
+        let mut record = self.start_of(call, logs).await;
+        while chain.len() < CHAIN_MAX
+            && let (ReadLine::Session(start), _) = ReadLine::parse(&record)
+        {
+            chain.push(record.to_string());
+            record = self.start_of(&start, logs).await;
+        }
+        chain
+    }
+
     /// Returns the start of a call's session, or an empty text. Any Region may have issued it, also before the period.
-    pub(super) async fn start_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Arc<str> {
+    async fn start_of(&mut self, call: &RecordedCall, logs: &Logs<'_>) -> Arc<str> {
         let Some((access_key, began)) = call.access_key().zip(call.session_began()) else { return Arc::default() };
         let began_ms = began.parse::<jiff::Timestamp>().ok().and_then(|time| u64::try_from(time.as_millisecond()).ok());
 

@@ -27,16 +27,16 @@ pub struct KnownCallers<'a> {
 /// The caller of a recorded call, with today's policies.
 pub(super) struct Recalled<'a> {
     pub(super) caller: Caller,
-    pub(super) replay: Replay<'a>,
+    pub(super) replay: &'a Replay,
     /// Whether the caller is a session whose policy and tags are unknown.
     lacks_terms: bool,
 }
 
 impl KnownCallers<'_> {
-    pub(super) fn recall<'a>(&self, replay: Replay<'a>) -> Result<Recalled<'a>, ReplayResult> {
-        let call = replay.call;
+    pub(super) fn recall<'a>(&self, replay: &'a Replay) -> Result<Recalled<'a>, ReplayResult> {
+        let call = &replay.call;
         let (arn, unique_id) = call.caller();
-        let start = replay.session_start.filter(|start| !start.is_cut());
+        let start = replay.session_start.as_ref().map(|start| &start.call).filter(|start| !start.is_cut());
         // The file has no unique IDs, and only the file has root users.
         let is_of_file = unique_id == arn || arn.ends_with(":root");
 
@@ -126,7 +126,7 @@ impl Recalled<'_> {
             "aws:sourceidentity" | "aws:federatedprovider" => self.lacks_terms,
             // The record of a chained session lacks the tags that it has inherited.
             _ if condition_key.starts_with("aws:principaltag/") => {
-                self.lacks_terms || session_start.is_some_and(|start| start.session_began().is_some())
+                self.lacks_terms || session_start.as_ref().is_some_and(|start| start.session_began.is_some())
             }
             // A record has only some registers.
             _ if condition_key.starts_with(ATTESTATION) => {
@@ -144,12 +144,9 @@ impl Recalled<'_> {
 
 impl Service {
     /// Returns whether the caller's session could begin here again. A program stops when it cannot renew its session.
-    pub(super) fn renewal(&self, callers: &KnownCallers<'_>, replay: Replay<'_>) -> ReplayResult {
-        // Only the last link of a chain of roles is known.
-        let Some(start) = replay.session_start.filter(|start| start.session_began().is_none()) else {
-            return ReplayResult::Served;
-        };
-        let terms = start.session_start();
+    pub(super) fn renewal(&self, callers: &KnownCallers<'_>, replay: &Replay) -> ReplayResult {
+        let Some(start) = &replay.session_start else { return ReplayResult::Served };
+        let terms = start.call.session_start();
         if let Some([provider, _, audience]) = terms.token {
             return if callers.issuers.trusts(provider, audience) {
                 ReplayResult::Served
@@ -158,7 +155,7 @@ impl Service {
             };
         }
 
-        let starter = match callers.recall(Replay { call: start, session_began: None, session_start: None }) {
+        let starter = match callers.recall(start) {
             Ok(starter) => starter.caller,
             // That is the same in every Region.
             Err(ReplayResult::CallerGone) => return ReplayResult::Served,
@@ -178,7 +175,7 @@ impl Service {
             terms.source_identity,
             callers.directory.role(terms.role_arn).as_deref(),
         ) {
-            Ok(()) => ReplayResult::Served,
+            Ok(()) => self.renewal(callers, start),
             Err(_denied) => {
                 ReplayResult::MissingFact("whether AssumeRole was signed for the global endpoint".to_owned())
             }

@@ -77,7 +77,7 @@ pub(crate) fn run(args: ReadinessArgs) -> anyhow::Result<()> {
 
 /// Returns the mirror that a development cluster keeps.
 pub(super) fn own_mirror(cluster: &ClusterArgs) -> Option<PathBuf> {
-    if cluster.names_file() { None } else { DevelopmentMirror::folder(cluster.port()) }
+    if cluster.names_file() { None } else { DevelopmentMirror::folder(cluster.port()).filter(|folder| folder.exists()) }
 }
 
 fn print(forecast: &Forecast) {

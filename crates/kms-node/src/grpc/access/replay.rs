@@ -2,13 +2,14 @@
 
 use crate::grpc::status;
 use crate::node::handles::Handles;
-use kms_audit::ReadLine;
+use kms_audit::{ReadLine, RecordedCall};
 use kms_proto::cluster::v1 as pb;
 use kms_service::{KnownCallers, Replay, ReplayResult, Replayed};
 use kms_types::Timestamp;
 use tonic::Status;
 
 const CALLS_MAX: usize = 1_000;
+const SESSIONS_MAX: usize = 5;
 
 pub(super) async fn all(handles: &Handles, request: pb::ReplayCallsRequest) -> Result<pb::ReplayCallsResponse, Status> {
     status::check_count("calls", request.calls.len(), CALLS_MAX)?;
@@ -39,16 +40,26 @@ fn one(
     let (ReadLine::Use(call), _) = ReadLine::parse(&asked.record) else {
         return Err(Status::invalid_argument("record: this is not the audit record of a use of keys"));
     };
-    let session_start = match ReadLine::parse(&asked.session_record) {
-        _ if asked.session_record.is_empty() => None,
-        (ReadLine::Session(start), _) if Some(start.session_start().access_key_id) == call.access_key() => Some(start),
-        _ => return Err(Status::invalid_argument("session_record: this is not the start of the caller's session")),
+    status::check_count("session records", asked.session_records.len(), SESSIONS_MAX)?;
+    let replay = with_sessions(call, &asked.session_records)?;
+    handles.service.replay(callers, &replay).map_err(|error| status::from_kms(&error))
+}
+
+/// Links a call to the starts of its chain of sessions.
+fn with_sessions(call: RecordedCall, records: &[String]) -> Result<Replay, Status> {
+    let session_start = match records.split_first().map(|(first, earlier)| (ReadLine::parse(first).0, earlier)) {
+        None => None,
+        Some((ReadLine::Session(start), earlier)) if Some(start.session_start().access_key_id) == call.access_key() => {
+            Some(Box::new(with_sessions(start, earlier)?))
+        }
+        Some(_) => {
+            return Err(Status::invalid_argument("session_records: this is not the start of the caller's session"));
+        }
     };
 
     let began = call.session_began().and_then(|text| text.parse::<jiff::Timestamp>().ok());
     let session_began = began.and_then(|time| u64::try_from(time.as_millisecond()).ok()).map(Timestamp::from_millis);
-    let replay = Replay { call: &call, session_began, session_start: session_start.as_ref() };
-    handles.service.replay(callers, replay).map_err(|error| status::from_kms(&error))
+    Ok(Replay { call, session_began, session_start })
 }
 
 fn message(replayed: Replayed) -> pb::ReplayedCall {

@@ -2831,9 +2831,10 @@ pub mod replay_calls_request {
         /// The audit record of a use of a key. Members that no decision needs may be left out.
         #[prost(string, tag = "1")]
         pub record: ::prost::alloc::string::String,
-        /// For a role session, the record of the call that began it. Empty if that was not found.
-        #[prost(string, tag = "2")]
-        pub session_record: ::prost::alloc::string::String,
+        /// For a role session, the record of the call that began it, then that of its caller's session, and so on, as far as
+        /// they were found. At most 5.
+        #[prost(string, repeated, tag = "2")]
+        pub session_records: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
