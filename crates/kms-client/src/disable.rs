@@ -49,8 +49,10 @@ pub struct Confirmation {
 /// # Errors
 /// Fails when no Region that answers knows the key, when an alias names different keys, and during an upgrade.
 pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
-    let statuses = client.statuses_once_started(&[]).await?.into_iter();
-    let mut living: Vec<_> = statuses.filter_map(|(region, answer)| Some((region, answer.ok()?))).collect();
+    let statuses = client.statuses_once_started(&[]).await?;
+    let silent: Vec<_> =
+        statuses.iter().filter(|(_, answer)| answer.is_err()).map(|(region, _)| region.to_string()).collect();
+    let mut living: Vec<_> = statuses.into_iter().filter_map(|(region, answer)| Some((region, answer.ok()?))).collect();
     living.retain(|(_, status)| status.role != Role::Witness);
     // A Region that is cut off would use up the whole deadline of a proposal.
     living.sort_by_key(|(_, status)| {
@@ -61,6 +63,13 @@ pub async fn plan(client: &Client, key: &str) -> Result<Plan> {
 
     let described = find(client, &through, key).await?;
     let key_id = described.key.key_id;
+    if keys::is_alias(key) && !silent.is_empty() {
+        client.report(Event::Setback(ClientError::unavailable(format!(
+            "meridian: warning: {key} may name another key than {key_id} in {}, which does not answer. That key would \
+             stay enabled; disable it by its ID.",
+            silent.join(", ")
+        ))));
+    }
     if !described.key.multi_region {
         return Ok(Plan {
             key_id,
