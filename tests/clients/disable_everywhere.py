@@ -1,13 +1,11 @@
 """`keys disable --everywhere`, and disabled replicas in other commands: `python -m disable_everywhere MERIDIAN`."""
 
 import json
-import os
 import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-from pathlib import Path
 from typing import Any
 
 from botocore.config import Config
@@ -16,15 +14,12 @@ from botocore.exceptions import BotoCoreError, ClientError
 from harness.agent import frozen
 from harness.alone import alone
 from harness.checks import claim, equal, eventually, holds, run
-from harness.cluster import COMMAND_SECONDS, Cluster, output_of
+from harness.cluster import COMMAND_SECONDS, output_of
 from harness.installed import API_PORT, Installed
-from harness.page import follow
-from harness.regions import ACCOUNT, clients, create, metadata, replicate, session, state
+from harness.regions import ACCOUNT, create, metadata, replicate, session, state
 
 US, EU, AP = REGIONS = ("us-east-1", "eu-west-1", "ap-southeast-1")
 HOSTS = {US: "127.0.0.11", EU: "127.0.0.12", AP: "127.0.0.13"}
-RUNBOOK = Path(__file__).resolve().parents[2] / "docs/compromised-key.md"
-RUNBOOK_SECONDS = 300
 UNAVAILABLE = 69
 DISABLED = "DisabledException"
 
@@ -80,7 +75,7 @@ def disable(name: str, *unconfirmed: str) -> dict[str, str | None]:
     return {holder["region"]: holder["key_state"] for holder in result["regions"]}
 
 
-def is_refused(code: int, text: str, *arguments: str, file: str | None = None) -> None:
+def exits_with(code: int, text: str, *arguments: str, file: str | None = None) -> None:
     done = command("keys", "disable", *arguments, file=file)
     equal((done.returncode, text in done.stderr), (code, True), done.stderr)
 
@@ -109,14 +104,14 @@ def await_health() -> None:
 @claim
 def a_refused_command_changes_nothing() -> None:
     cluster.run("operator", "create", "on-call", "--rights", "failover", "--out", f"{work}/on-call")
-    is_refused(1, "`admin`", key.id, "--everywhere", "--yes", file=f"{work}/on-call/cluster.toml")
-    is_refused(2, "--yes", key.id, "--everywhere")
-    is_refused(2, "--everywhere", key.id, "--yes")
-    is_refused(1, "alias/none", "alias/none", "--everywhere", "--yes")
+    exits_with(1, "`admin`", key.id, "--everywhere", "--yes", file=f"{work}/on-call/cluster.toml")
+    exits_with(2, "--yes", key.id, "--everywhere")
+    exits_with(2, "--everywhere", key.id, "--yes")
+    exits_with(1, "alias/none", "alias/none", "--everywhere", "--yes")
 
     admin[US].create_alias(AliasName="alias/both", TargetKeyId=key.id)
     admin[EU].create_alias(AliasName="alias/both", TargetKeyId=neighbour.id)
-    is_refused(2, "names different keys", "alias/both", "--everywhere", "--yes")
+    exits_with(2, "names different keys", "alias/both", "--everywhere", "--yes")
     eventually("both keys work", lambda: key.answers() + neighbour.answers() == ["ok"] * 6)
 
 
@@ -142,13 +137,17 @@ def a_disabled_replica_is_no_survivor_and_the_last_choice() -> None:
     status = report("status")
     equal((status["can_lose_before_cryptography_stops"], status["keys_enabled_only_in"]), (0, {US: 1}))
     holds("survives" not in " ".join(status["outlook"]), status["outlook"])
-    equal(report("promote", "--from", US, "--plan")["disabled_in_target"], [key.id])
-    equal(len(report("region", "remove", US, "--plan")["moves"]), 2, "a disabled replica keeps the material")
+    equal(report("promote", "--from", US, "--plan")["plan"]["disabled_in_target"], [key.id])
+    equal(
+        len(report("region", "remove", US, "--plan")["plan"]["primary_moves"]),
+        2,
+        "a disabled replica keeps the material",
+    )
 
     for region in (EU, AP):
         admin[region].enable_key(KeyId=key.id)
-        failover = report("promote", "--from", US, "--plan")["ready"]
-        removal = report("region", "remove", US, "--plan")["moves"]
+        failover = report("promote", "--from", US, "--plan")["plan"]["ready"]
+        removal = report("region", "remove", US, "--plan")["plan"]["primary_moves"]
         equal([move["to_region"] for move in failover + removal if move["key_id"] == key.id], [region] * 2)
         admin[region].disable_key(KeyId=key.id)
     key.enable()
@@ -198,7 +197,7 @@ def a_frozen_region_applies_the_order_without_a_restart() -> None:
 @claim
 def an_older_copy_and_an_earlier_backup_do_not_enable_the_key() -> None:
     data = cluster.directory / EU / "data"
-    cluster.run("backup", EU, "--to", f"{work}/eu.backup")
+    cluster.run("backup", EU, "--to", f"{work}/eu.backup", "--recipient", f"{work}/keys/recipient.pub")
     cluster.stop(EU)
     shutil.copytree(data, f"{work}/copy")
     cluster.start(EU)
@@ -240,25 +239,27 @@ def each_region_keeps_its_own_state_through_a_restart_of_all() -> None:
 def without_a_majority_the_command_names_what_still_works() -> None:
     cluster.stop(US, signal.SIGKILL)
     cluster.stop(EU, signal.SIGKILL)
-    is_refused(UNAVAILABLE, "the key may still be enabled", key.id, "--everywhere", "--yes")
+    exits_with(UNAVAILABLE, "the key may still be enabled", key.id, "--everywhere", "--yes")
     admin[AP].disable_key(KeyId=key.id)
     equal(key.answer(billing[AP]), DISABLED)
 
 
 @claim
-def the_runbook_ends_with_a_key_that_works_after_a_restart_of_every_node() -> None:
-    data = f"{work}/development"
-    tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
-    environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work}
-    with Cluster(BINARY, base=8700, data=data):
-        follow(RUNBOOK, work, environment, RUNBOOK_SECONDS, talkative=True)
+def a_witness_completes_the_majority_for_the_order() -> None:
+    hosts = {US: "127.0.0.21", EU: "127.0.0.22"}
+    cluster.stop(AP, signal.SIGKILL)
+    with Installed(BINARY, hosts, "pair") as pair:
+        pair.start(US, EU)
+        pair.add(AP, "127.0.0.23", "--witness")
+        key_id = create(pair.kms(US), MultiRegion=True)
+        replicate(pair.kms(US), pair.kms(EU), key_id)
 
-    with Cluster(BINARY, base=8700, data=data) as restarted:
-        us, eu, _ = clients(restarted.endpoint)
-        (listed,) = us.list_keys()["Keys"]
-        blob = us.encrypt(KeyId=listed["KeyId"], Plaintext=b"card")["CiphertextBlob"]
-        equal(eu.decrypt(CiphertextBlob=blob)["Plaintext"], b"card")
-        equal(us.list_grants(KeyId=listed["KeyId"])["Grants"], [])
+        pair.stop(US, signal.SIGKILL)
+        exits_with(UNAVAILABLE, f"not confirmed by {US}.", key_id, "--everywhere", "--yes", file=pair.file)
+        equal(state(pair.kms(EU), key_id), "Disabled")
+
+        pair.stop(EU, signal.SIGKILL)
+        exits_with(UNAVAILABLE, "only witnesses answer", key_id, "--everywhere", "--yes", file=pair.file)
 
 
 def user_without_policies(name: str) -> dict[str, Any]:

@@ -8,9 +8,10 @@ import sys
 from pathlib import Path
 
 from harness.alone import alone
-from harness.checks import claim, run
+from harness.checks import claim, equal, run
 from harness.cluster import Cluster
 from harness.page import follow
+from harness.regions import client
 
 ROOT = Path(__file__).resolve().parents[2]
 RUNBOOKS = ("members.md", "outages.md", "drills.md", "backups.md", "lost-disk.md")
@@ -29,7 +30,8 @@ meridian() {
 """
 
 
-def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str = "") -> None:
+def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str = "") -> Cluster:
+    """Follows a page. Returns the stopped cluster, whose data stays as long as that object."""
     print(f"   {page.name}", flush=True)
     with Cluster(BINARY, base=PORT) as cluster:
         tools = [Path(sys.executable).parent, Path(BINARY).absolute().parent, os.environ["PATH"]]
@@ -37,6 +39,7 @@ def follow_on_new_cluster(page: Path, section: str | None = None, prelude: str =
         Path(work, "prelude.sh").write_text(prelude)
         environment = {"PATH": ":".join(map(str, tools)), "HOME": work, "TMPDIR": work, "BASH_ENV": "prelude.sh"}
         follow(page, work, environment, PAGE_SECONDS, section, talkative=True)
+    return cluster
 
 
 @claim
@@ -58,6 +61,17 @@ def grpcurl_and_python_fail_a_key_over_and_back() -> None:
 def no_command_of_a_runbook_fails() -> None:
     for name in RUNBOOKS:
         follow_on_new_cluster(ROOT / "docs" / name)
+
+
+@claim
+def a_compromised_key_works_again_after_its_runbook_and_a_restart_of_every_node() -> None:
+    stopped = follow_on_new_cluster(ROOT / "docs/compromised-key.md")
+    with Cluster(BINARY, base=PORT, data=f"{stopped.work.name}/data") as cluster:
+        home = client(cluster.endpoint, "us-east-1")
+        (key,) = home.list_keys()["Keys"]
+        blob = home.encrypt(KeyId=key["KeyId"], Plaintext=b"card")["CiphertextBlob"]
+        equal(client(cluster.endpoint, "eu-west-1").decrypt(CiphertextBlob=blob)["Plaintext"], b"card")
+        equal(home.list_grants(KeyId=key["KeyId"])["Grants"], [])
 
 
 if __name__ == "__main__":
