@@ -30,7 +30,7 @@ pub struct Impact {
     pub region: String,
     /// Whether it stopped serving the drill's callers. An isolated Region serves the clients that reach it.
     pub has_stopped: bool,
-    /// The number of enabled keys that no other Region holds.
+    /// The number of enabled keys that are enabled in no other Region.
     pub key_count: usize,
     /// The first of those keys.
     pub keys: Vec<KeyLeft>,
@@ -52,7 +52,7 @@ pub struct Impact {
     pub gaps: Vec<String>,
 }
 
-/// A key that only the lost Region holds.
+/// A key that is enabled only in the lost Region.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct KeyLeft {
     /// Its ID.
@@ -83,6 +83,18 @@ pub struct StayingPrincipal {
     pub last_call_ms: u64,
 }
 
+/// The keys that are enabled in another Region, with their aliases there.
+#[derive(Default)]
+struct Elsewhere(BTreeMap<String, BTreeSet<String>>);
+
+impl Elsewhere {
+    fn add(&mut self, replica: KeySummary) {
+        if replica.key_state == "Enabled" {
+            self.0.entry(replica.key_id).or_default().extend(replica.aliases);
+        }
+    }
+}
+
 /// What a drill reads before the outage, because the Region may not return with it.
 pub(crate) struct Before {
     region: RegionName,
@@ -97,10 +109,14 @@ impl Before {
     /// # Errors
     /// Fails when a Region does not list its keys or aliases.
     pub(crate) async fn read(stage: &Stage, region: &RegionName) -> anyhow::Result<Self> {
-        let mut elsewhere = BTreeSet::new();
+        let mut elsewhere = Elsewhere::default();
         for other in others(stage, region) {
-            elsewhere.extend(keys::aliases::all_in(&stage.operator, other).await?);
+            let mut pages = keys::pages(&stage.operator, other, true);
+            while let Some(page) = pages.try_next().await? {
+                page.into_iter().for_each(|replica| elsewhere.add(replica));
+            }
         }
+
         let look_back_ms = millis(stage.settings.look_back);
         let mut impact = Impact { region: region.to_string(), look_back_ms, ..Impact::default() };
         let mut pages = keys::pages(&stage.operator, region, false);
@@ -188,18 +204,18 @@ fn without_session(arn: &str) -> &str {
 }
 
 impl Impact {
-    /// Adds a key of the lost Region. `elsewhere` has the key IDs and aliases of the other Regions.
-    fn add(&mut self, key: KeySummary, elsewhere: &BTreeSet<(String, String)>) {
-        let KeySummary { key_id, key_state, multi_region, replica_regions, aliases, .. } = key;
+    /// Adds a key of the lost Region.
+    fn add(&mut self, key: KeySummary, elsewhere: &Elsewhere) {
+        let KeySummary { key_id, key_state, multi_region, aliases, .. } = key;
         if key_state != "Enabled" {
             return;
         }
-        if replica_regions.is_empty() {
+        let Some(known) = elsewhere.0.get(&key_id) else {
             self.key_count += 1;
             self.keys.extend((self.key_count <= LISTED_MAX).then_some(KeyLeft { key_id, multi_region, aliases }));
             return;
-        }
-        for name in aliases.into_iter().filter(|name| !elsewhere.contains(&(key_id.clone(), name.clone()))) {
+        };
+        for name in aliases.into_iter().filter(|name| !known.contains(name)) {
             self.alias_count += 1;
             self.aliases.extend((self.alias_count <= LISTED_MAX).then(|| AliasLeft { name, key_id: key_id.clone() }));
         }
@@ -210,7 +226,7 @@ impl Impact {
         let region = &self.region;
         if self.key_count + self.alias_count == 0 {
             return format!(
-                "Every enabled key of {region} has a replica, and another Region has each of their aliases."
+                "Every enabled key of {region} has an enabled replica, and another Region has each of their aliases."
             );
         }
         let counts = [(self.key_count, "key", ""), (self.alias_count, "alias", " of replicated keys")];
@@ -257,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn an_alias_that_names_another_key_elsewhere_stops_too() {
+    fn an_alias_that_names_another_key_elsewhere_stops_and_so_does_a_key_with_a_disabled_replica() {
         let key = |key_id: &str, key_state: &str, replicas: &[&str], aliases: &[&str]| {
             KeySummary::from(kms_proto::cluster::v1::KeySummary {
                 key_id: key_id.to_owned(),
@@ -267,12 +283,19 @@ mod tests {
                 ..Default::default()
             })
         };
-        let elsewhere = [("a", "alias/same"), ("b", "alias/other")].map(|(id, name)| (id.to_owned(), name.to_owned()));
-        let (mut impact, elsewhere) = (Impact::default(), elsewhere.into());
+        let mut elsewhere = Elsewhere::default();
+        elsewhere.add(key("a", "Enabled", &["eu"], &["alias/same"]));
+        elsewhere.add(key("b", "Enabled", &["eu"], &["alias/other"]));
+        elsewhere.add(key("off", "Disabled", &["eu"], &[]));
+
+        let mut impact = Impact::default();
         impact.add(key("a", "Enabled", &["eu"], &["alias/same", "alias/other"]), &elsewhere);
         impact.add(key("single", "Enabled", &[], &["alias/cache"]), &elsewhere);
         impact.add(key("unused", "Disabled", &[], &[]), &elsewhere);
         assert_eq!(impact.aliases, [AliasLeft { name: "alias/other".to_owned(), key_id: "a".to_owned() }]);
         assert_eq!((impact.key_count, impact.keys[0].key_id.as_str()), (1, "single"));
+
+        impact.add(key("off", "Enabled", &["eu"], &[]), &elsewhere);
+        assert_eq!(impact.key_count, 2);
     }
 }

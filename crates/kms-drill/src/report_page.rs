@@ -125,7 +125,7 @@ fn applications(impact: &Impact) -> Section {
 
 fn sections(impact: &Impact) -> [Section; 2] {
     let keys = impact.keys.iter().map(|key| {
-        let kind = if key.multi_region { "multi-Region key without a replica" } else { "single-Region key" };
+        let kind = if key.multi_region { "multi-Region key without an enabled replica" } else { "single-Region key" };
         vec![kind.to_owned(), key.key_id.clone(), key.aliases.join(", ")]
     });
     let aliases = impact
