@@ -70,7 +70,7 @@ SCRIPTS = {
     "readiness_seeds": ["MERIDIAN"],
     # Compares, copies and replicates the properties of keys.
     "key_sets": ["MERIDIAN"],
-    # Disables a key while Regions are dead, frozen or restored, and follows docs/compromised-key.md.
+    # Disables a key while Regions are dead, frozen or restored.
     "disable_everywhere": ["MERIDIAN"],
     # Follows docs/aws-services.md on an installed cluster, and calls its external key store as AWS KMS does.
     "xks": ["MERIDIAN"],

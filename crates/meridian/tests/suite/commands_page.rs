@@ -26,10 +26,10 @@ fn subcommands(path: &[String]) -> Vec<String> {
         .collect()
 }
 
-/// Collects every command that does something, with its complete help. `dev` and `backup` run without a subcommand too.
+/// Collects every command that does something, with its complete help. `agent`, `dev` and `backup` run without a subcommand too.
 fn collect(path: &mut Vec<String>, commands: &mut BTreeMap<String, String>) {
     let below = subcommands(path);
-    if below.is_empty() || *path == ["dev"] || *path == ["backup"] {
+    if below.is_empty() || *path == ["agent"] || *path == ["dev"] || *path == ["backup"] {
         commands.insert(path.join(" "), help(path, "--help"));
     }
     for name in below {
