@@ -161,7 +161,15 @@ async fn the_report_of_a_frozen_region_names_what_stopped_and_who_did_not_fail_o
     let created =
         cluster.cli_async(&["identity", "access-key", "create", "mobile", "--output", "json"]).await.done().json();
     let [id, secret] = ["access_key_id", "secret_access_key"].map(|name| created[name].as_str().unwrap());
-    // A refused call shows too where a principal turns.
+    // Only a call that is served counts as a failover.
+    let policy = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &policy,
+        r#"{"Version":"2012-10-17","Statement":[{"Effect":"Allow","Action":"kms:ListKeys","Resource":"*"}]}"#,
+    )
+    .unwrap();
+    let put = ["identity", "policy", "put", "mobile", "list", "--document", policy.path().to_str().unwrap()];
+    drop(cluster.cli_async(&put).await.done());
     let calls_in = async |region| drop(cluster.direct_as(region, id, secret).list_keys().send().await);
     calls_in(US).await;
     let directory = tempfile::tempdir().unwrap();
