@@ -293,13 +293,3 @@ groups:
           summary: "{{ $value }} uses behind the agent {{ $labels.instance }} cannot fail over"
           description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
           runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
-  - name: meridian-agents
-    rules:
-      - alert: MeridianAgentCannotFailOver
-        # Agents run beside applications, so they belong to any job but `meridian`.
-        expr: meridian_agent_uses_without_failover > 0
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $value }} uses behind the agent {{ $labels.instance }} cannot fail over"
-          description: "They stop with their Region. `meridian agent status` on that machine names each use, its cause and the repair."
-          runbook: "docs/applications.md#know-beforehand-whether-it-can-fail-over"
