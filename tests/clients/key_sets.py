@@ -323,6 +323,24 @@ def a_use_in_any_region_counts():
 
 
 @claim
+def a_profile_with_a_role_syncs_as_that_role():
+    key = key_in(EU)
+    admin[US].tag_resource(KeyId=key, Tags=TEAM)
+    file = Path(cluster.work.name) / "roles.config"
+    command = invocation("sync", key, "--from", US, "--yes")
+    command["env"] |= {"AWS_CONFIG_FILE": str(file), "AWS_PROFILE": "tagger"}
+
+    for source, code, words in (("tagger", 64, "loop"), ("bob", 1, "AccessDenied"), ("ada", 0, "")):
+        lines = ["[profile tagger]", f"role_arn = {IAM}role/tagger", f"source_profile = {source}"]
+        for user in ("ada", "bob"):
+            lines += [f"[profile {user}]", *(f"{name} = {value}" for name, value in access_keys[user].items())]
+        file.write_text("\n".join(lines))
+        done = subprocess.run(**command, capture_output=True, timeout=COMMAND_SECONDS, check=False)
+        equal((done.returncode, words in done.stderr), (code, True), done.stderr)
+    equal(admin[EU].list_resource_tags(KeyId=key)["Tags"], TEAM)
+
+
+@claim
 def a_dead_region_is_neither_the_same_nor_unused():
     elsewhere = key_in(EU)
     cluster.stop(AP, signal.SIGKILL)

@@ -29,7 +29,14 @@ use tokio_rustls::TlsConnector;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-const WITH_TOKEN: &str = "content-type;host;x-amz-date;x-amz-security-token;x-amz-target";
+
+#[derive(Clone, Copy)]
+enum Call<'a> {
+    /// An operation with its request.
+    Kms(&'a str, &'a Value),
+    /// An encoded form.
+    Sts(&'a str),
+}
 
 /// The AWS API of one Region.
 #[derive(Debug)]
@@ -173,25 +180,33 @@ impl Endpoint {
         speak_http(TlsConnector::from(Arc::clone(tls)).connect(name, socket).await?).await
     }
 
-    fn request(
-        &self,
-        operation: &str,
-        body: String,
-        signed: Option<&Credentials>,
-    ) -> anyhow::Result<Request<Full<Bytes>>> {
-        let mut request = Request::post("/")
-            .header("content-type", "application/x-amz-json-1.1")
+    fn request(&self, call: Call<'_>, signed: Option<&Credentials>) -> anyhow::Result<Request<Full<Bytes>>> {
+        let request = Request::post("/")
             .header("host", &self.authority)
             .header("user-agent", &self.agent)
-            .header("x-amz-date", amz_date(jiff::Timestamp::now()))
-            .header("x-amz-target", format!("TrentService.{operation}"))
-            .body(Bytes::from(body))?;
+            .header("x-amz-date", amz_date(jiff::Timestamp::now()));
+        let mut request = match call {
+            Call::Kms(operation, body) => request
+                .header("content-type", "application/x-amz-json-1.1")
+                .header("x-amz-target", format!("TrentService.{operation}"))
+                .body(Bytes::from(body.to_string()))?,
+            Call::Sts(form) => request
+                .header("content-type", "application/x-www-form-urlencoded")
+                .header("accept", "application/json")
+                .body(Bytes::from(form.to_owned()))?,
+        };
+
         if let Some(Credentials { access_key, secret_key, session_token }) = signed {
-            let mut signer = Signer::new(access_key, secret_key, &self.region);
             if let Some(token) = session_token {
                 request.headers_mut().insert("x-amz-security-token", HeaderValue::from_str(token)?);
-                signer = signer.for_service("kms", WITH_TOKEN);
             }
+            let (service, headers) = match (call, session_token) {
+                (Call::Kms(..), None) => ("kms", "content-type;host;x-amz-date;x-amz-target"),
+                (Call::Kms(..), Some(_)) => ("kms", "content-type;host;x-amz-date;x-amz-security-token;x-amz-target"),
+                (Call::Sts(_), None) => ("sts", "content-type;host;x-amz-date"),
+                (Call::Sts(_), Some(_)) => ("sts", "content-type;host;x-amz-date;x-amz-security-token"),
+            };
+            let mut signer = Signer::new(access_key, secret_key, &self.region).for_service(service, headers);
             let signature = signer.authorization(request.headers(), request.body()).unwrap_or_default();
             request.headers_mut().insert("authorization", signature.try_into()?);
         }
@@ -211,14 +226,14 @@ async fn speak_http(
 impl Caller<'_> {
     /// Checks that a KMS API answers at the endpoint. It must refuse a request without a signature as such.
     pub(crate) async fn probe(&mut self) -> Result<(), String> {
-        let (status, answer) = self.exchange("ListKeys", &json!({}), None).await?;
+        let (status, answer) = self.exchange(Call::Kms("ListKeys", &json!({})), None).await?;
         let is_kms = answer["__type"].as_str().is_some_and(|code| code.contains("MissingAuthenticationToken"));
         if is_kms { Ok(()) } else { Err(self.refusal(status, &answer)) }
     }
 
     /// Calls an operation with the endpoint's credentials.
     pub(crate) async fn call(&mut self, operation: &str, request: &Value) -> Result<Value, String> {
-        let (status, answer) = self.exchange(operation, request, self.endpoint.credentials.as_ref()).await?;
+        let (status, answer) = self.exchange(Call::Kms(operation, request), self.endpoint.credentials.as_ref()).await?;
         if status.is_success() { Ok(answer) } else { Err(self.refusal(status, &answer)) }
     }
 
@@ -249,8 +264,7 @@ impl Caller<'_> {
 
     async fn exchange(
         &mut self,
-        operation: &str,
-        request: &Value,
+        call: Call<'_>,
         credentials: Option<&Credentials>,
     ) -> Result<(StatusCode, Value), String> {
         let endpoint = self.endpoint;
@@ -265,7 +279,7 @@ impl Caller<'_> {
                 Some(connection) => connection,
                 None => endpoint.dial().await?,
             };
-            let request = endpoint.request(operation, request.to_string(), credentials)?;
+            let request = endpoint.request(call, credentials)?;
             let (head, body) = connection.send_request(request).await?.into_parts();
             let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(anyhow::Error::from_boxed)?;
             self.connection = Some(connection);

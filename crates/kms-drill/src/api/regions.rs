@@ -1,7 +1,7 @@
 //! The AWS API of several Regions, for commands that change keys with their user's credentials.
 
-use super::{Caller, Endpoint, trusting, url_of};
-use crate::{ApiSettings, unavailable};
+use super::{Call, Caller, Endpoint, trusting, url_of};
+use crate::{ApiSettings, Credentials, unavailable};
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::Full;
@@ -57,6 +57,33 @@ impl RegionApis {
         }
         Ok(Self(pools))
     }
+
+    /// Replaces the credentials by a session of a role. The first Region issues it for all.
+    ///
+    /// # Errors
+    /// Fails when that Region refuses these parameters of `AssumeRole`, or does not answer.
+    pub async fn assume_role(&mut self, parameters: &BTreeMap<&str, String>) -> kms_client::Result<()> {
+        let Some((region, Pool { endpoint, .. })) = self.0.first_key_value() else { return Ok(()) };
+        let form = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
+            .extend_pairs(parameters)
+            .finish();
+        let (status, answer) =
+            endpoint.caller().exchange(Call::Sts(&form), endpoint.credentials.as_ref()).await.map_err(unavailable)?;
+
+        let issued = &answer["AssumeRoleResponse"]["AssumeRoleResult"]["Credentials"];
+        let members =
+            ["AccessKeyId", "SecretAccessKey", "SessionToken"].map(|name| issued[name].as_str().map(str::to_owned));
+        let [Some(access_key), Some(secret), Some(token)] = members else {
+            return Err(error_of(&format!("AssumeRole in {region}"), status, &answer["Error"]));
+        };
+
+        let session = Credentials { access_key, secret_key: secret.into(), session_token: Some(token.into()) };
+        for pool in self.0.values_mut() {
+            pool.endpoint.credentials = Some(session.clone());
+        }
+        Ok(())
+    }
 }
 
 impl KmsApi for RegionApis {
@@ -67,8 +94,10 @@ impl KmsApi for RegionApis {
 
         let mut pauses = THROTTLING_PAUSES_MS.into_iter();
         let (status, answer) = loop {
-            let (status, answer) =
-                caller.exchange(operation, request, endpoint.credentials.as_ref()).await.map_err(unavailable)?;
+            let (status, answer) = caller
+                .exchange(Call::Kms(operation, request), endpoint.credentials.as_ref())
+                .await
+                .map_err(unavailable)?;
             match pauses.next() {
                 Some(pause) if answer["__type"] == THROTTLED => tokio::time::sleep(Duration::from_millis(pause)).await,
                 Some(_) | None => break (status, answer),
@@ -81,7 +110,7 @@ impl KmsApi for RegionApis {
 }
 
 fn error_of(call: &str, status: StatusCode, answer: &Value) -> ClientError {
-    let code = answer["__type"].as_str().unwrap_or(status.as_str());
+    let code = answer["__type"].as_str().or_else(|| answer["Code"].as_str()).unwrap_or(status.as_str());
     if CREDENTIAL_CODES.iter().any(|part| code.contains(part)) {
         return ClientError::new(
             ErrorKind::Configuration,

@@ -1,6 +1,6 @@
 //! `meridian keys sync` and `meridian keys replicate`: show a plan, ask, and carry it out.
 
-use super::credentials::api_settings;
+use super::credentials;
 use super::lines::{detail, key_name, require_all};
 use crate::cli::confirm::confirm;
 use crate::exit::Failure;
@@ -10,7 +10,6 @@ use kms_client::Client;
 use kms_client::keys::comparison::Property;
 use kms_client::keys::sync::{self, Change, LeftOut, Options, Outcome, Plan, Request, Step};
 use kms_client::text::counted;
-use kms_drill::RegionApis;
 use kms_types::RegionName;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -193,8 +192,7 @@ impl CopyArgs {
             called
                 .extend(steps.iter().map(|step| if matches!(step, Step::ReplicateKey { .. }) { from } else { region }));
         }
-        let settings = api_settings(client, &self.endpoints).await?;
-        let api = RegionApis::connect(client, &settings, USER_AGENT, called).await?;
+        let api = credentials::connect(client, &self.endpoints, USER_AGENT, called).await?;
 
         confirm(&format!("Change {}?", counted(plan.changes.len(), "replica")), self.yes)?;
         Ok(sync::apply(client, &api, plan).await)
