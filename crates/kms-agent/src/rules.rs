@@ -19,8 +19,10 @@ pub(crate) enum Reply {
     Invalid,
     /// Another Region than home lacks the key, or has used a key that home would not use.
     OtherKey,
-    /// The Region throttles or fails, or its answer was lost.
+    /// The Region throttles or fails.
     Failed,
+    /// The connection has ended without an answer. A proxy before a dead Region does that too.
+    Lost,
     /// The Region accepts no connection.
     Unreachable,
 }
@@ -90,7 +92,7 @@ pub(crate) fn next_step(Situation { home, order, attempts, may_fail_over }: Situ
     // Home has the same key, so it would find the same fault in the data.
     if let Some(region) = invalid
         && may_fail_over
-        && (is_home_dead || attempts[home] == Silent)
+        && matches!(attempts[home], Silent | Ended(Reply::Lost | Reply::Unreachable))
     {
         return Step::Return(region);
     }

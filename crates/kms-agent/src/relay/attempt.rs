@@ -45,7 +45,7 @@ impl Outcome {
         let answer = match answer {
             Ok(answer) => answer,
             Err(NoAnswer::Unreachable(reason)) => return Self::unanswered(Reply::Unreachable, reason),
-            Err(NoAnswer::Lost(reason)) => return Self::unanswered(Reply::Failed, reason),
+            Err(NoAnswer::Lost(reason)) => return Self::unanswered(Reply::Lost, reason),
         };
 
         let Reading { meaning, code, .. } = Reading::of(&answer);

@@ -1,11 +1,11 @@
 //! Checks the rules for every reply of three Regions, in every order and with every delay.
 
 use super::Attempt::{Ended, Late, NotAsked, Silent, Waiting};
-use super::Reply::{Failed, Invalid, OtherKey, Refused, Served, Unreachable};
+use super::Reply::{Failed, Invalid, Lost, OtherKey, Refused, Served, Unreachable};
 use super::*;
 
 const HOME: usize = 0;
-const REPLIES: [Reply; 6] = [Served, Refused, Invalid, OtherKey, Failed, Unreachable];
+const REPLIES: [Reply; 7] = [Served, Refused, Invalid, OtherKey, Failed, Lost, Unreachable];
 
 /// A call, with the reply that each Region gives if the agent waits for it.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -54,8 +54,8 @@ fn is_pending(attempt: Attempt) -> bool {
 /// Returns every state that a call can reach.
 fn reachable() -> Vec<Call> {
     let mut all = Vec::new();
-    for number in 0..6 * 6 * 6 {
-        let replies = [number % 6, number / 6 % 6, number / 36].map(|digit| REPLIES[digit]);
+    for number in 0..7 * 7 * 7 {
+        let replies = [number % 7, number / 7 % 7, number / 49].map(|digit| REPLIES[digit]);
         if replies[HOME] == OtherKey {
             continue;
         }
@@ -110,6 +110,15 @@ fn only_a_success_replaces_an_error_of_home() {
     check(
         |call| call.attempts[HOME] == Ended(Failed),
         |call, step| step == Step::Fail(HOME) || does_not_fail(call, step),
+    );
+}
+
+#[test]
+fn a_wrong_ciphertext_keeps_its_error_if_home_gives_no_answer() {
+    let is_unanswered = |call: &Call| matches!(call.attempts[HOME], Silent | Ended(Lost | Unreachable));
+    check(
+        |call| call.may_fail_over && is_unanswered(call) && call.attempts[1] == Ended(Invalid),
+        |_, step| step == Step::Return(1),
     );
 }
 
