@@ -81,6 +81,22 @@ def what_home_has_refused_stays_there_until_it_allows_it_again():
 
 
 @claim
+def a_key_that_home_refuses_under_an_alias_stays_there_under_every_name():
+    new = company.key(EU, alias="alias/new")
+    former = company.key(EU, alias="alias/moved")
+    present = company.key(EU)
+    with behind_agent(narrow) as (_, kms, proxies):
+        equal(encrypt(kms, "alias/moved"), "ok")
+        for key in (new, present):
+            company.admin[US].disable_key(KeyId=key)
+        company.admin[US].update_alias(AliasName="alias/moved", TargetKeyId=present)
+        equal({encrypt(kms, "alias/new"), encrypt(kms, "alias/moved")}, {"DisabledException"})
+
+        proxies[US].fault = THROTTLED
+        equal([encrypt(kms, key) for key in (new, present, former)], ["ThrottlingException"] * 2 + ["ok"])
+
+
+@claim
 def a_new_alias_fails_over_only_to_a_key_that_home_holds():
     company.key(alias="alias/apart")
     company.admin[EU].create_alias(AliasName="alias/apart", TargetKeyId=create(company.admin[EU], MultiRegion=True))

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use http::request::Parts;
 use http::{HeaderValue, Request};
-use kms_aws::{FAILOVER_FROM, SignedRequest};
+use kms_aws::{FAILOVER_FROM, KEY_REGIONS, SignedRequest};
 use kms_crypto::SecretAccessKey;
 use kms_failover::{Cause, Use};
 use kms_types::{KeyRef, RegionName};
@@ -49,7 +49,15 @@ impl Work {
     pub(crate) fn for_home(&self, endpoint: &Endpoint) -> Request<Bytes> {
         let scope = self.signed.as_ref().map_or("", |signed| &signed.region);
         let addressed = self.addressed(endpoint, scope, self.head.clone(), self.body.clone());
-        addressed.unwrap_or_else(|| Request::from_parts(self.head.clone(), self.body.clone()))
+        let mut request = addressed.unwrap_or_else(|| Request::from_parts(self.head.clone(), self.body.clone()));
+
+        // An error does not name the key of an alias, but a key's state concerns all its names.
+        if self.call.keys.iter().any(|named| named.alias(&self.home_name).is_some())
+            && let Ok(home) = HeaderValue::from_str(self.home_name.as_str())
+        {
+            request.headers_mut().entry(KEY_REGIONS).or_insert(home);
+        }
+        request
     }
 
     /// Translates the request for another Region. `exact` replaces the name of its first key.

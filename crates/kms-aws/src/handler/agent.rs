@@ -12,7 +12,8 @@ use kms_types::{KmsOperation, RegionName};
 pub const FAILOVER_FROM: HeaderName = HeaderName::from_static("x-meridian-failover-from");
 /// Replaces [`FAILOVER_FROM`] in a request that only checks whether a failover would work.
 pub const FAILOVER_CHECK: HeaderName = HeaderName::from_static("x-meridian-failover-check");
-/// Has the [`kms_service::KeyRegions`] of such a request in its answer, with commas between them.
+/// Has the [`kms_service::KeyRegions`] of such a request in its answer, with commas between them. A request for home asks
+/// for them with this header, whose value is home's name.
 pub const KEY_REGIONS: HeaderName = HeaderName::from_static("x-meridian-key-regions");
 
 pub(super) fn region_in(parts: &Parts, header: &HeaderName) -> Option<RegionName> {
@@ -29,7 +30,7 @@ pub(super) fn finish(service: &Service, parts: &Parts, request: &mut InProgress)
         request.outcome.is_failover_check = true;
     }
 
-    let home = checked.or_else(|| region_in(parts, &FAILOVER_FROM))?;
+    let home = checked.or_else(|| region_in(parts, &FAILOVER_FROM)).or_else(|| region_in(parts, &KEY_REGIONS))?;
     let keys: Vec<String> =
         service.key_regions(request.record.details(), &home).iter().map(ToString::to_string).collect();
     if keys.is_empty() { None } else { HeaderValue::try_from(keys.join(",")).ok() }
