@@ -26,6 +26,8 @@ pub(crate) struct Call {
     pub(crate) region: RegionName,
     /// The Region whose answer it got. The agent may have asked another one.
     pub(crate) answered_by: RegionName,
+    /// The code with which that Region has refused the agent. The program may get home's error instead.
+    pub(crate) refusal_to_agent: Option<Box<str>>,
     pub(crate) usage: Arc<Use>,
     /// See [`Content::digest`].
     pub(crate) digest: u64,
@@ -234,6 +236,7 @@ impl Record {
             leg,
             region: region.clone(),
             answered_by: region.clone(),
+            refusal_to_agent: None,
             usage,
             digest: content.digest,
             context: content.context,
@@ -260,11 +263,13 @@ impl Entry<'_> {
         call.ended = self.record.now();
 
         let region = call.region.clone();
+        let refusal = if let Outcome::Refused(error) = &call.outcome { Some(error.code.as_str().into()) } else { None };
         if let Leg::FromAgent(of_program) = call.leg
             && !call.has_failed()
             && let Some(waiting) = all.get_mut(of_program).filter(|call| call.outcome == Outcome::Pending)
         {
             waiting.answered_by = region;
+            waiting.refusal_to_agent = refusal;
         }
     }
 }

@@ -49,14 +49,10 @@ pub(super) fn diagnose(request: &Request<'_>, home: &RegionName, catalogue: &Cat
         let repair = "Give the client a shorter timeout, and then call another Region. The agent (--agent) does both.";
         return Diagnosis::new(format!("A call to {region} hung for more than {within}."), repair);
     }
-    // While home is down, the agent passes another Region's refusal on as an error that SDKs retry.
-    if let Outcome::Failed(error) = &last.outcome
-        && last.leg == Leg::ToAgent
-        && last.answered_by != *home
-        && error.code != "ServiceUnavailableException"
-        && error.status == Some(503)
-    {
-        return Cause::Refused { region: last.answered_by.to_string(), code: error.code.clone() }.into();
+    for call in request.calls().filter(|call| call.has_failed() && call.answered_by != *home) {
+        if let Some(code) = &call.refusal_to_agent {
+            return Cause::Refused { region: call.answered_by.to_string(), code: code.to_string() }.into();
+        }
     }
     if let Outcome::Refused(error) = &last.outcome
         && (request.length() <= limit || last.answered_by != *home)

@@ -31,6 +31,7 @@ fn ok(region: &str, at: u64, digest: u64) -> Call {
         leg: Leg::ToRegion,
         region: name(region),
         answered_by: name(region),
+        refusal_to_agent: None,
         usage: usage("user/orders", "alias/app", "Decrypt"),
         digest,
         context: 0,
