@@ -122,7 +122,7 @@ fn print_table(heading: &str, rows: impl Iterator<Item = (Vec<String>, Vec<Strin
 
     let shown = rows.by_ref().take(if output::is_wide() { usize::MAX } else { ROWS_MAX });
     output::line(heading);
-    output::line(output::table_with_notes(&["CALLER", "KEY", "OPERATION", "CALLS"], shown));
+    output::line(output::table_with_sentences(&["CALLER", "KEY", "OPERATION", "CALLS"], "CAUSE", shown.collect()));
     if let more @ 1.. = rows.count() {
         output::line(format_args!("… and {more} more; --wide shows them"));
     }
@@ -135,12 +135,12 @@ fn cells(usage: &UseForecast) -> Vec<String> {
 fn notes(usage: &UseForecast) -> Vec<String> {
     let label = match usage.verdict {
         Verdict::Stops if usage.stopped_calls < usage.calls => {
-            format!("Cause, for {}", counted(grouped(usage.stopped_calls), "call"))
+            format!("For {}: ", counted(grouped(usage.stopped_calls), "call"))
         }
-        Verdict::Stops => "Cause".to_owned(),
-        Verdict::Unknown | Verdict::Continues => "Unknown".to_owned(),
+        Verdict::Stops => String::new(),
+        Verdict::Unknown | Verdict::Continues => "Unknown: ".to_owned(),
     };
-    let cause = usage.cause.iter().map(|cause| format!("{label}: {cause}"));
+    let cause = usage.cause.iter().map(|cause| format!("{label}{cause}"));
     cause.chain(usage.repair.iter().map(|repair| format!("Repair: {repair}"))).collect()
 }
 

@@ -9,6 +9,8 @@ use super::{COLUMNS, colour, is_wide};
 const GAP: usize = 2;
 /// Values up to the length of a key ID are never shortened, unless a table says otherwise.
 const WHOLE_MAX: usize = 36;
+/// Least room for a column of sentences.
+const SENTENCE_MIN: usize = 40;
 
 /// How a table saves space. Columns are named by their headings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -44,6 +46,23 @@ pub(crate) fn table_with_notes(header: &[&str], rows: impl IntoIterator<Item = (
         );
     }
     lines.join("\n")
+}
+
+/// Lays rows out with whole sentences in a last column. Without room for that column, they stand below each row.
+pub(crate) fn table_with_sentences(header: &[&str], heading: &str, rows: Vec<(Vec<String>, Vec<String>)>) -> String {
+    let cells = table(header, rows.iter().map(|(cells, _)| cells.clone()));
+    let start = cells.lines().map(|line| line.chars().count()).max().unwrap_or_default() + GAP;
+    if !is_wide() && start + SENTENCE_MIN > COLUMNS {
+        return table_with_notes(header, rows);
+    }
+
+    let last_column = [vec![heading.to_owned()]].into_iter().chain(rows.into_iter().map(|(_, sentences)| sentences));
+    let next_line = format!("\n{:start$}", "");
+    let lines = cells.lines().zip(last_column).map(|(line, sentences)| {
+        let sentences: Vec<_> = sentences.iter().map(|sentence| sentence.replace(char::is_control, " ")).collect();
+        format!("{line:start$}{}", sentences.join(&next_line))
+    });
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 impl Fit<'_> {
@@ -119,6 +138,16 @@ impl Layout<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sentences_have_a_column_if_there_is_room() {
+        let with = |cell: &str| {
+            table_with_sentences(&["A"], "WHY", vec![(vec![cell.to_owned()], vec!["One.".into(), "Two\n.".into()])])
+        };
+        assert_eq!(with("abc"), "A    WHY\nabc  One.\n     Two .");
+        let long = "a".repeat(COLUMNS - SENTENCE_MIN);
+        assert_eq!(with(&long), format!("A\n{long}\n    One.\n    Two ."));
+    }
 
     /// Returns the lines of a table with the headings A, B, … and one row of values with these lengths.
     fn lines(fit: Fit<'_>, lengths: &[usize], is_wide: bool) -> (String, String) {
