@@ -3,6 +3,7 @@
 use crate::earlier_data::vectors;
 use crate::lost_disk::lose_disk;
 use aws_sdk_kms::primitives::Blob;
+use aws_sdk_kms::types::KeyState;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use meridian_tests::http1::RawRequest;
@@ -145,12 +146,20 @@ async fn stays_usable(name: &str, level: u32) {
     released.check_audit_logs().await;
     released.does(&["drill", "verify", &released.path("kept/drill")]).await;
 
+    let key = text(&released.facts["mac"]["key"]).to_owned();
+    let disable = ["keys", "disable", &key, "--everywhere", "--yes"];
+    let too_early = released.cluster.cli_async(&disable).await;
+    assert_eq!((too_early.code, too_early.stderr.contains("upgrade finish")), (1, true), "{}", too_early.stderr);
+
     released.does(&["upgrade", "finish", "--yes"]).await;
     assert!(released.cluster.stop().success());
     released.cluster.start_again();
     released.until_healthy().await;
     released.check_everything().await;
     released.check_audit_logs().await;
+
+    released.does(&disable).await;
+    assert_eq!(keys::state(&released.cluster.direct(US), &key).await, Some(KeyState::Disabled));
 }
 
 /// Restores a lost Region from one source. Its present folder is lost too, because today's binary has written to that.

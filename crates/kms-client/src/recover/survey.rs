@@ -233,5 +233,9 @@ mod tests {
         assert_eq!(plan.promote_to(&key(&[4, 3])).unwrap(), "sa-east-1");
         assert_eq!(plan.promote_to(&key(&[4])).unwrap(), "af-south-1");
         assert_eq!(plan.promote_to(&key(&[])), None);
+
+        let with_disabled = |key| AffectedKey { disabled_regions: vec!["sa-east-1".to_owned()], ..key };
+        assert_eq!(plan.promote_to(&with_disabled(key(&[4, 3]))).unwrap(), "af-south-1");
+        assert_eq!(plan.promote_to(&with_disabled(key(&[3]))).unwrap(), "sa-east-1");
     }
 }
