@@ -1,7 +1,7 @@
 """Time and memory of `meridian keys diff`: `python -m key_diff_cost MERIDIAN [KEYS]`.
 
 Each key has its own policy, a grant, an alias and a tag in three Regions, which `keys replicate --all` fills. One key
-in a hundred then gets a difference. The script fails if the comparison misses one, or takes longer than the target.
+in a hundred then gets a difference. The script fails if the comparison misses one.
 """
 
 import json

@@ -24,6 +24,8 @@ from harness.regions import AP, EU, US
 
 USERS, KEYS, OBJECTS = 10, 100, 50_000
 ADDRESS = f"{HOSTS[US]}:{API_PORT}"
+# A Region refuses a signature after five minutes.
+SIGNATURE_SECONDS = 240
 # Sends the requests of a file in turn.
 SCRIPT = """
 local requests, sent = {}, 0
@@ -57,11 +59,14 @@ def fill(company: Company, records: int) -> None:
                 Constraints={"EncryptionContextSubset": {"tenant": "a"}},
             )
 
-    requests = (signed(users[number % USERS], keys[number // USERS % KEYS], number) for number in range(OBJECTS))
-    command = ["wrk", "-t1", "-c64", "-d3s", "-s", company.write("load.lua", SCRIPT), f"https://{ADDRESS}"]
-    command += ["--", company.write("requests", "\n".join(requests))]
+    command = ["wrk", "-t1", "-c64", "-d10s", "-s", company.write("load.lua", SCRIPT), f"https://{ADDRESS}", "--"]
+    valid_until = 0.0
     while records > 0:
-        report = subprocess.check_output(command, text=True, timeout=60)
+        if time.monotonic() > valid_until:
+            valid_until = time.monotonic() + SIGNATURE_SECONDS
+            requests = (signed(users[it % USERS], keys[it // USERS % KEYS], it) for it in range(OBJECTS))
+            file = company.write("requests", "\n".join(requests))
+        report = subprocess.check_output([*command, file], text=True, timeout=60)
         equal("Non-2xx" in report, False, report)
         records -= int(re.findall(r"(\d+) requests in", report)[0])
 
