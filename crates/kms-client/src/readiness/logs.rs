@@ -54,10 +54,8 @@ impl Logs<'_> {
         let mirrored = self.mirror.map(|mirror| self.searches(mirror, region, period_ms.start));
         let continues_in_region = !self.silent.contains(region);
         let searches = if continues_in_region {
-            // The Region itself has its present log, and the forecast states where that begins.
-            let mut of_lost_disks = mirrored.and_then(Result::ok).unwrap_or_default();
-            of_lost_disks.pop_back();
-            of_lost_disks
+            // The forecast states where the records begin.
+            mirrored.and_then(Result::ok).unwrap_or_default()
         } else {
             mirrored.ok_or_else(|| {
                 ClientError::unavailable(format!("{region} does not answer, and no --mirror is given"))
@@ -109,8 +107,7 @@ impl Log<'_> {
                 *stream = Some(Box::new(client.ask(region, client.audit(region)?.search_audit(request)).await?));
             }
             Source::Region { stream: Some(stream), after } => {
-                let page = async { stream.message().await.map(tonic::Response::new) };
-                if let Some(page) = client.within(region, client.change_timeout(), page).await? {
+                if let Some(page) = next_page(client, region, stream).await? {
                     *after = page.next;
                     return Ok(Some(page.records));
                 }
@@ -128,7 +125,14 @@ impl Log<'_> {
                 let (search, page) = read.map_err(ClientError::caused_by)?.map_err(ClientError::caused_by)?;
 
                 let mut texts: Vec<String> = page.found.into_iter().map(|found| found.text).collect();
-                if !page.ended {
+                // The mirror's latest log is the Region's present one, unless the disk was lost since the mirror last ran.
+                if *continues_in_region
+                    && searches.is_empty()
+                    && let Some(begins) = first_time(client, region, self.period_ms.start).await?
+                    && let Some(shared) = texts.iter().position(|text| ReadLine::parse(text).1 >= Some(begins))
+                {
+                    texts.truncate(shared);
+                } else if !page.ended {
                     searches.push_front(search);
                 } else if search.unreadable() > 0 {
                     // An empty line is read as a missing record.
@@ -140,4 +144,26 @@ impl Log<'_> {
         }
         Ok(Some(Vec::new()))
     }
+}
+
+/// Returns the time of the first record that a Region itself has from `from_ms` on.
+async fn first_time(client: &Client, region: &RegionName, from_ms: u64) -> Result<Option<Timestamp>> {
+    let filter = AuditFilter { from_ms: Some(from_ms), ..AuditFilter::default() };
+    let request = SearchAuditRequest { filter: Some(filter), limit: 1, after: None };
+    let mut stream = client.ask(region, client.audit(region)?.search_audit(request)).await?;
+
+    while let Some(page) = next_page(client, region, &mut stream).await? {
+        if let Some(first) = page.records.first() {
+            return Ok(ReadLine::parse(first).1);
+        }
+    }
+    Ok(None)
+}
+
+async fn next_page(
+    client: &Client,
+    region: &RegionName,
+    stream: &mut Streaming<AuditPage>,
+) -> Result<Option<AuditPage>> {
+    client.within(region, client.change_timeout(), async { stream.message().await.map(tonic::Response::new) }).await
 }
