@@ -65,8 +65,9 @@ SCRIPTS = {
     "agent": ["MERIDIAN"],
     # The agent's rules, checks and credentials, for programs with narrow permissions.
     "agent_checks": ["MERIDIAN"],
-    # Compares `meridian readiness` with real calls: for each cause, and for drawn policies.
+    # Compares `meridian readiness` with real calls: for each cause, for different files, and for drawn policies.
     "readiness": ["MERIDIAN"],
+    "readiness_trust": ["MERIDIAN"],
     "readiness_seeds": ["MERIDIAN"],
     # Compares, copies and replicates the properties of keys.
     "key_sets": ["MERIDIAN"],

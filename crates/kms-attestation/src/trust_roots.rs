@@ -1,6 +1,7 @@
 //! The root certificates of trusted attestation documents.
 
 use crate::certificates::root_is_usable;
+use aws_lc_rs::digest::{SHA256, digest};
 use x509_parser::pem::Pem;
 
 /// The root of the AWS Nitro Attestation PKI for AWS's commercial partition. "Verifying the root of trust" in the AWS
@@ -38,6 +39,10 @@ impl TrustRoots {
     pub fn with_pem(mut self, pem: &[u8]) -> Result<Self, RootError> {
         self.0.extend(authorities(pem)?);
         Ok(self)
+    }
+
+    pub(crate) fn fingerprints(&self) -> Vec<Vec<u8>> {
+        self.0.iter().map(|root| digest(&SHA256, root).as_ref().to_vec()).collect()
     }
 
     /// Returns whether a DER certificate is one of the roots, byte for byte.

@@ -37,6 +37,12 @@ impl AttestationVerifier {
         Self { roots }
     }
 
+    /// Returns the SHA-256 of each trusted root.
+    #[must_use]
+    pub fn root_fingerprints(&self) -> Vec<Vec<u8>> {
+        self.roots.fingerprints()
+    }
+
     /// Verifies a document at the given time. Takes one or two milliseconds of CPU time.
     ///
     /// # Errors

@@ -183,6 +183,19 @@ impl RecordedCall {
         (&self.0.user_identity.arn, &self.0.user_identity.principal_id)
     }
 
+    /// Returns whether the caller is in the principals file. That file has no unique IDs, and only it has root users.
+    #[must_use]
+    pub fn is_of_file(&self) -> bool {
+        let (arn, unique_id) = self.caller();
+        !arn.is_empty() && unique_id == arn || arn.ends_with(":root")
+    }
+
+    /// Returns whether the answer was for an attested recipient.
+    #[must_use]
+    pub fn is_attested(&self) -> bool {
+        !self.0.additional_event_data.recipient.is_empty()
+    }
+
     /// Returns the access key ID. A caller of gRPC has a certificate instead.
     #[must_use]
     pub fn access_key(&self) -> Option<&str> {

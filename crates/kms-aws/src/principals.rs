@@ -128,6 +128,12 @@ impl Principals {
         self.bootstrap.load().contains_key(access_key)
     }
 
+    /// Returns the secret of an access key in the principals file.
+    #[must_use]
+    pub fn bootstrap_secret(&self, access_key: &str) -> Option<SecretAccessKey> {
+        Some(self.bootstrap.load().get(access_key)?.principal.secret.clone())
+    }
+
     /// Returns the accounts of the principals file in ascending order.
     #[must_use]
     pub fn accounts(&self) -> BTreeSet<AccountId> {

@@ -8,6 +8,7 @@ mod logs;
 mod replay;
 mod sessions;
 mod tally;
+mod trust;
 
 pub use expected::Expected;
 pub use forecast::{Forecast, Opening, Period, RegionVerdict, UseForecast, Verdict};

@@ -18,10 +18,12 @@ use crate::aead::{Cipher, NONCE_BYTES, TAG_BYTES};
 use crate::kdf::{derive, fields};
 use crate::{CryptoError, Entropy, SessionTokenKey};
 use kms_types::ClusterId;
+use zeroize::Zeroizing;
 
 const MAGIC: [u8; 4] = *b"MST\x01";
 const HEADER_BYTES: usize = 12;
 const KEY_LABEL: &str = "meridian/v1/session-token/key";
+const TAG_LABEL: &str = "meridian/v1/session-token/credential-tag";
 const LABEL: &str = "meridian/v1/session-token";
 
 /// Longest token in bytes. Base64-encoded, it leaves room for the other headers of a request.
@@ -76,6 +78,14 @@ pub fn open_session_token(
     let (header, sealed) = token.split_at_checked(HEADER_BYTES).ok_or(CryptoError::Refused)?;
     let content = cipher(key).open(&associated_data(header, cluster_id), sealed)?;
     SessionClaims::from_bytes(&content).ok_or(CryptoError::Refused)
+}
+
+/// Returns a tag by which two Regions' credentials can be compared. Unlike a hash, it lets no reader test guessed secrets.
+#[must_use]
+pub fn credential_tag(key: &SessionTokenKey, credential: &[&[u8]]) -> [u8; 32] {
+    // The credential is part of the keying material, because `derive` does not erase its context.
+    let material = Zeroizing::new(fields(&[&[key.expose()], credential].concat()));
+    *derive(TAG_LABEL, &material, &[]).expose()
 }
 
 fn cipher(key: &SessionTokenKey) -> Cipher {

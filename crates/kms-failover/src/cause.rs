@@ -32,6 +32,10 @@ pub enum Cause {
     NoMaterial { region: String },
     /// The caller is only in home's principals file.
     UnknownCaller { region: String },
+    /// A Region's principals file has another secret for the caller's access key.
+    OtherSecret { region: String },
+    /// A Region is not known to have what home verifies the call with. `files` names that in the plural.
+    FilesMayDiffer { files: &'static str, home: String, region: String },
     /// The caller's session works, but a Region would not issue the next one.
     NoRenewal { region: String },
     /// The answer depends on something that is not on record.
@@ -88,6 +92,10 @@ impl Cause {
             Self::UnknownCaller { region } => {
                 format!("Add the principal to principals.toml in {region}, or use a user of the cluster.")
             }
+            Self::OtherSecret { region } => {
+                format!("Correct principals.toml in {region}, or use a user of the cluster.")
+            }
+            Self::FilesMayDiffer { files, home, region } => format!("Give {region} the same {files} as {home}."),
             Self::NoRenewal { region } => {
                 format!("Give {region} the same token issuers and principals, and allow AssumeRole there.")
             }
@@ -147,6 +155,10 @@ impl fmt::Display for Cause {
             Self::KeyState { region, state } => write!(f, "The key's state in {region} is {state}."),
             Self::NoMaterial { region } => write!(f, "{region} lacks the version of the key material that it needs."),
             Self::UnknownCaller { region } => write!(f, "{region} does not know this principal."),
+            Self::OtherSecret { region } => write!(f, "Its access key has another secret in {region}."),
+            Self::FilesMayDiffer { files, home, region } => {
+                write!(f, "The {files} in {region} may differ from those in {home}.")
+            }
             Self::NoRenewal { region } => write!(f, "It works until its session ends, which {region} would not renew."),
             Self::MissingFact(fact) => write!(f, "The answer depends on something unknown: {fact}."),
             Self::NoAnswer { region } => write!(f, "{region} has not answered."),

@@ -126,6 +126,13 @@ impl TokenIssuers {
         self.0.iter().find(|issuer| issuer.url == url)
     }
 
+    /// Returns a SHA-256 of each key of a provider, together with the key's ID.
+    #[must_use]
+    pub fn key_fingerprints(&self, provider: &str) -> Vec<Vec<u8>> {
+        let issuers = self.0.iter().filter(|issuer| issuer.provider() == provider);
+        issuers.flat_map(|issuer| issuer.keys.fingerprints()).collect()
+    }
+
     /// Returns whether tokens of a provider for this audience can be verified.
     #[must_use]
     pub fn trusts(&self, provider: &str, audience: &str) -> bool {

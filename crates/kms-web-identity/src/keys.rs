@@ -1,10 +1,11 @@
 //! The keys of an issuer that can verify signatures.
 
 use crate::IssuerError;
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, KeyAlgorithm, KeyOperations, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind};
 use serde::Deserialize;
 
 /// Shortest RSA modulus, in bytes.
@@ -45,6 +46,14 @@ impl VerificationKeys {
 
     pub(crate) fn len(&self) -> usize {
         self.0.len()
+    }
+
+    pub(crate) fn fingerprints(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.0.iter().map(|key| {
+            let (DecodingKeyKind::SecretOrDer(number) | DecodingKeyKind::RsaModulusExponent { n: number, .. }) =
+                key.key.kind();
+            digest(&SHA256, &[number, key.id.as_bytes()].concat()).as_ref().to_vec()
+        })
     }
 
     /// Returns the keys that may have signed a token: those that fit its algorithm and have its key ID, if it has one.

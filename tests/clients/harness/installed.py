@@ -16,7 +16,7 @@ from .cluster import COMMAND_SECONDS, die_with_parent, output_of
 from .regions import ACCOUNT, session
 
 # The defaults of `meridian init`. A script with such a cluster needs a network of its own: see `alone`.
-API_PORT, OPERATIONS_PORT = 8710, 8730
+API_PORT, GRPC_PORT, OPERATIONS_PORT = 8710, 8720, 8730
 
 
 class Installed:

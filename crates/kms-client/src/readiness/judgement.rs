@@ -1,7 +1,7 @@
 //! Turns the Regions' answers about one call into verdicts and causes. No I/O and no clock.
 
-use super::Verdict;
 use super::tally::key_names;
+use super::{Verdict, trust};
 use kms_audit::{CallOutcome, RecordedCall};
 use kms_failover::Cause;
 use kms_proto::cluster::v1::{ReplayResult, ReplayedCall};
@@ -58,7 +58,16 @@ pub(super) fn of(call: &RecordedCall, (home, at_home): Reply<'_>, others: &[Repl
     };
     // A session that home would not renew either ends with or without an outage.
     let needs_renewal = is_served_today && at_home.is_none_or(|reply| reply.renewal() == ReplayResult::Served);
-    let findings = others.iter().map(|reply| in_region(home, &keys, *reply, needs_renewal));
+    let findings = others.iter().map(|reply| {
+        let finding = in_region(home, &keys, *reply, needs_renewal);
+        // A caller that home denies may have the other Region's secret too, so a difference hides no opening.
+        match trust::difference(call, (home, at_home), *reply) {
+            Some(cause) if is_served_today && verdict_of(&cause) > finding.verdict => {
+                Finding { verdict: verdict_of(&cause), cause: Some(cause), ..finding }
+            }
+            Some(_) | None => finding,
+        }
+    });
 
     if was_served && is_served_today {
         return Judgement::Use {
@@ -127,7 +136,15 @@ fn in_region(home: &str, keys: &[Key<'_>], (region, reply): Reply<'_>, needs_ren
         (ReplayResult::TagsOrAliases, _) => Cause::TagsOrAliases { key, home, region },
         (ReplayResult::Denied, _) => Cause::Refused { region, code: "AccessDeniedException".to_owned() },
     };
-    finding(if matches!(cause, Cause::MissingFact(_)) { Verdict::Unknown } else { Verdict::Stops }, Some(cause))
+    finding(verdict_of(&cause), Some(cause))
+}
+
+const fn verdict_of(cause: &Cause) -> Verdict {
+    if matches!(cause, Cause::MissingFact(_) | Cause::FilesMayDiffer { .. }) {
+        Verdict::Unknown
+    } else {
+        Verdict::Stops
+    }
 }
 
 impl Finding {

@@ -37,8 +37,7 @@ impl KnownCallers<'_> {
         let call = &replay.call;
         let (arn, unique_id) = call.caller();
         let start = replay.session_start.as_ref().map(|start| &start.call).filter(|start| !start.is_cut());
-        // The file has no unique IDs, and only the file has root users.
-        let is_of_file = unique_id == arn || arn.ends_with(":root");
+        let is_of_file = call.is_of_file();
 
         let identity = if is_of_file {
             let is_meant =

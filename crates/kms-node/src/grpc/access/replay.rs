@@ -1,5 +1,7 @@
 //! `ReplayCalls`: reads a batch of records, and converts the service's decisions about them.
 
+mod trust;
+
 use crate::grpc::status;
 use crate::node::handles::Handles;
 use kms_audit::{ReadLine, RecordedCall};
@@ -22,27 +24,25 @@ pub(super) async fn all(handles: &Handles, request: pb::ReplayCallsRequest) -> R
     let file: Vec<_> = file.all.iter().chain(file.by_certificate.values()).cloned().collect();
     let issuers = known.principals.token_issuers();
     let callers = KnownCallers { file: &file, directory: &known.identities, issuers: &issuers };
+    let reported = known.published.read(|_, control| control.fingerprints());
 
     let mut calls = Vec::with_capacity(request.calls.len());
     for call in &request.calls {
-        calls.push(message(one(handles, &callers, call)?));
+        let replay = read(call)?;
+        let replayed = handles.service.replay(&callers, &replay).map_err(|error| status::from_kms(&error))?;
+        calls.push(message(replayed, trust::of(handles, &reported, &replay)));
         // Requests share this thread.
         tokio::task::yield_now().await;
     }
     Ok(pb::ReplayCallsResponse { calls })
 }
 
-fn one(
-    handles: &Handles,
-    callers: &KnownCallers<'_>,
-    asked: &pb::replay_calls_request::Call,
-) -> Result<Replayed, Status> {
+fn read(asked: &pb::replay_calls_request::Call) -> Result<Replay, Status> {
     let (ReadLine::Use(call), _) = ReadLine::parse(&asked.record) else {
         return Err(Status::invalid_argument("record: this is not the audit record of a use of keys"));
     };
     status::check_count("session records", asked.session_records.len(), SESSIONS_MAX)?;
-    let replay = with_sessions(call, &asked.session_records)?;
-    handles.service.replay(callers, &replay).map_err(|error| status::from_kms(&error))
+    with_sessions(call, &asked.session_records)
 }
 
 /// Links a call to the starts of its chain of sessions.
@@ -62,7 +62,7 @@ fn with_sessions(call: RecordedCall, records: &[String]) -> Result<Replay, Statu
     Ok(Replay { call, session_began, session_start })
 }
 
-fn message(replayed: Replayed) -> pb::ReplayedCall {
+fn message(replayed: Replayed, trust: pb::ReplayTrust) -> pb::ReplayedCall {
     let keys = replayed.keys.iter().map(|key| pb::replayed_call::Key {
         key_id: key.key_id.map(|key_id| key_id.to_string()).unwrap_or_default(),
         holders: key.holders.iter().map(ToString::to_string).collect(),
@@ -78,6 +78,7 @@ fn message(replayed: Replayed) -> pb::ReplayedCall {
         key_index: u32::try_from(replayed.key_index).unwrap_or_default(),
         tested_context: replayed.tested_context.into_iter().collect(),
         renewal: result(&replayed.renewal).into(),
+        trust: Some(trust),
     }
 }
 

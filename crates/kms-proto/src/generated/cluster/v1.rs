@@ -2862,6 +2862,8 @@ pub struct ReplayedCall {
     /// Whether the caller could begin its session here again: SERVED, UNKNOWN_CALLER or MISSING_FACT.
     #[prost(enumeration = "ReplayResult", tag = "6")]
     pub renewal: i32,
+    #[prost(message, optional, tag = "7")]
+    pub trust: ::core::option::Option<ReplayTrust>,
 }
 /// Nested message and enum types in `ReplayedCall`.
 pub mod replayed_call {
@@ -2873,6 +2875,35 @@ pub mod replayed_call {
         /// The Regions that hold the recorded key, if it is a multi-Region key.
         #[prost(string, repeated, tag = "2")]
         pub holders: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+}
+/// What a Region's own files contribute to the verification of a call. A record has no signature, token or attestation
+/// document, so a client compares this with the answer of the Region that has accepted them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReplayTrust {
+    /// Present if the caller, or the principal that began its chain of sessions, is in the principals file.
+    #[prost(message, optional, tag = "1")]
+    pub file_caller: ::core::option::Option<replay_trust::FileCaller>,
+    /// For a call with an attested recipient, the SHA-256 of each trusted root.
+    #[prost(bytes = "vec", repeated, tag = "2")]
+    pub attestation_roots: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+    /// For a chain of sessions that began with a token, a SHA-256 of each key of its issuer.
+    #[prost(bytes = "vec", repeated, tag = "3")]
+    pub issuer_keys: ::prost::alloc::vec::Vec<::prost::alloc::vec::Vec<u8>>,
+}
+/// Nested message and enum types in `ReplayTrust`.
+pub mod replay_trust {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct FileCaller {
+        /// Whether this Region has the principals file that the Region of the record has last reported.
+        #[prost(bool, tag = "1")]
+        pub has_same_file: bool,
+        /// The epoch of the session token key under which `tag` was made. 0 if the Region has no such key.
+        #[prost(uint64, tag = "2")]
+        pub epoch: u64,
+        /// Equal in two Regions of one epoch if the principal has the same secret, or for gRPC the same certificates.
+        #[prost(bytes = "vec", tag = "3")]
+        pub tag: ::prost::alloc::vec::Vec<u8>,
     }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
