@@ -100,8 +100,8 @@ def rsa_calls_are_replayed_with_their_algorithm():
 @claim
 def grpc_calls_are_replayed_with_their_certificate():
     output_of(cluster.binary, "certificates", "principal", str(cluster.directory), "plugin")
-    (certificate,) = cluster.directory.rglob("plugin.pem")
-    command = ["grpcurl", "-cacert", cluster.authority, "-cert", certificate, "-key", certificate.with_suffix(".key")]
+    name = cluster.directory / "principal-plugin"
+    command = ["grpcurl", "-cacert", cluster.authority, "-cert", f"{name}.pem", "-key", f"{name}-key.pem"]
     command += ["-d", json.dumps({"key_id": key, "plaintext": "eA=="})]
 
     def is_served(host):
