@@ -40,7 +40,7 @@ impl Event {
     /// Parses a line of a log. Returns `None` if it is not a record. Does not check its hash; see [`crate::verify`].
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
-        RawEvent::parse(line.as_bytes())?.to_event()
+        RawEvent::parse_text(line)?.to_event()
     }
 }
 
@@ -174,6 +174,11 @@ impl<'a> RawEvent<'a> {
     /// Parses a line without its end. Returns `None` if it is not a record.
     pub(crate) fn parse(line: &'a [u8]) -> Option<Self> {
         serde_json::from_slice(line).ok()
+    }
+
+    /// The same for a line that is known to be UTF-8, which saves a check for each member.
+    pub(crate) fn parse_text(line: &'a str) -> Option<Self> {
+        serde_json::from_str(line).ok()
     }
 
     pub(crate) fn has_failed_over(&self) -> bool {

@@ -6,11 +6,21 @@ use crate::EventSource;
 use kms_types::{KeyArn, KeyMaterialId, KeyRef, KmsOperation, Timestamp};
 use members::{Members, Outline};
 use std::collections::BTreeMap;
-use std::hash::Hash;
+use std::hash::{BuildHasher as _, Hash, Hasher, RandomState};
+use std::sync::LazyLock;
+
+/// The secret key of digests, so that no caller can construct a collision.
+static DIGESTS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
 
 /// What decisions can depend on in the record of a call. Two calls that differ only in their time and IDs are equal.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedCall(Box<Members>);
+
+impl Hash for RecordedCall {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write_u64(self.digest());
+    }
+}
 
 /// A line of the log, by what it means for the use of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -305,11 +315,17 @@ impl RecordedCall {
         }
     }
 
-    /// Returns what selects the policies and grants that decide about the call.
+    /// This is not generic, so it is compiled in this crate, which is optimised for speed.
+    fn digest(&self) -> u64 {
+        DIGESTS.hash_one(&self.0)
+    }
+
+    /// Returns a digest of what selects the policies and grants that decide about the call. It is valid in this process only.
     #[must_use]
-    pub fn subject(&self) -> impl Hash {
+    pub fn subject(&self) -> u64 {
         let Members { user_identity, event_name, request_parameters: asked, resources, .. } = &*self.0;
-        (user_identity, event_name, [&asked.key_id, &asked.source_key_id, &asked.destination_key_id], resources)
+        let keys = [&asked.key_id, &asked.source_key_id, &asked.destination_key_id];
+        DIGESTS.hash_one((user_identity, event_name, keys, resources))
     }
 
     /// Empties the values of the encryption context that no decision reads, so that calls for different objects are equal.

@@ -88,7 +88,7 @@ impl Filter {
         if self.from.is_some_and(|from| time_in(text).is_some_and(|time| time < from)) {
             return Read::Other;
         }
-        let Some(raw) = RawEvent::parse(line) else { return Read::Unreadable };
+        let Some(raw) = RawEvent::parse_text(text) else { return Read::Unreadable };
         if !self.admits(&raw) {
             return Read::Other;
         }

@@ -11,7 +11,6 @@ use kms_audit::{CallOutcome, ReadLine, RecordedCall};
 use kms_proto::cluster::v1::{ReplayCallsRequest, ReplayedCall, replay_calls_request};
 use kms_types::RegionName;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -33,9 +32,8 @@ struct Replayer<'a> {
     period: Period,
     waiting: HashMap<RecordedCall, Count>,
     waiting_bytes: usize,
-    /// The names in the encryption context that any Region tests, by the digest of [`RecordedCall::subject`].
+    /// The names in the encryption context that any Region tests, by [`RecordedCall::subject`].
     tested: HashMap<u64, BTreeSet<String>>,
-    digests: RandomState,
     sessions: Sessions,
     /// The Regions that are not asked again.
     failures: BTreeMap<RegionName, ClientError>,
@@ -59,7 +57,6 @@ pub(super) async fn without<'a>(
         waiting: HashMap::new(),
         waiting_bytes: 0,
         tested: HashMap::new(),
-        digests: RandomState::new(),
         sessions: Sessions::default(),
         failures: BTreeMap::new(),
         unrecorded: 0,
@@ -122,7 +119,7 @@ impl Replayer<'_> {
             ReadLine::Missing(calls) => return self.unrecorded += calls,
             ReadLine::Use(_) | ReadLine::Other => return,
         };
-        if let Some(tested) = self.tested.get(&self.digests.hash_one(call.subject())) {
+        if let Some(tested) = self.tested.get(&call.subject()) {
             call.keep_context(|name| tested.contains(name));
         }
 
@@ -197,7 +194,7 @@ impl Replayer<'_> {
         for (index, (call, count)) in batch.iter().enumerate() {
             let replies: Vec<_> =
                 regions.iter().zip(&answers).map(|(region, all)| (region.as_str(), all.get(index))).collect();
-            let tested = self.tested.entry(self.digests.hash_one(call.subject())).or_default();
+            let tested = self.tested.entry(call.subject()).or_default();
             tested.extend(
                 replies.iter().filter_map(|(_, reply)| *reply).flat_map(|reply| reply.tested_context.iter().cloned()),
             );
