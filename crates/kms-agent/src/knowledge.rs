@@ -66,10 +66,6 @@ impl Knowledge {
     /// Returns why a call stays at home, whatever the other Regions would answer.
     pub(crate) fn obstacle(&self, subject: Subject<'_>) -> Option<Cause> {
         subject.call.bound_by_key(subject.home_name, &self.aliases).or_else(|| {
-            // Each step of a call asks this, and the scopes take seven digests.
-            if self.refusals.is_empty() {
-                return None;
-            }
             let code = self.refusals.find(&self.scopes(subject))?;
             Some(Cause::RefusedAtHome { home: subject.home_name.to_string(), code: code.to_owned() })
         })

@@ -69,10 +69,6 @@ pub(crate) struct Refusals {
 }
 
 impl Refusals {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.refused.is_empty() && self.overflow.is_none()
-    }
-
     /// Returns the error code with which home has refused such a call.
     pub(crate) fn find(&self, scopes: &Scopes) -> Option<&str> {
         let code = |scope| self.refused.get(&scope).map(|(code, _)| &**code);
