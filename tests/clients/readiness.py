@@ -230,9 +230,10 @@ def a_mirror_has_the_calls_of_a_dead_region_and_a_failover_needs_none():
 
     equal(forecast(f"--without={US}")[0], 69)
     after = by_caller(f"--mirror={mirror}")
-    equal(
-        {caller: after[caller]["cause"] for caller in before}, {caller: use["cause"] for caller, use in before.items()}
-    )
+    # The administrator has begun the sessions, and only a live home can compare its secret in the differing files.
+    doubt = f"The credentials in principals.toml in {EU} may differ from those in {US}."
+    for caller, use in before.items():
+        equal(after[caller]["cause"], use["cause"] or (doubt if caller.startswith("role/") else None), caller)
     moved = cluster.run("promote", f"--from={US}", "--yes")
     holds("Applications" in moved and "has moved" in moved, moved)
 

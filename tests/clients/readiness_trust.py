@@ -118,6 +118,8 @@ def a_mirror_has_the_calls_of_a_dead_region_and_of_its_lost_disk():
     update_mirror()
     cluster.stop(US, signal.SIGKILL)
     equal(verdicts("rotated", option), ["unknown", "continues"])
+    equal(verdicts("batch", option), ["unknown", "continues"])
+    equal(verdicts("pod", option), ["unknown", "unknown"])
     equal(verdicts("enclave", option), ["unknown", "unknown"])
 
     shutil.rmtree(cluster.directory / US / "data")

@@ -15,8 +15,6 @@ pub(super) fn difference(call: &RecordedCall, (home, at_home): Reply<'_>, (regio
     if let Some(caller) = &there.file_caller {
         match has_same_credential(at_home.and_then(|at_home| at_home.file_caller.as_ref()), caller) {
             Some(true) => {}
-            // The session itself works in every Region, and a dead home renews none.
-            None if at_home.is_none() && !call.is_of_file() => {}
             Some(false) if !call.is_of_file() => return Some(Cause::NoRenewal { region: region.to_owned() }),
             Some(false) if call.access_key().is_some() => {
                 return Some(Cause::OtherSecret { region: region.to_owned() });
@@ -31,7 +29,8 @@ pub(super) fn difference(call: &RecordedCall, (home, at_home): Reply<'_>, (regio
     {
         return doubt("attestation roots");
     }
-    if at_home.is_some_and(|at_home| !includes(&there.issuer_keys, &at_home.issuer_keys)) {
+    let uses_token = !there.issuer_keys.is_empty();
+    if uses_token && at_home.is_none_or(|at_home| !includes(&there.issuer_keys, &at_home.issuer_keys)) {
         return doubt("keys of the token issuer");
     }
     None
