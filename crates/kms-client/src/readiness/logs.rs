@@ -34,6 +34,8 @@ pub(super) struct Log<'a> {
     region: &'a RegionName,
     period_ms: Range<u64>,
     source: Source,
+    /// The time of the Region's own first record, at which the mirror's part ends.
+    region_begins: Option<Timestamp>,
 }
 
 enum Source {
@@ -63,7 +65,7 @@ impl Logs<'_> {
         };
 
         let source = Source::Mirror { searches, continues_in_region };
-        Ok(Log { client: self.client, region, period_ms, source })
+        Ok(Log { client: self.client, region, period_ms, source, region_begins: None })
     }
 
     fn searches(&self, mirror: &Path, region: &RegionName, from_ms: u64) -> Result<VecDeque<Search>> {
@@ -126,9 +128,10 @@ impl Log<'_> {
 
                 let mut texts: Vec<String> = page.found.into_iter().map(|found| found.text).collect();
                 // The mirror's latest log is the Region's present one, unless the disk was lost since the mirror last ran.
-                if *continues_in_region
-                    && searches.is_empty()
-                    && let Some(begins) = first_time(client, region, self.period_ms.start).await?
+                if *continues_in_region && searches.is_empty() && self.region_begins.is_none() {
+                    self.region_begins = first_time(client, region, self.period_ms.start).await?;
+                }
+                if let Some(begins) = self.region_begins
                     && let Some(shared) = texts.iter().position(|text| ReadLine::parse(text).1 >= Some(begins))
                 {
                     texts.truncate(shared);
