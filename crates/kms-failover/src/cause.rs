@@ -34,7 +34,7 @@ pub enum Cause {
     UnknownCaller { region: String },
     /// A Region's principals file has another secret for the caller's access key.
     OtherSecret { region: String },
-    /// A Region is not known to have what home verifies the call with. `files` names that in the plural.
+    /// A Region may lack a secret, key or root with which home verified the call. `files` is a plural noun.
     FilesMayDiffer { files: &'static str, home: String, region: String },
     /// The caller's session works, but a Region would not issue the next one.
     NoRenewal { region: String },

@@ -9,7 +9,7 @@ use super::{COLUMNS, colour, is_wide};
 const GAP: usize = 2;
 /// Values up to the length of a key ID are never shortened, unless a table says otherwise.
 const WHOLE_MAX: usize = 36;
-/// Least room for a column of sentences.
+/// Minimum width of a column of sentences, in characters.
 const SENTENCE_MIN: usize = 40;
 
 /// How a table saves space. Columns are named by their headings.

@@ -1,4 +1,4 @@
-//! Reports with which of its own files this Region would verify a recorded call.
+//! Reports fingerprints of the secrets, keys and roots that this Region would use to verify a recorded call.
 
 use crate::node::handles::Handles;
 use crate::node::identity::identities::KnownPrincipals;
