@@ -198,23 +198,31 @@ def deleting_a_user_or_role_asks_on_a_terminal_only() -> None:
 
 
 @claim
-def open_pages_add_no_audit_records() -> None:
+def reloaded_pages_add_no_audit_records() -> None:
     def of_operators() -> int:
         return it.cluster.run("audit", "search", "--principal", "operator", "--output", "json").count("eventName")
 
     pages = ["", f"region?name={US}", f"move?from={US}", "keys", f"key?id={it.orders}", "access", "audit", "drills"]
     pages.append("readiness")
-    visit("")
-    eventually(
-        "every Region has sent records",
-        lambda: all(f'id="{region}-' in it.console.request("audit").text for region in REGIONS),
-    )
-    before, end = of_operators(), time.monotonic() + 3
-    holds(before > 0, "the search finds the records of operators")
-    while time.monotonic() < end:
-        equal([it.console.request(page).status for page in pages], [200] * len(pages))
-        time.sleep(0.2)
-    equal(of_operators(), before)
+    # Each forecast is recorded. A new console renews none for 30 s, whatever the earlier claims have opened.
+    with scene.started(BINARY, "--port", str(it.cluster.base)) as console:
+        console.sign_in(browser)
+        eventually(
+            "every Region has sent records",
+            lambda: all(f'id="{region}-' in console.request("audit").text for region in REGIONS),
+        )
+        eventually(
+            "the forecasts have arrived",
+            lambda: all("Read: " in console.request(page).text for page in ("readiness", f"move?from={US}")),
+        )
+
+        before, end = of_operators(), time.monotonic() + 3
+        holds(before > 0, "the search finds the records of operators")
+        while time.monotonic() < end:
+            equal([console.request(page).status for page in pages], [200] * len(pages))
+            time.sleep(0.2)
+        equal(of_operators(), before)
+        browser.open("about:blank")
 
 
 @claim

@@ -107,6 +107,17 @@ def the_console_names_the_application_that_would_stop() -> None:
 
 
 @claim
+def the_plan_of_a_move_names_it_only_for_its_own_region() -> None:
+    browser.open(f"{it.console.base}move?from={US}")
+    browser.shows("#applications", "role/Billing")
+    browser.shows("#applications", f"Its grant exists only in {US}.")
+
+    browser.open(f"{it.console.base}move?from={EU}")
+    browser.shows("#applications", "would stop. Read:")
+    holds("role/Billing" not in browser.texts("#applications")[0], "the plan leaves out the callers of other Regions")
+
+
+@claim
 def calls_continue_elsewhere_when_a_region_is_killed() -> None:
     press("kill", US)
     browser.shows(f"#region-{US}.bad")

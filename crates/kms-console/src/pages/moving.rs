@@ -1,12 +1,15 @@
 //! Moves the keys of a Region away, and back.
 
+use super::readiness::read_forecast;
 use crate::actions::{Offer, move_title};
 use crate::activity::Activity;
+use crate::memo::Reading;
 use crate::parts::{Badge, Command, Figure, Figures, Prose, Select, grouped};
 use crate::visit::Visit;
 use askama::Template;
 use axum::response::Response;
 use kms_client::failover::{self, Plan};
+use kms_client::readiness::Forecast;
 use kms_client::watch::now_ms;
 use kms_client::{Client, ClientError, ErrorKind};
 use std::sync::Arc;
@@ -28,6 +31,8 @@ struct Page {
     note: String,
     has_failed: bool,
     plan: Option<Shown>,
+    /// What stops without the Region that the keys leave. It is read apart from the plan, which must not wait for it.
+    applications: Option<Reading<Forecast>>,
     command: Command,
 }
 
@@ -74,6 +79,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         note: String::new(),
         has_failed: false,
         plan: None,
+        applications: None,
         command: visit.command(&arguments),
     };
     let is_moving = page.last.as_ref().is_some_and(|last| last.ended.is_none());
@@ -88,6 +94,9 @@ pub(crate) async fn show(visit: Visit) -> Response {
         let reading = visit.read(format!("move {arguments:?}"), refresh, read).await;
         (page.note, page.has_failed) = (reading.note, reading.has_failed);
         page.plan = reading.value.map(|planned| shown(&visit, &planned));
+        if !from.is_empty() {
+            page.applications = Some(read_forecast(&visit, Some(from.to_owned())).await);
+        }
     }
     // The result of a move belongs above its own plan, until that has keys to move again.
     let title = if from.is_empty() { move_title(false, back) } else { move_title(true, from) };

@@ -44,13 +44,20 @@ struct Problem<'a> {
     repair: Prose,
 }
 
+/// Returns the last forecast for the loss of one Region, or of each Region in turn.
+pub(super) async fn read_forecast(visit: &Visit, without: Option<String>) -> Reading<Forecast> {
+    let name = format!("readiness {without:?}");
+    let (client, mirror) = (visit.client(), visit.app.options.mirror.clone());
+    let read = async move {
+        let without = without.map(|region| client.known(&region)).transpose()?;
+        let question = Question { without, since: readiness::USUAL_PERIOD, mirror, ..Question::default() };
+        readiness::forecast_within(&client, &question, LIMIT).await
+    };
+    visit.read(name, Refresh { pause: PAUSE, ..visit.always() }, read).await
+}
+
 pub(crate) async fn show(visit: Visit) -> Response {
-    let client = visit.client();
-    let question =
-        Question { since: readiness::USUAL_PERIOD, mirror: visit.app.options.mirror.clone(), ..Question::default() };
-    let read = async move { readiness::forecast_within(&client, &question, LIMIT).await };
-    let refresh = Refresh { pause: PAUSE, ..visit.always() };
-    let Reading { value, note, has_failed } = visit.read("readiness".to_owned(), refresh, read).await;
+    let Reading { value, note, has_failed } = read_forecast(&visit, None).await;
 
     let forecast = value.as_deref();
     let uses = forecast.iter().flat_map(|forecast| &forecast.uses);
