@@ -11,7 +11,7 @@ mod knowledge;
 mod metrics;
 mod own_credentials;
 mod process;
-mod profiles;
+pub mod profiles;
 mod refusals;
 mod region;
 mod rehearsal;

@@ -3,21 +3,27 @@
 use std::collections::BTreeMap;
 use zeroize::Zeroizing;
 
-/// The kind of a file. A `config` file writes `[profile NAME]`, and has other sections too.
+/// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FileKind {
+pub enum FileKind {
+    /// Writes `[profile NAME]`, and has other sections too.
     Config,
+    /// Writes `[NAME]`.
     Credentials,
 }
 
 /// The keys of one profile. `[services NAME]` has the name `services NAME`, and a nested key is called `kms.endpoint_url`.
-pub(crate) struct Profile {
-    pub(crate) name: String,
+#[expect(missing_debug_implementations, reason = "it holds secrets")]
+pub struct Profile {
+    /// The name in the section's header.
+    pub name: String,
     values: BTreeMap<String, Zeroizing<String>>,
 }
 
 impl Profile {
-    pub(crate) fn get(&self, key: &str) -> Option<&str> {
+    /// Returns the value of a lower-case key, unless the value is empty.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&str> {
         self.values.get(key).map(|value| value.as_str()).filter(|value| !value.is_empty())
     }
 
@@ -28,9 +34,11 @@ impl Profile {
     }
 }
 
-/// Returns the profiles in the order of the file, or the number of a line that cannot be read. The line itself may hold
-/// a secret.
-pub(crate) fn parse(text: &str, kind: FileKind) -> Result<Vec<Profile>, usize> {
+/// Returns the profiles in the order of the file.
+///
+/// # Errors
+/// The number of a line that cannot be read. The line itself may hold a secret.
+pub fn parse(text: &str, kind: FileKind) -> Result<Vec<Profile>, usize> {
     let mut profiles: Vec<Profile> = Vec::new();
     // The position of the section's profile.
     let mut current: Option<usize> = None;

@@ -6,6 +6,7 @@
 
 pub mod audit_line;
 pub mod audit_record;
+pub mod aws_profiles;
 pub mod backup_file;
 pub mod ciphertext_blob;
 pub mod control_log;

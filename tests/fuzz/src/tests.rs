@@ -18,6 +18,7 @@ macro_rules! targets {
 const TARGETS: &[Target] = &targets![
     audit_line,
     audit_record,
+    aws_profiles,
     backup_file,
     ciphertext_blob,
     control_log,
