@@ -31,7 +31,7 @@ struct Page {
     note: String,
     has_failed: bool,
     plan: Option<Shown>,
-    /// What stops without the Region that the keys leave. It is read apart from the plan, which must not wait for it.
+    /// What stops without the Region that the keys leave. A slow forecast does not hold back the plan.
     applications: Option<Reading<Forecast>>,
     command: Command,
 }
