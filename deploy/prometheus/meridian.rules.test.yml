@@ -161,6 +161,7 @@ tests:
       - {series: 'meridian_audit_unrecorded_requests{job="meridian", instance="eu"}', values: "0x2 7x20"}
       - {series: 'meridian_audit_queue{job="meridian", instance="us"}', values: "4000x20"}
       - {series: 'meridian_audit_damaged_day{job="meridian", instance="eu", day="2026-11-23"}', values: "_x2 1x20"}
+      - {series: 'meridian_audit_retention_failing{job="meridian", instance="us"}', values: "0x2 1x20"}
       - {series: 'meridian_audit_mirror_lag_seconds{job="meridian", instance="us"}', values: "3x20"}
       - {series: 'meridian_audit_mirror_lag_seconds{job="meridian", instance="eu"}', values: "40+30x20"}
       - {series: 'meridian_audit_files_taken{job="meridian", instance="us"}', values: "0x2 1x20"}
@@ -213,6 +214,15 @@ tests:
               summary: "4000 audit records are waiting in us"
               description: "The disk is too slow for the number of requests. With more than 4,096 waiting records, requests are refused."
               runbook: "docs/alerts.md#requests-are-slow"
+      - {eval_time: 2m, alertname: MeridianAuditRetentionFailing}
+      - eval_time: 4m
+        alertname: MeridianAuditRetentionFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us}
+            exp_annotations:
+              summary: "us cannot archive or delete old audit records"
+              description: "The audit log keeps growing. The node's log has the cause, such as an archive that is full or not mounted."
+              runbook: "docs/alerts.md#old-audit-records-are-not-removed"
       - {eval_time: 30s, alertname: MeridianAuditDayDamaged}
       - eval_time: 2m
         alertname: MeridianAuditDayDamaged

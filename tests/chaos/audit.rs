@@ -7,7 +7,6 @@ use meridian_tests::random::{Random, say};
 use meridian_tests::{Cluster, Kms, REGIONS, blob, eventually, keys};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -54,15 +53,16 @@ fn recorded(cluster: &Cluster, region: &str, counts: &mut BTreeMap<String, usize
     let mut records = 0;
     for file in meridian_tests::search::files(&cluster.region_dir(region).join("data/audit")) {
         let name = file.file_name().unwrap().to_string_lossy().into_owned();
-        // A day that has just been compressed may still have its plain file.
-        let is_closed_day = name.ends_with(".jsonl.gz") && !file.with_extension("").exists();
-        if !(name.starts_with("audit-") && (name.ends_with(".jsonl") || is_closed_day)) {
+        // A piece that has just been compressed may still have its plain file.
+        let is_compressed = name.ends_with(".jsonl.zst") && !file.with_extension("").exists();
+        if !(name.starts_with("audit-") && (name.ends_with(".jsonl") || is_compressed)) {
             continue;
         }
-        // Also prints plain files.
-        let printed = Command::new("zcat").arg("--force").arg(&file).output().unwrap();
-        assert!(printed.status.success(), "{name}");
-        for line in String::from_utf8(printed.stdout).unwrap().lines() {
+        let mut text = std::fs::read(&file).unwrap();
+        if is_compressed {
+            text = zstd::decode_all(text.as_slice()).unwrap();
+        }
+        for line in String::from_utf8(text).unwrap().lines() {
             let record: Value = serde_json::from_str(line).unwrap();
             records += 1;
             // The records of one shared change have the same ID in every Region, like AWS's.

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 /// A running command, which is killed when this is dropped.
-struct Running(Child, PathBuf);
+pub(crate) struct Running(Child, PathBuf);
 
 impl Running {
     /// Starts a command as an operator who may only read.
-    async fn start(cluster: &Installed, arguments: &[&str]) -> Self {
+    pub(crate) async fn start(cluster: &Installed, arguments: &[&str]) -> Self {
         let (operator, output) = (cluster.directory().join("reader"), cluster.directory().join(arguments[1]));
         if !operator.exists() {
             let create = ["operator", "create", "reader", "--rights", "read", "--out", operator.to_str().unwrap()];

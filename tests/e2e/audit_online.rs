@@ -113,7 +113,8 @@ async fn reads_are_bounded_and_for_operators_only() {
     let filter = AuditFilter { operation: "encrypt".to_owned(), ..AuditFilter::default() };
     let (mut found, mut after) = (0, None);
     loop {
-        let request = SearchAuditRequest { filter: Some(filter.clone()), limit: 2, after: after.take() };
+        let request =
+            SearchAuditRequest { filter: Some(filter.clone()), limit: 2, after: after.take(), grouping: None };
         let mut pages = operator.search_audit(request).await.unwrap().into_inner();
         let before = found;
         while let Some(page) = pages.message().await.unwrap() {

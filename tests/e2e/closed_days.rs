@@ -10,7 +10,6 @@ use meridian_tests::installed::Installed;
 use meridian_tests::{EU, cli, eventually};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -67,7 +66,7 @@ fn plain_days(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 fn compressed(file: &Path) -> PathBuf {
-    PathBuf::from(format!("{}.gz", file.display()))
+    PathBuf::from(format!("{}.zst", file.display()))
 }
 
 fn audit(arguments: &[&str]) -> (i32, Value) {
@@ -90,8 +89,8 @@ async fn closed_days_are_compressed_read_and_archived() {
     })
     .await;
     for (file, content) in &days {
-        let printed = Command::new("zcat").arg(compressed(file)).output().unwrap();
-        assert!(printed.status.success() && printed.stdout == *content, "{}", file.display());
+        let decoded = zstd::decode_all(std::fs::File::open(compressed(file)).unwrap()).unwrap();
+        assert!(decoded == *content, "{}", file.display());
     }
     let named: Vec<PathBuf> = days.iter().map(|(file, _)| compressed(file)).collect();
     let alone = cli::run(&["audit", "verify", named[0].to_str().unwrap()]).done();

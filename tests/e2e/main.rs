@@ -7,6 +7,7 @@ mod audit_log_lost;
 mod audit_mirror;
 mod audit_online;
 mod audit_remote;
+mod audit_retention;
 mod authority;
 mod backup;
 mod backup_folder;

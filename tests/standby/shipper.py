@@ -66,10 +66,10 @@ def each_record_is_shipped_once_across_midnight_restarts_and_kills() -> None:
         mirror = start_mirror()
         add_records()
     days = sorted((cluster.directory / US / "data/audit").glob("audit-*.jsonl*"))
-    holds(len(days) >= 3 and days[1].suffix == ".gz", f"the Region's files: {days}")
+    holds(len(days) >= 3 and any(day.suffix == ".zst" for day in days), f"the Region's files: {days}")
     time.sleep(2)
     by_sequence = sorted(shipped(), key=lambda line: json.loads(line)["meridian"]["chain"]["sequence"])
-    equal(by_sequence, call("zcat", "--force", *days).splitlines())
+    equal(by_sequence, call("zstdcat", "--force", *days).splitlines())
     equal([folder.name for folder in (work / "mirror" / US).iterdir()], ["0001"])
     outsider = subprocess.run(
         ["ls", work / "mirror"], user=SHIPPER_USER, group=SHIPPER_USER, extra_groups=[], capture_output=True

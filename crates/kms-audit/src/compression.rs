@@ -1,24 +1,24 @@
-//! Compresses the file of a closed day. The compressed file replaces the plain one only after it was read back and its
-//! records were compared.
+//! The work on a closed piece: checks its chain, writes its summary, and compresses it. The compressed file replaces the
+//! plain one only after it was read back and compared.
 //!
 //! A crash leaves the plain file, the compressed one, or both. If there are both, readers use the plain file. A process
 //! that has the plain file open can continue to read it.
 
-use crate::log_files::content::Content;
-use crate::log_files::{compressed_file, day_file, gzip};
+use crate::log_files::content::{Codec, Content};
+use crate::log_files::{BLOCK, LogFiles, Piece, compressed_file, gzip, length, summary_file, zstandard};
+use crate::summary::{Summary, SummaryFile};
 use crate::verify::Verification;
-use crate::{Day, Evidence, LogName, Signature, Verifier, Volume};
+use crate::{Evidence, Signature, Verifier, Volume, VolumeFile};
 use kms_types::RegionName;
-use sha2::{Digest as _, Sha256};
 use std::io;
 use std::ops::ControlFlow;
 
 /// Suffix of a file that is being written.
 pub(crate) const PART_SUFFIX: &str = ".part";
-/// Space that stays free for new records while a day is compressed, in bytes.
+/// Space that stays free for new records while a long piece is compressed, in bytes.
 const FREE_MIN: u64 = 64 * 1024 * 1024;
 
-/// Why a day was not compressed. Its plain file is unchanged.
+/// Why a piece was not compressed or summarised. Its records are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotCompressed {
     /// The writer ends.
@@ -32,77 +32,154 @@ pub(crate) enum NotCompressed {
     Io(#[from] io::Error),
 }
 
-/// Compresses a closed day. Stops soon after `continues` returns `false`.
-pub(crate) fn compress_day(
+impl NotCompressed {
+    /// Returns whether the piece is damaged, so that another attempt would fail too.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Stopped => false,
+            Self::Findings(_) => true,
+            Self::Io(error) => error.kind() == io::ErrorKind::InvalidData,
+        }
+    }
+}
+
+/// A closed piece in the log's own directory.
+#[derive(Clone, Copy)]
+pub(crate) struct ClosedPiece<'a> {
+    pub(crate) files: &'a LogFiles,
+    pub(crate) piece: Piece,
+    /// Called repeatedly; the work stops soon after it returns `false`.
+    pub(crate) continues: &'a dyn Fn() -> bool,
+}
+
+impl ClosedPiece<'_> {
+    /// Replaces the plain file by a compressed one. With [`Codec::Zstandard`] the piece gets its summary first.
+    pub(crate) fn compress(self, codec: Codec) -> Result<(), NotCompressed> {
+        let volume = self.files.volume();
+        let plain_name = self.files.name(self.piece);
+        let plain = volume.open(&plain_name)?;
+        // The compressed file needs a part of the space that it then frees.
+        let free_min = FREE_MIN.min(plain.length()? / 4);
+        let may_continue = || -> io::Result<()> {
+            if !(self.continues)() {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            if volume.free()? < free_min { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        };
+        may_continue().map_err(|error| self.explain(error.into()))?;
+
+        if codec == Codec::Zstandard && !self.has_usable_summary()? {
+            self.summarise()?;
+        } else {
+            self.check_chain(&mut |_| Ok(()))?;
+            // A crash can leave the temporary name of a finished summary.
+            volume.remove(&(summary_file(self.files.log().region(), self.piece) + PART_SUFFIX))?;
+        }
+
+        let name = compressed_file(self.files.log().region(), self.piece, codec);
+        let written = write_durably(volume, &name, |part, file| {
+            match codec {
+                Codec::Zstandard => zstandard::compress(&*plain, file, &may_continue)?,
+                Codec::Gzip => gzip::compress(&*plain, file, &may_continue)?,
+            }
+            file.sync()?;
+            self.compare(&*plain, Content::compressed(volume, part, codec)?)
+        });
+        written.map_err(|error| self.explain(error))?;
+
+        volume.remove(&plain_name)?;
+        Ok(volume.sync_names()?)
+    }
+
+    /// Writes the summary. Replaces one that exists.
+    pub(crate) fn summarise(self) -> Result<(), NotCompressed> {
+        let name = summary_file(self.files.log().region(), self.piece);
+        write_durably(self.files.volume(), &name, |_, file| {
+            let mut summary = SummaryFile::create(file)?;
+            self.check_chain(&mut |line| summary.add(line))?;
+            Ok(summary.finish()?)
+        })
+    }
+
+    /// Writes the summary, unless the piece has one that readers can use.
+    pub(crate) fn summarise_if_needed(self) -> Result<(), NotCompressed> {
+        if self.has_usable_summary()? { Ok(()) } else { self.summarise() }
+    }
+
+    /// Returns whether the piece has a summary of this version and of its length.
+    fn has_usable_summary(self) -> io::Result<bool> {
+        let length = self.files.open(self.piece)?.length()?;
+        Ok(Summary::open(self.files, self.piece, length)?.is_some())
+    }
+
+    /// Verifies the chain of the piece, and passes each record to `each`.
+    fn check_chain(self, each: &mut dyn FnMut(&[u8]) -> io::Result<()>) -> Result<(), NotCompressed> {
+        let mut verification = Verification::new(self.files.log(), &Evidence::none(&NoKeys));
+        let mut outcome = Ok(());
+        let read = verification.read_piece(self.piece, self.files.open(self.piece)?, &mut |line, _| {
+            outcome = each(line);
+            if outcome.is_ok() && (self.continues)() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        outcome?;
+        if read.is_break() {
+            return Err(NotCompressed::Stopped);
+        }
+
+        match verification.finish().findings_total {
+            0 => Ok(()),
+            findings => Err(NotCompressed::Findings(findings)),
+        }
+    }
+
+    /// Fails unless readers get the same bytes from both files.
+    fn compare(self, plain: &dyn VolumeFile, mut compressed: Content) -> Result<(), NotCompressed> {
+        let chunk = usize::try_from(BLOCK.min(plain.length()? + 1)).map_err(io::Error::other)?;
+        let mut expected = vec![0; chunk];
+        let mut found = vec![0; chunk];
+        let mut offset = 0;
+        loop {
+            if !(self.continues)() {
+                return Err(NotCompressed::Stopped);
+            }
+            let expected_count = plain.read_at(&mut expected, offset)?;
+            let found_count = compressed.read_at(&mut found, offset)?;
+            if expected.get(..expected_count) != found.get(..found_count) {
+                return Err(io::Error::other("the compressed file differs from the plain one").into());
+            }
+            if expected_count == 0 {
+                return Ok(());
+            }
+            offset += length(expected_count);
+        }
+    }
+
+    fn explain(self, error: NotCompressed) -> NotCompressed {
+        if (self.continues)() { error } else { NotCompressed::Stopped }
+    }
+}
+
+/// Creates or replaces a file, completely or not at all. `write` gets a temporary file with its name, and must sync it.
+pub(crate) fn write_durably<E: From<io::Error>>(
     volume: &dyn Volume,
-    log: &LogName,
-    day: Day,
-    continues: &dyn Fn() -> bool,
-) -> Result<(), NotCompressed> {
-    let (plain, compressed) = (day_file(log.region(), day), compressed_file(log.region(), day));
-    let part = compressed.clone() + PART_SUFFIX;
-    let written = write_part(volume, log, day, &part, continues);
+    name: &str,
+    write: impl FnOnce(&str, &mut dyn VolumeFile) -> Result<(), E>,
+) -> Result<(), E> {
+    let part = name.to_owned() + PART_SUFFIX;
+    // A crash may have left a part.
+    volume.remove(&part)?;
+
+    let written = write(&part, &mut *volume.open_or_create(&part)?);
     if written.is_err() {
         // If it cannot be removed, the next attempt removes it.
         volume.remove(&part).unwrap_or_default();
     }
     written?;
-    volume.rename(&part, &compressed)?;
-    volume.sync_names()?;
-    volume.remove(&plain)?;
-    volume.sync_names()?;
-    Ok(())
+
+    volume.rename(&part, name)?;
+    Ok(volume.sync_names()?)
 }
 
-/// Writes, syncs and checks the compressed file.
-fn write_part(
-    volume: &dyn Volume,
-    log: &LogName,
-    day: Day,
-    part: &str,
-    continues: &dyn Fn() -> bool,
-) -> Result<(), NotCompressed> {
-    // A crash may have left a part.
-    volume.remove(part)?;
-    let plain = volume.open(&day_file(log.region(), day))?;
-    let mut file = volume.open_or_create(part)?;
-    let may_continue = || match (continues(), volume.free()?) {
-        (false, _) => Err(io::ErrorKind::Interrupted.into()),
-        (true, ..FREE_MIN) => Err(io::ErrorKind::StorageFull.into()),
-        (true, _) => Ok(()),
-    };
-    let digest = gzip::compress(&*plain, &mut *file, &may_continue);
-    let stopped = |error: io::Error| if continues() { NotCompressed::Io(error) } else { NotCompressed::Stopped };
-    let digest = digest.map_err(stopped)?;
-    file.sync()?;
-    let (findings, read_back) = read_back(Content::compressed(volume, part)?, log, day, continues)?;
-    match findings {
-        0 if read_back == digest => Ok(()),
-        0 => Err(io::Error::new(io::ErrorKind::InvalidData, "the compressed file differs from the plain one").into()),
-        _ => Err(NotCompressed::Findings(findings)),
-    }
-}
-
-/// Verifies the chain of a day. Returns the number of findings, and the SHA-256 of its records.
-fn read_back(
-    content: Content,
-    log: &LogName,
-    day: Day,
-    continues: &dyn Fn() -> bool,
-) -> Result<(u64, [u8; 32]), NotCompressed> {
-    let (mut verification, mut digest) = (Verification::new(log, &Evidence::none(&NoKeys)), Sha256::new());
-    let read = verification.read_day(day, content, &mut |line, _| {
-        digest.update(line);
-        digest.update(b"\n");
-        if continues() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    })?;
-    match read {
-        ControlFlow::Continue(()) => Ok((verification.finish().findings_total, digest.finalize().into())),
-        ControlFlow::Break(()) => Err(NotCompressed::Stopped),
-    }
-}
-
-/// Accepts no signature. The check of a day's chain needs none.
+/// Accepts no signature. The check of a piece's chain needs none.
 #[derive(Debug)]
 pub(crate) struct NoKeys;
 

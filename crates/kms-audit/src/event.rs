@@ -1,5 +1,6 @@
 //! Parses records for searches.
 
+use crate::summary::Term;
 use crate::{Head, RecordHash};
 use kms_types::{KeyId, Timestamp};
 use serde::Deserialize;
@@ -44,6 +45,21 @@ impl Event {
     }
 }
 
+/// Reads the time of a record without parsing the rest. Its member comes after every text of a caller.
+pub(crate) fn time_in(record: &[u8]) -> Option<Timestamp> {
+    const MEMBER: &[u8] = b",\"timeMillis\":";
+    let rest = record.get(memchr::memmem::rfind(record, MEMBER)? + MEMBER.len()..)?;
+    let digits = rest.get(..memchr::memchr(b',', rest)?)?;
+    str::from_utf8(digits).ok()?.parse().ok().map(Timestamp::from_millis)
+}
+
+/// Returns `false` if a record certainly lacks a text, without parsing it. Records contain identifiers as they are, and
+/// other texts with escapes.
+pub(crate) fn may_contain(record: &str, text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
+    !text.bytes().all(is_plain) || memchr::memmem::find(record.as_bytes(), text.as_bytes()).is_some()
+}
+
 /// A record that borrows its texts from the line.
 #[derive(Debug, Deserialize)]
 pub(crate) struct RawEvent<'a> {
@@ -69,6 +85,8 @@ pub(crate) struct RawEvent<'a> {
     event_id: Cow<'a, str>,
     #[serde(borrow, default)]
     resources: Vec<RawResource<'a>>,
+    #[serde(borrow, rename = "recipientAccountId")]
+    recipient: Option<Cow<'a, str>>,
     #[serde(borrow, rename = "serviceEventDetails")]
     pub(crate) details: Option<RawDetails<'a>>,
     #[serde(borrow)]
@@ -204,22 +222,50 @@ impl<'a> RawEvent<'a> {
             let before = text.strip_suffix(key.as_str());
             before.is_some_and(|before| before.is_empty() || before.ends_with(":key/"))
         };
+        self.key_names().any(named)
+    }
+
+    /// Returns the ARNs of the resources, and the names with which the caller or the Region has named keys.
+    fn key_names(&self) -> impl Iterator<Item = &str> {
         let parameters = self.parameters.iter().flat_map(|parameters| {
             [&parameters.key_id, &parameters.source_key_id, &parameters.destination_key_id, &parameters.target_key_id]
         });
         let details = self.details.iter().map(|details| &details.key_id);
-        self.resources.iter().any(|resource| named(&resource.arn))
-            || parameters.chain(details).flatten().any(|text| named(text))
+        let resources = self.resources.iter().map(|resource| &resource.arn);
+        resources.chain(parameters.chain(details).flatten()).map(|name| &**name)
     }
 
     /// Returns whether the caller has this ARN, name, unique ID or access key ID, or is a session of this role.
     pub(crate) fn is_by(&self, principal: &str) -> bool {
+        self.caller_names().any(|name| name == principal)
+    }
+
+    fn caller_names(&self) -> impl Iterator<Item = &str> {
         let identity = &self.identity;
         let names =
             [&identity.arn, &identity.principal_id, &identity.access_key_id, &identity.user_name, &identity.invoked_by];
         let role = identity.session_context.iter().flat_map(|session| &session.role);
         let of_role = role.flat_map(|role| [&role.arn, &role.user_name]);
-        names.into_iter().chain(of_role).flatten().any(|name| name == principal)
+        names.into_iter().chain(of_role).flatten().map(|name| &**name)
+    }
+
+    /// Adds every term by which a search or a look-up of events can find the record.
+    pub(crate) fn add_terms(&self, terms: &mut Vec<Term>) {
+        terms.extend([Term::operation(&self.name), Term::source(&self.source), Term::request(&self.event_id)]);
+        terms.extend(self.request_id.as_deref().into_iter().chain(self.aws_request_id()).map(Term::request));
+        terms.extend(self.key_names().map(Term::resource));
+
+        terms.extend(self.recipient.as_deref().map(Term::account));
+        terms.extend(self.caller_names().map(Term::principal));
+        // CloudTrail's user name of a role session follows the colon in its unique ID.
+        let session = self.identity.principal_id.as_deref().and_then(|id| id.split_once(':'));
+        terms.extend(session.map(|(_, name)| Term::principal(name)));
+
+        terms.push(Term::success(self.error_code.is_none()));
+        terms.extend(self.error_code.as_deref().map(Term::error_code));
+        if self.has_failed_over() {
+            terms.push(Term::failover());
+        }
     }
 
     pub(crate) fn to_event(&self) -> Option<Event> {

@@ -4,7 +4,10 @@
 
 use crate::chain::SealedLine;
 use crate::verify::breaks::log_number;
-use crate::{Chain, Day, DeclaredBreak, Filter, Head, LogFiles, SignedArchiveNote, SignedCheckpoint, Start, tail};
+use crate::{
+    ArchiveNote, ArchivedDay, Chain, Day, DeclaredBreak, Filter, Head, LogFiles, SignedArchiveNote, SignedCheckpoint,
+    Start, tail,
+};
 use std::io;
 
 /// The part of a log that is verified.
@@ -47,15 +50,26 @@ impl Excerpt {
         Ok(())
     }
 
+    /// Returns the last archived or expired records that are not among the files, with their note.
+    #[must_use]
+    pub fn last_unread(&self) -> Option<(&ArchiveNote, &ArchivedDay)> {
+        let notes = self.archived.iter().map(|signed| &signed.note);
+        let removed = notes.flat_map(|note| note.days.iter().map(move |archived| (note, archived)));
+        removed
+            .filter(|(_, archived)| !self.files.has_all_of(archived))
+            .max_by_key(|(_, archived)| archived.last_piece())
+    }
+
     fn end_with(&mut self, last: Day) -> io::Result<()> {
-        for day in self.files.days().iter().copied().filter(|day| *day > last).collect::<Vec<_>>() {
-            let read = self.files.lines(day, 0).and_then(|mut lines| {
+        for piece in self.files.pieces().iter().copied().filter(|piece| piece.day > last).collect::<Vec<_>>() {
+            let day = piece.day;
+            let read = self.files.lines(piece, piece.start).and_then(|mut lines| {
                 let line = lines.next_line()?;
                 let next = line.and_then(|line| self.intact(line.bytes, day));
                 Ok(next.map(|next| Head { sequence: next.sequence.saturating_sub(1), hash: next.previous }))
             });
             let Some(end) = self.files.unless_damaged(day, read)?.flatten() else { continue };
-            self.files = self.files.clone().before(day);
+            self.files = self.files.clone().only(|earlier| earlier < piece);
             self.end = Some(end);
             // By time as well, so that an invented next day cannot exclude the checkpoints that contradict the range.
             self.checkpoints
@@ -66,12 +80,11 @@ impl Excerpt {
     }
 
     fn begin_with(&mut self, mut first: Day) -> io::Result<()> {
-        let noted = self.archived.iter().flat_map(|signed| &signed.note.days).map(|archived| archived.day);
-        let last_unread = noted.filter(|day| !self.files.days().contains(day)).max();
-        // Up to the last archived day that is not read, the notes lead to the range.
-        let earlier = self.files.days().iter().copied().filter(|day| *day < first && Some(*day) > last_unread);
-        for day in earlier.rev().collect::<Vec<_>>() {
-            let found = tail(&self.files.clone().starting(day).ending(day), &Filter::default(), 1);
+        let last_unread = self.last_unread().map(|(_, archived)| archived.last_piece());
+        // Up to the last archived piece that is not read, the notes lead to the range.
+        let earlier = self.files.clone().only(|piece| piece.day < first && Some(piece) > last_unread);
+        for day in earlier.days().into_iter().rev() {
+            let found = tail(&earlier.clone().starting(day).ending(day), &Filter::default(), 1);
             let found = self.files.unless_damaged(day, found)?.unwrap_or_default();
             if let Some(record) = found.last().and_then(|found| self.intact(found.text.as_bytes(), day)) {
                 self.start = Start::After(Head { sequence: record.sequence, hash: record.hash });

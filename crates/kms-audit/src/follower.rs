@@ -2,7 +2,7 @@
 //! restarts, compression and archiving, and cannot be mistaken for a position in another log of the Region.
 
 use crate::chain::SealedLine;
-use crate::log_files::LineKind;
+use crate::log_files::{LineKind, Piece, unless_missing};
 use crate::{Chain, Cursor, Day, Filter, Head, LogFiles, PageBounds};
 use std::io;
 
@@ -40,8 +40,8 @@ impl Follower {
         let chain = Chain::new(files.log().clone());
         let mut follower = Self { position: chain.origin(), chain, filter, cursor: None, mark: Vec::new() };
         for head in known {
-            match files.record(head.sequence) {
-                Ok(found) if found == Some(*head) => {
+            match unless_missing(files.record(head.sequence)) {
+                Ok(found) if found.flatten() == Some(*head) => {
                     (follower.position, follower.cursor) = (*head, files.position_after(head.sequence)?);
                     break;
                 }
@@ -68,12 +68,12 @@ impl Follower {
         if self.read_mark(files)? != self.mark {
             self.cursor = files.position_after(self.position.sequence)?;
         }
-        let from = self.filter.as_ref().and_then(|filter| filter.from).map(Day::of);
-        let first = self.cursor.map(|cursor| cursor.day).max(from);
+        let first_day = self.filter.as_ref().and_then(|filter| filter.from).map(Day::of);
+        let pieces = self.cursor.map_or(files.pieces(), |cursor| files.pieces_from(cursor));
         let (mut page, mut left) = (Followed { lines: Vec::new(), ended: true }, bounds);
-        for day in files.days().iter().copied().filter(|day| Some(*day) >= first) {
-            let read = self.read_day(files, day, durable, &mut left, &mut page);
-            if files.unless_damaged(day, read)? == Some(false) {
+        for &piece in pieces.iter().filter(|piece| Some(piece.day) >= first_day) {
+            let read = unless_missing(self.read_piece(files, piece, durable, &mut left, &mut page));
+            if files.unless_damaged(piece.day, read)?.flatten() == Some(false) {
                 break;
             }
         }
@@ -81,21 +81,22 @@ impl Follower {
         Ok(page)
     }
 
-    /// Adds lines of a day to a page. Returns whether the day was read to its end.
-    fn read_day(
+    /// Adds lines of a piece to a page. Returns whether the piece was read to its end.
+    fn read_piece(
         &mut self,
         files: &LogFiles,
-        day: Day,
+        piece: Piece,
         durable: u64,
         left: &mut PageBounds,
         page: &mut Followed,
     ) -> io::Result<bool> {
-        let offset = match (self.cursor, &self.filter) {
-            (Some(cursor), _) if cursor.day == day => cursor.offset,
-            (_, Some(filter)) => filter.offset_in(files, day)?,
-            (_, None) => 0,
+        let day = piece.day;
+        let offset = match (self.cursor, self.filter.as_ref().and_then(|filter| filter.from)) {
+            (Some(cursor), _) if cursor >= piece.begin() => cursor.offset,
+            (_, Some(from)) => files.offset_before(piece, from)?,
+            (_, None) => piece.start,
         };
-        let mut lines = files.lines(day, offset)?;
+        let mut lines = files.lines(piece, offset)?;
         while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
             if left.records == 0 || left.bytes == 0 || left.lines == 0 {
                 page.ended = false;
@@ -127,15 +128,17 @@ impl Follower {
         Ok(true)
     }
 
-    /// Reads the bytes before the cursor; none if its day is archived or damaged.
+    /// Reads the bytes before the cursor; none if their piece is removed or damaged.
     fn read_mark(&self, files: &LogFiles) -> io::Result<Vec<u8>> {
-        let Some(Cursor { day, offset }) = self.cursor.filter(|cursor| files.days().contains(&cursor.day)) else {
+        let Some(Cursor { day, offset }) = self.cursor else { return Ok(Vec::new()) };
+        let Some(piece) = files.piece_at(Cursor { day, offset: offset.saturating_sub(1) }) else {
             return Ok(Vec::new());
         };
-        let mut mark = vec![0; MARK_BYTES.min(usize::try_from(offset).unwrap_or(usize::MAX))];
+
+        let mut mark = vec![0; MARK_BYTES.min(usize::try_from(offset - piece.start).unwrap_or(usize::MAX))];
         let start = offset - mark.len() as u64;
-        let read = files.open(day).and_then(|mut content| content.read_at(&mut mark, start));
-        mark.truncate(files.unless_damaged(day, read)?.unwrap_or_default());
+        let read = unless_missing(files.open(piece).and_then(|mut content| content.read_at(&mut mark, start)));
+        mark.truncate(files.unless_damaged(day, read)?.flatten().unwrap_or_default());
         Ok(mark)
     }
 }

@@ -4,20 +4,16 @@ mod past_event;
 
 pub use past_event::PastEvent;
 
-use crate::log_files::{LineKind, LogFiles};
+use crate::event::may_contain;
+use crate::log_files::{BLOCK, LineKind, Lines, LogFiles};
+use crate::summary::{Question, Term};
 use crate::{Cursor, Day};
 use kms_types::{AccountId, Timestamp};
 use past_event::RawPastEvent;
 use std::io;
-use std::time::Duration;
 
-/// Size of the parts in which a file is read from its end, in bytes. Compressed days have blocks of this length.
-const WINDOW: u64 = 1024 * 1024;
 /// Records of a page are at most this long together, in bytes, unless a single one is longer.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
-
-/// Records are in the order of their time, unless the clock was set back. Steps up to this length change no answer.
-pub(crate) const CLOCK_STEP_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// A question about the history of one account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,7 +98,8 @@ impl HistoryQuery {
     fn read(&self, line: &[u8]) -> Option<PastEvent> {
         let text = str::from_utf8(line).ok()?;
         // Most lines can be ruled out without parsing.
-        if self.attribute.as_ref().is_some_and(|attribute| !attribute.may_be_in(text)) {
+        let lacks_attribute = self.attribute.as_ref().is_some_and(|attribute| !attribute.may_be_in(text));
+        if lacks_attribute || !may_contain(text, self.account.as_str()) {
             return None;
         }
         let event = RawPastEvent::parse(text)?;
@@ -112,129 +109,93 @@ impl HistoryQuery {
             && self.attribute.as_ref().is_none_or(|attribute| event.has(attribute));
         if is_wanted { event.to_past_event(text) } else { None }
     }
+
+    /// Returns what a summary must show for a block to be read.
+    fn question(&self) -> Question {
+        let mut terms = vec![vec![Term::account(self.account.as_str())]];
+        terms.extend(self.attribute.as_ref().and_then(LookupAttribute::term).map(|term| vec![term]));
+
+        let from = Timestamp::from_millis(self.from.millis() / 1000 * 1000);
+        let to = Timestamp::from_millis((self.to.millis() / 1000 * 1000).saturating_add(1000));
+        Question { terms, from: Some(from), to: Some(to) }
+    }
 }
 
 impl LookupAttribute {
-    /// Returns whether a record can have the attribute. Records contain identifiers as they are, and other texts with
-    /// escapes.
+    /// Returns whether a record can have the attribute.
     fn may_be_in(&self, record: &str) -> bool {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte);
+        self.term().is_none() || may_contain(record, &self.value)
+    }
+
+    /// Returns the term of the records with the attribute; `None` if records have its value in other words.
+    fn term(&self) -> Option<Term> {
+        let value = self.value.as_str();
         match self.key {
-            // Values in other words than the record's.
-            AttributeKey::ReadOnly | AttributeKey::Username | AttributeKey::ResourceType => true,
-            AttributeKey::EventId
-            | AttributeKey::EventName
-            | AttributeKey::ResourceName
-            | AttributeKey::EventSource
-            | AttributeKey::AccessKeyId => !self.value.bytes().all(is_plain) || record.contains(&self.value),
+            AttributeKey::ReadOnly | AttributeKey::ResourceType => None,
+            AttributeKey::Username if value == "root" => None,
+            AttributeKey::Username | AttributeKey::AccessKeyId => Some(Term::principal(value)),
+            AttributeKey::EventId => Some(Term::request(value)),
+            AttributeKey::EventName => Some(Term::operation(value)),
+            AttributeKey::ResourceName => Some(Term::resource(value)),
+            AttributeKey::EventSource => Some(Term::source(value)),
         }
     }
 }
 
 /// Returns the next page of an account's history. When `in_time` returns `false`, the page ends with what was found, and
-/// the next one continues there. Skips the damaged parts of compressed days.
+/// the next one continues there. Skips the damaged blocks of compressed pieces.
 ///
 /// # Errors
 /// When a file cannot be read.
 pub fn look_up(files: &LogFiles, query: &HistoryQuery, in_time: &dyn Fn() -> bool) -> io::Result<HistoryPage> {
     let mut page = Filling { query, events: Vec::new(), bytes: 0 };
-    // A record is in the file of its day, or of the next one if it was written after midnight. Only a clock that was days
+    let question = query.question();
+    // A record is in a file of its day, or of the next one if it was written after midnight. Only a clock that was days
     // ahead puts it into a later file, which a query with an end does not read.
-    let (first, last) = (Day::of(query.from), Day::of(query.to).next());
-    let last = query.before.map_or(last, |before| before.day.min(last));
-    let mut days = files.days().iter().rev().filter(|day| (first..=last).contains(day)).peekable();
-    while let Some(day) = days.next() {
-        let Some(content) = files.unless_damaged(*day, files.open(*day))? else { continue };
-        let length = content.length()?;
-        let end = match query.before {
-            // The position comes from a caller.
-            Some(before) if before.day == *day => before.offset.min(length),
-            Some(_) | None => length,
-        };
-        let mut before = skip_newer(files, query, Cursor { day: *day, offset: end })?;
-        while before > 0 {
-            let part = read_part(files, query, Cursor { day: *day, offset: before });
-            let part = files.unless_damaged(*day, part)?.unwrap_or_else(|| Part::before(before));
-            let full = page.take(part.found);
-            let is_last = part.is_before_query && full.is_none();
-            before = full.unwrap_or(part.next);
-            let more = !is_last && (before > 0 || days.peek().is_some());
-            if !more || full.is_some() || !in_time() {
-                return Ok(page.end(more.then_some(Cursor { day: *day, offset: before })));
+    let days = Day::of(query.from)..=Day::of(query.to).next();
+    let pieces = files.pieces().iter().rev().filter(|piece| days.contains(&piece.day));
+    let mut pieces = pieces.filter(|piece| query.before.is_none_or(|before| piece.begin() < before)).peekable();
+
+    while let Some(&piece) = pieces.next() {
+        let is_last_piece = pieces.peek().is_none();
+        // No record is before the start of the oldest piece.
+        let next_page = |offset| (offset > piece.start || !is_last_piece).then_some(Cursor { day: piece.day, offset });
+        let before = query.before.filter(|before| before.day == piece.day).map_or(u64::MAX, |before| before.offset);
+
+        if let Some((mut lines, blocks)) = files.unless_damaged(piece.day, files.blocks(piece, &question))?.flatten() {
+            for block in blocks.into_iter().rev() {
+                // The line that begins exactly at a boundary belongs to the block before it.
+                let earliest_line = if block == 0 { piece.start } else { piece.start + block * BLOCK + 1 };
+                if earliest_line >= before {
+                    continue;
+                }
+
+                let found = files.unless_damaged(piece.day, read_block(&mut lines, block, query, before))?;
+                if let Some(last_taken) = page.take(found.unwrap_or_default()) {
+                    return Ok(page.end(next_page(last_taken)));
+                }
+                if !in_time() {
+                    return Ok(page.end(next_page(earliest_line)));
+                }
             }
+        }
+        if !in_time() {
+            return Ok(page.end(next_page(piece.start)));
         }
     }
     Ok(page.end(None))
 }
 
-/// Returns a position in a long file behind which all records are newer than the query wants, found by bisection.
-fn skip_newer(files: &LogFiles, query: &HistoryQuery, before: Cursor) -> io::Result<u64> {
-    let newest = query.to.plus(CLOCK_STEP_MAX);
-    let (mut from, mut to) = (0, before.offset);
-    while to - from > WINDOW {
-        let middle = from + (to - from) / 2;
-        let time = time_after(files, Cursor { day: before.day, offset: middle });
-        if files.unless_damaged(before.day, time)?.flatten().is_some_and(|time| time > newest) {
-            to = middle + 1;
-        } else {
-            from = middle;
+/// Returns the wanted events of a block that begin before an offset, with their offsets, oldest first.
+fn read_block(lines: &mut Lines, block: u64, query: &HistoryQuery, before: u64) -> io::Result<Vec<(u64, PastEvent)>> {
+    let mut found = Vec::new();
+    lines.enter_block(block, 0)?;
+    while let Some(line) = lines.next_line()?.filter(|line| line.offset < before && line.kind != LineKind::Unfinished) {
+        if line.kind == LineKind::Whole {
+            found.extend(query.read(line.bytes).map(|event| (line.offset, event)));
         }
     }
-    Ok(to)
-}
-
-/// Returns when the event in the second line after a position happened; `None` if there is no such record.
-pub(crate) fn time_after(files: &LogFiles, position: Cursor) -> io::Result<Option<Timestamp>> {
-    let mut lines = files.lines(position.day, position.offset)?;
-    // The first line may have begun before the position. If it begins there, it is kept.
-    lines.next_line()?;
-    Ok(lines.next_line()?.and_then(|line| time_of(line.bytes)))
-}
-
-/// Returns when the event in a line happened; `None` if the line is not a record.
-fn time_of(line: &[u8]) -> Option<Timestamp> {
-    str::from_utf8(line).ok().and_then(RawPastEvent::parse).map(|event| event.time())
-}
-
-/// A part of a file.
-struct Part {
-    /// Its wanted events with the positions of their lines, oldest first.
-    found: Vec<(u64, PastEvent)>,
-    /// The records of earlier parts begin before this position.
-    next: u64,
-    /// Whether earlier parts are too old for the query.
-    is_before_query: bool,
-}
-
-impl Part {
-    /// Returns the last part before an offset, without events.
-    fn before(offset: u64) -> Self {
-        let start = start_of_part(offset);
-        // A line that begins exactly at the start belongs to the part before this one, since it cannot be recognised here.
-        Self { found: Vec::new(), next: if start == 0 { 0 } else { start + 1 }, is_before_query: false }
-    }
-}
-
-/// Returns where the last part of a file before an offset begins.
-const fn start_of_part(before: u64) -> u64 {
-    before.saturating_sub(2) / WINDOW * WINDOW
-}
-
-/// Reads the last part of a file before a position.
-fn read_part(files: &LogFiles, query: &HistoryQuery, before: Cursor) -> io::Result<Part> {
-    let start = start_of_part(before.offset);
-    let mut lines = files.lines(before.day, start)?;
-    let mut part = Part::before(before.offset);
-    let (mut is_partial, mut is_first) = (start > 0, true);
-    while let Some(line) = lines.next_line()?.filter(|line| line.offset < before.offset) {
-        if !std::mem::take(&mut is_partial) && line.kind == LineKind::Whole {
-            if std::mem::take(&mut is_first) {
-                part.is_before_query = time_of(line.bytes).is_some_and(|time| time.plus(CLOCK_STEP_MAX) < query.from);
-            }
-            part.found.extend(query.read(line.bytes).map(|event| (line.offset, event)));
-        }
-    }
-    Ok(part)
+    Ok(found)
 }
 
 /// A page being filled.
@@ -245,7 +206,7 @@ struct Filling<'a> {
 }
 
 impl Filling<'_> {
-    /// Takes the newest events of a part. Returns the position of the last one taken when the page is full.
+    /// Takes the newest events of a block. Returns the position of the last one taken when the page is full.
     fn take(&mut self, found: Vec<(u64, PastEvent)>) -> Option<u64> {
         for (offset, event) in found.into_iter().rev() {
             self.bytes += event.text.len();

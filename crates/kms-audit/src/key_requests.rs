@@ -1,6 +1,6 @@
 //! Reads which requests succeeded with which keys, from a position in the log on.
 
-use crate::log_files::{LineKind, Lines, LogFiles};
+use crate::log_files::{LineKind, Lines, LogFiles, unless_missing};
 use crate::{Cursor, EventSource};
 use kms_types::Timestamp;
 use memchr::memmem::Finder;
@@ -32,8 +32,8 @@ pub enum ReadTo {
 }
 
 /// Passes the successful requests to KMS after a position to `see`, until `lines_max` lines are read or the log ends.
-/// Without a position, starts with the oldest day. Skips lines that are no records, days that were moved away, and the
-/// rest of a day whose compressed file is damaged.
+/// Without a position, starts with the oldest day. Skips lines that are no records, pieces that were removed, and the
+/// rest of a piece whose compressed file is damaged.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -43,18 +43,19 @@ pub fn key_requests(
     lines_max: usize,
     mut see: impl FnMut(KeyRequest<'_>),
 ) -> io::Result<ReadTo> {
-    if from.is_some_and(|from| files.days().last().is_none_or(|last| *last < from.day)) {
+    if from.is_some_and(|from| files.pieces().last().is_none_or(|last| last.day < from.day)) {
         return Ok(ReadTo::OtherLog);
     }
     let (mut cursor, mut read, members) = (from, 0, Members::new());
-    for day in files.days().iter().filter(|day| from.is_none_or(|from| **day >= from.day)) {
-        let offset = from.filter(|from| from.day == *day).map_or(0, |from| from.offset);
-        let Some(content) = files.unless_damaged(*day, files.open(*day))? else { continue };
-        if content.length()? < offset {
+    for &piece in from.map_or(files.pieces(), |from| files.pieces_from(from)) {
+        let day = piece.day;
+        let offset = from.filter(|from| from.day == day).map_or(0, |from| from.offset);
+        let Some(content) = files.unless_damaged(day, unless_missing(files.open(piece)))?.flatten() else { continue };
+        if content.end()? < offset {
             return Ok(ReadTo::OtherLog);
         }
         let mut lines = Lines::new(content, offset);
-        while let Some(Some(line)) = files.unless_damaged(*day, lines.next_line())? {
+        while let Some(Some(line)) = files.unless_damaged(day, lines.next_line())? {
             // Its rest is still being written.
             if line.kind == LineKind::Unfinished {
                 break;
@@ -65,7 +66,7 @@ pub fn key_requests(
                 return Ok(ReadTo::Limit(cursor));
             }
             read += 1;
-            cursor = Some(Cursor { day: *day, offset: line.end });
+            cursor = Some(Cursor { day, offset: line.end });
             if let Some(request) = members.successful(line.bytes) {
                 see(request);
             }

@@ -40,12 +40,16 @@ mod recorded_call;
 mod search;
 mod service_event;
 mod signing;
+mod summary;
 mod verify;
 mod volume;
 mod writer;
 
 pub use api_call::{ApiCall, Outcome, RequestOrigin};
-pub use archive::{Archive, ArchiveError, ArchiveNote, ArchivedDay, SignedArchiveNote, archive_notes};
+pub use archive::{
+    ArchiveError, ArchiveNote, ArchivedDay, ArchivedPieces, Destination, Moved, Retention, SignedArchiveNote,
+    archive_notes, separate_folder,
+};
 pub use calendar::Day;
 pub use chain::{CHAIN_BYTES_MAX, Chain, Head, LogName, RecordHash};
 pub use checkpoint::{
@@ -61,9 +65,12 @@ pub use gap::Gap;
 pub use history::{AttributeKey, HistoryPage, HistoryQuery, LookupAttribute, PastEvent, look_up};
 pub use identity::{Identity, RoleIdentity, UserIdentity};
 pub use key_requests::{KeyRequest, ReadTo, key_requests};
-pub use log_files::{DamagedDays, LogFiles, is_verified_file};
+pub use log_files::{DamagedDays, LogFiles, Piece, is_verified_file};
 pub use member::Member;
-pub use mirror::{LogCopy, Mirror, MirrorDirectory, MirrorError, MirroredLog};
+pub use mirror::{
+    LogCopy, Mirror, MirrorDirectory, MirrorError, MirrorRetention, MirrorUpkeep, MirroredLog, PlainLimits, pack_lines,
+    unpack_lines,
+};
 pub use operation::{EventSource, Operation};
 pub use reconcile::{
     ClusterEvidence, ControlFacts, Discrepancy, KeyUse, KeyUses, Obligation, Reconciliation, RegionLog, reconcile,
@@ -75,12 +82,13 @@ pub use service_event::{
     APPLY_CONTROL_CHANGE, Acknowledgement, LogEvent, MembershipChange, ServiceEvent, ServiceRecord, Started,
 };
 pub use signing::{SIGNATURE_BYTES_MAX, Signature, Signer, SignerError, SigningKeyId, Verifier};
+pub use summary::CallGroup;
 pub use uuid::Uuid;
 pub use verify::{
     BreakReason, DeclaredBreak, Evidence, Finding, Flaw, Loss, Report, Start, UnreadDays, ended_by, verify,
 };
 pub use volume::{DiskVolume, MemoryVolume, PowerCut, Volume, VolumeFile};
 pub use writer::{
-    AuditError, AuditLog, Damage, LogState, OpenError, Priority, Receipt, RecordedCallback, TakenFiles, Unrecordable,
-    WriterOptions, WriterPorts, WriterStatus,
+    Archive, AuditError, AuditLog, BeforeRemoval, Damage, LogState, OpenError, Priority, Receipt, RecordedCallback,
+    TakenFiles, Unrecordable, WriterOptions, WriterPorts, WriterStatus,
 };

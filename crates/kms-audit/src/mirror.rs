@@ -2,20 +2,24 @@
 //!
 //! ```text
 //! cluster                                  the cluster's name; the running mirror locks this file
-//! REGION/0001/audit-REGION-DAY.jsonl       one unbroken chain
+//! REGION/0001/audit-REGION-*.jsonl         one unbroken chain, in pieces
 //! REGION/0002/…                            the next one, such as after a lost disk
 //! ```
 //!
-//! Files only grow, and no record is stored twice, so a log shipper can follow them.
+//! Plain files only grow, and no record is stored twice, so a log shipper can follow them.
 
 mod directory;
 mod log_copy;
+mod packing;
+mod upkeep;
 
 pub use directory::{MirrorDirectory, MirroredLog};
 pub use log_copy::LogCopy;
+pub use packing::{pack_lines, unpack_lines};
+pub use upkeep::{MirrorRetention, MirrorUpkeep, PlainLimits};
 
 use crate::chain::SealedLine;
-use crate::{Chain, DiskVolume, Head, LogName};
+use crate::{Chain, DiskVolume, Head, LogName, Retention};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -54,6 +58,8 @@ pub struct Mirror {
     chain: Chain,
     /// The newest copy, with its folder.
     newest: Option<(PathBuf, LogCopy)>,
+    /// What the length of pieces follows from; `None` until pieces are allowed.
+    retention: Option<Retention>,
 }
 
 impl Mirror {
@@ -62,7 +68,13 @@ impl Mirror {
             LogCopy::open(Arc::new(DiskVolume::for_group(folder.clone())), log.clone()).map(|copy| (folder, copy))
         };
         let newest = directory::folders(&directory)?.pop().map(|(_, folder)| open(folder)).transpose()?;
-        Ok(Self { directory, chain: Chain::new(log), newest })
+        Ok(Self { directory, chain: Chain::new(log), newest, retention: None })
+    }
+
+    /// Allows pieces within a day, of a length that suits these limits. Version 0.4 does not read them, so allow them once
+    /// format level 10 is in force.
+    pub const fn allow_pieces(&mut self, retention: Retention) {
+        self.retention = Some(retention);
     }
 
     /// Returns the last record; `None` before the first one of the newest copy.
@@ -142,9 +154,12 @@ impl Mirror {
         if !is_next(run) && (head.is_some() || self.newest.is_none()) {
             self.newest.take().map(|(_, copy)| copy.close()).transpose()?;
             directory::create_next_folder(&self.directory)?;
-            *self = Self::open(self.directory.clone(), self.chain.log().clone())?;
+            self.newest = Self::open(self.directory.clone(), self.chain.log().clone())?.newest;
         }
         let (_, copy) = self.newest.as_mut().ok_or(io::Error::from(io::ErrorKind::NotFound))?;
+        if let Some(retention) = self.retention {
+            copy.close_pieces_at(retention.piece_bytes(copy.free()?));
+        }
         Ok(copy.append_verified(run)?)
     }
 

@@ -23,7 +23,7 @@ impl Hash for RecordedCall {
 }
 
 /// A line of the log, by what it means for the use of keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReadLine {
     /// Cryptography, `DescribeKey`, `GetPublicKey` or `GenerateRandom` of an authenticated caller, and no dry run.
     Use(RecordedCall),
@@ -328,6 +328,14 @@ impl RecordedCall {
         DIGESTS.hash_one((user_identity, event_name, keys, resources))
     }
 
+    /// Returns each name of the encryption contexts in lower case, with its value.
+    pub(crate) fn context(&self) -> impl Iterator<Item = (String, &str)> {
+        let asked = &self.0.request_parameters;
+        let contexts =
+            [&asked.encryption_context, &asked.source_encryption_context, &asked.destination_encryption_context];
+        contexts.into_iter().flatten().map(|(name, value)| (lower_case(name), value.as_str()))
+    }
+
     /// Empties the values of the encryption context that no decision reads, so that calls for different objects are equal.
     /// `is_tested` gets each name in lower case.
     pub fn keep_context(&mut self, is_tested: impl Fn(&str) -> bool) {
@@ -338,11 +346,15 @@ impl RecordedCall {
             &mut asked.destination_encryption_context,
         ];
         for (name, value) in contexts.into_iter().flatten() {
-            if !is_tested(&name.chars().flat_map(char::to_lowercase).collect::<String>()) {
+            if !is_tested(&lower_case(name)) {
                 value.clear();
             }
         }
     }
+}
+
+fn lower_case(name: &str) -> String {
+    name.chars().flat_map(char::to_lowercase).collect()
 }
 
 fn present(text: &str) -> Option<&str> {

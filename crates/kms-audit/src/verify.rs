@@ -6,9 +6,10 @@
 use crate::chain::SealedLine;
 use crate::event::RawEvent;
 use crate::log_files::content::Content;
-use crate::log_files::{Line, LineKind, Lines, LogFiles};
+use crate::log_files::{Line, LineKind, Lines, LogFiles, Piece};
+use crate::summary::{Fingerprint, Summariser, Summary};
 use crate::{Chain, Day, Head, LogName, RecordHash, SignedArchiveNote, SignedCheckpoint, Verifier};
-use archived::Archived;
+use archived::{Archived, Passed};
 use breaks::Losses;
 use claims::Claims;
 use kms_types::RegionName;
@@ -54,7 +55,7 @@ pub struct Evidence<'a> {
     pub breaks: &'a [DeclaredBreak],
     /// The break that ended the log, if the files belong to a former log ([`ended_by`]).
     pub ended_by: Option<&'a DeclaredBreak>,
-    /// Notes of archived days. They replace the days whose files are missing.
+    /// Notes of removed pieces. They replace the pieces whose files are missing.
     pub archived: &'a [SignedArchiveNote],
     /// Checks signatures.
     pub verifier: &'a dyn Verifier,
@@ -85,7 +86,7 @@ pub struct Report {
     pub countersigned_to: Option<u64>,
     /// Records that the Region has declared lost. They are no findings.
     pub losses: Vec<Loss>,
-    /// Archived days that were not read, oldest first.
+    /// Archived or expired records that were not read, oldest first.
     pub archived: Vec<UnreadDays>,
     /// The break that ended the log, if it is a former log.
     pub ended_by: Option<DeclaredBreak>,
@@ -103,12 +104,12 @@ impl Report {
     }
 }
 
-/// Verifies the files of a log.
+/// Verifies the files of a log, and their summaries.
 ///
 /// # Errors
 /// If a file cannot be read. Faults of the log are in the report.
 pub fn verify(files: &LogFiles, evidence: &Evidence<'_>) -> io::Result<Report> {
-    let mut verification = Verification::new(files.log(), evidence);
+    let mut verification = Verification::new(files.log(), evidence).checking_summaries();
     verification.read(files, |_, _| ())?;
     Ok(verification.finish())
 }
@@ -116,7 +117,7 @@ pub fn verify(files: &LogFiles, evidence: &Evidence<'_>) -> io::Result<Report> {
 /// A line of a log's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
-    day: Day,
+    piece: Piece,
     /// From one; zero where no line was read.
     line: u64,
 }
@@ -127,7 +128,8 @@ pub(crate) struct Verification<'a> {
     chain: Chain,
     claims: Claims<'a>,
     losses: Losses<'a>,
-    archived: Archived,
+    archived: Archived<'a>,
+    checks_summaries: bool,
     missing: Missing,
     /// The next sequence number; `None` before the first record of files with an unknown position.
     next: Option<u64>,
@@ -163,38 +165,94 @@ impl<'a> Verification<'a> {
         let (claims, losses, archived) =
             (Claims::new(log, evidence), Losses::new(evidence), Archived::new(log, evidence));
         // No line was read yet, so no finding has this position.
-        let place = Place { day: Day::of(kms_types::Timestamp::default()), line: 0 };
-        Self { chain, claims, losses, archived, missing: Missing::default(), next, links: [hash; 2], place, report }
+        let place = Place { piece: Day::of(kms_types::Timestamp::default()).into(), line: 0 };
+        Self {
+            chain,
+            claims,
+            losses,
+            archived,
+            checks_summaries: false,
+            missing: Missing::default(),
+            next,
+            links: [hash; 2],
+            place,
+            report,
+        }
+    }
+
+    /// Also compares the summary of each piece with its records.
+    const fn checking_summaries(mut self) -> Self {
+        self.checks_summaries = true;
+        self
     }
 
     /// Reads all files, and passes every unaltered record to `each`.
     pub(crate) fn read(&mut self, files: &LogFiles, mut each: impl FnMut(&[u8], Head)) -> io::Result<()> {
-        for day in files.days() {
-            self.pass_archived(Some(*day));
-            let read = files.open(*day).and_then(|content| {
-                self.read_day(*day, content, &mut |line, head| {
-                    each(line, head);
-                    ControlFlow::Continue(())
-                })
-            });
+        self.archived.forget_present(files);
+        for &piece in files.pieces() {
+            self.pass_archived(Some(piece));
+            if self.archived.has_passed(piece) {
+                continue;
+            }
+
+            let read = files.open(piece).and_then(|content| self.read_with_summary(files, piece, content, &mut each));
             match read {
-                Ok(_) => {}
-                Err(error) => self.unreadable(*day, error)?,
+                Ok(()) => {}
+                // A running Region or mirror removes old pieces at any time, after it has written their note.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    if !self.archived.add_note_of(piece, &files.notes()?) {
+                        return Err(error);
+                    }
+                }
+                Err(error) => self.unreadable(piece, error)?,
             }
         }
         self.pass_archived(None);
         Ok(())
     }
 
-    /// Reads one day, and passes its unaltered records to `each` until that returns `Break`.
-    pub(crate) fn read_day(
+    /// Reads one piece. If it has a summary that is to be checked, builds that again and compares.
+    fn read_with_summary(
         &mut self,
-        day: Day,
+        files: &LogFiles,
+        piece: Piece,
+        content: Content,
+        each: &mut dyn FnMut(&[u8], Head),
+    ) -> io::Result<()> {
+        let summary = if self.checks_summaries { Summary::open(files, piece, content.length()?)? } else { None };
+        let stored = summary.map(|summary| summary.fingerprint()).transpose()?;
+        let mut rebuilt = stored.map(|_| Summariser::new(Fingerprint::default()));
+
+        let findings_before = self.report.findings_total;
+        let mut added = Ok(());
+        let _: ControlFlow<()> = self.read_piece(piece, content, &mut |line, head| {
+            each(line, head);
+            if let Some(rebuilt) = &mut rebuilt {
+                added = rebuilt.add(line);
+            }
+            if added.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        added?;
+
+        // The summary of altered records differs too, and that is no further finding.
+        if let Some((stored, rebuilt)) = stored.zip(rebuilt)
+            && self.report.findings_total == findings_before
+            && stored != Some(rebuilt.fingerprint()?)
+        {
+            self.find_at(Place { piece, line: 0 }, None, Flaw::Summary);
+        }
+        Ok(())
+    }
+
+    /// Reads one piece, and passes its unaltered records to `each` until that returns `Break`.
+    pub(crate) fn read_piece(
+        &mut self,
+        piece: Piece,
         content: Content,
         each: &mut dyn FnMut(&[u8], Head) -> ControlFlow<()>,
     ) -> io::Result<ControlFlow<()>> {
-        self.place = Place { day, line: 0 };
-        let mut lines = Lines::new(content, 0);
+        self.place = Place { piece, line: 0 };
+        let mut lines = Lines::new(content, piece.start);
         while let Some(line) = lines.next_line()? {
             self.place.line += 1;
             let head = self.line(&line);
@@ -205,30 +263,34 @@ impl<'a> Verification<'a> {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Reports a compressed day that cannot be decompressed, as a finding.
+    /// Reports a compressed piece that cannot be decompressed, as a finding.
     ///
     /// # Errors
     /// Any other error of reading.
-    pub(crate) fn unreadable(&mut self, day: Day, error: io::Error) -> io::Result<()> {
+    pub(crate) fn unreadable(&mut self, piece: Piece, error: io::Error) -> io::Result<()> {
         if error.kind() != io::ErrorKind::InvalidData {
             return Err(error);
         }
-        let line = if self.place.day == day { self.place.line } else { 0 };
-        self.find_at(Place { day, line: line + 1 }, self.next, Flaw::Unreadable { reason: error.to_string() });
+        let line = if self.place.piece == piece { self.place.line } else { 0 };
+        self.find_at(Place { piece, line: line + 1 }, self.next, Flaw::Unreadable { reason: error.to_string() });
         Ok(())
     }
 
-    /// Processes the notes of the archived days before the next file.
-    fn pass_archived(&mut self, file: Option<Day>) {
+    /// Processes the notes that begin with the next file or before it.
+    fn pass_archived(&mut self, file: Option<Piece>) {
         for flaw in self.archived.take_flaws() {
-            self.report(Finding { day: None, line: None, sequence: None, flaw });
+            self.report(Finding { piece: None, line: None, sequence: None, flaw });
         }
-        while let Some((day, unread)) = self.archived.next_before(file) {
-            self.place = Place { day: day.day, line: 0 };
+        while let Some(Passed { day, unread, overlaps }) = self.archived.next_up_to(file) {
+            self.place = Place { piece: day.first_piece(), line: 0 };
+            if overlaps && self.next.is_some_and(|next| day.last.sequence < next) {
+                continue;
+            }
             if day.findings > 0 {
                 self.find(Some(day.first), Flaw::Archived { findings: day.findings });
             }
-            if self.is_due(day.first, &day.previous) {
+
+            if overlaps || self.is_due(day.first, &day.previous) {
                 self.advance(day.last.sequence, [day.last.hash; 2]);
                 self.report.last = Some(day.last);
                 self.losses.about_archived(day.last);
@@ -285,7 +347,10 @@ impl<'a> Verification<'a> {
     /// Processes an unaltered record. Reports it if it is not at its position.
     fn genuine(&mut self, sealed: &SealedLine<'_>) -> Option<Head> {
         let sequence = sealed.sequence;
-        if sealed.day != self.place.day {
+        if self.place.line == 1 {
+            self.archived.saw_start(self.place.piece, sequence, sealed.previous);
+        }
+        if sealed.day != self.place.piece.day {
             self.find(Some(sequence), Flaw::OtherDay { day: sealed.day });
         }
         if !self.is_due(sequence, &sealed.previous) {
@@ -343,10 +408,10 @@ impl<'a> Verification<'a> {
         self.find_at(self.place, sequence, flaw);
     }
 
-    /// Reports a flaw in a line, or in a day whose file was not read.
+    /// Reports a flaw in a line, or in a piece as a whole.
     fn find_at(&mut self, place: Place, sequence: Option<u64>, flaw: Flaw) {
-        let Place { day, line } = place;
-        self.report(Finding { day: Some(day), line: (line > 0).then_some(line), sequence, flaw });
+        let Place { piece, line } = place;
+        self.report(Finding { piece: Some(piece), line: (line > 0).then_some(line), sequence, flaw });
     }
 
     fn report(&mut self, finding: Finding) {
@@ -366,18 +431,18 @@ impl<'a> Verification<'a> {
         self.report.losses = losses;
         let (known, flaws) = self.claims.beyond(end);
         for (sequence, flaw) in not_lost.into_iter().chain(flaws) {
-            self.report(Finding { day: None, line: None, sequence: Some(sequence), flaw });
+            self.report(Finding { piece: None, line: None, sequence: Some(sequence), flaw });
         }
         if let Some(to) = known {
             if let Some(loss) = self.losses.of_the_end(end, to) {
                 self.report.losses.push(loss);
             } else {
                 let flaw = Flaw::CutOff { from: end, to };
-                self.report(Finding { day: None, line: None, sequence: Some(end), flaw });
+                self.report(Finding { piece: None, line: None, sequence: Some(end), flaw });
             }
         }
         (self.report.checkpoints, self.report.countersigned_to) = self.claims.agreed();
-        self.report.findings.sort_by_key(|finding| (finding.day.is_none(), finding.day, finding.line));
+        self.report.findings.sort_by_key(|finding| (finding.piece.is_none(), finding.piece, finding.line));
         self.report
     }
 }

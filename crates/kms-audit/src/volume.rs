@@ -5,9 +5,11 @@ use std::io;
 
 mod disk;
 mod memory;
+mod stream;
 
 pub use disk::DiskVolume;
 pub use memory::{MemoryVolume, PowerCut};
+pub(crate) use stream::{Appender, FileFrom};
 
 /// A directory. Files in it are named without a path.
 pub trait Volume: Send + Sync + fmt::Debug {

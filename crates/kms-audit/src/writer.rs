@@ -1,8 +1,7 @@
 //! The writer: one thread that owns the log, chains records in the order of their arrival, and reports each one once it
 //! is on stable storage. Records that arrive during a sync share the next one.
 
-mod closed_days;
-mod day_file;
+mod closed_pieces;
 mod engine;
 mod error;
 mod gathering;
@@ -10,6 +9,8 @@ pub(crate) mod head_note;
 mod journal;
 mod opening;
 mod options;
+mod piece_file;
+mod removal;
 mod reserve;
 mod shared;
 mod taken;
@@ -17,19 +18,21 @@ mod trouble;
 
 pub use error::{AuditError, Damage, OpenError};
 pub use options::{Unrecordable, WriterOptions, WriterPorts};
+pub use removal::{Archive, BeforeRemoval};
 pub use shared::{LogState, WriterStatus};
 pub use taken::TakenFiles;
 
-use crate::archive::Move;
-use crate::{Archive, ArchiveError, Head, LogName, Record, SignedArchiveNote};
-use closed_days::ClosedDays;
+use crate::archive::Remover;
+use crate::{Head, LogName, Record, Retention};
+use closed_pieces::ClosedPieces;
 use engine::Engine;
 use shared::Shared;
 use std::fmt;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::{self, JoinHandle, Thread};
 use std::time::{Duration, Instant};
 
@@ -60,6 +63,15 @@ pub enum Priority {
     Operator,
 }
 
+/// What the writer's thread is asked to do.
+enum Message {
+    Record(Pending),
+    /// Close the open piece, and send the outcome.
+    ClosePiece(SyncSender<io::Result<()>>),
+    /// End the log.
+    Stop,
+}
+
 struct Pending {
     record: Record,
     priority: Priority,
@@ -81,15 +93,19 @@ impl Pending {
 pub struct AuditLog {
     log: LogName,
     ports: WriterPorts,
-    /// `None` ends the log.
-    queue: SyncSender<Option<Pending>>,
+    queue: SyncSender<Message>,
     writer: Thread,
     /// What [`Self::close`] ends.
-    running: Mutex<(Option<JoinHandle<()>>, Option<ClosedDays>)>,
+    running: Mutex<(Option<JoinHandle<()>>, Option<ClosedPieces>)>,
     is_closed: AtomicBool,
     shared: Arc<Shared>,
     unrecordable: Unrecordable,
     deadline: Duration,
+    compresses: bool,
+    retention: Retention,
+    /// Locked while pieces are archived or expire.
+    remover: Mutex<Remover>,
+    before_removal: OnceLock<BeforeRemoval>,
 }
 
 impl fmt::Debug for AuditLog {
@@ -127,13 +143,16 @@ impl AuditLog {
             shared,
             unrecordable: options.unrecordable,
             deadline: options.deadline,
+            compresses: options.compress_closed_days,
+            retention: options.retention,
+            remover: Mutex::default(),
+            before_removal: OnceLock::new(),
         };
-        if options.compress_closed_days {
-            let volume = Arc::clone(&opened.ports.volume);
-            let closed_days = ClosedDays::start(volume, log, Arc::clone(&opened.shared.closing));
-            let closed_days = closed_days.map_err(OpenError::io("start the thread that compresses the log"))?;
-            opened.running.get_mut().unwrap_or_else(PoisonError::into_inner).1 = Some(closed_days);
-        }
+
+        let volume = Arc::clone(&opened.ports.volume);
+        let closed = ClosedPieces::start(volume, log, opened.compresses, Arc::clone(&opened.shared.closing));
+        let closed = closed.map_err(OpenError::io("start the thread that compresses the log"))?;
+        opened.running.get_mut().unwrap_or_else(PoisonError::into_inner).1 = Some(closed);
         Ok(opened)
     }
 
@@ -167,17 +186,17 @@ impl AuditLog {
         let time = record.time();
         let waiting = self.shared.count_waiting();
         let pending = Pending { record, priority, answer, shared: Arc::clone(&self.shared) };
-        match self.queue.try_send(Some(pending)) {
+        match self.queue.try_send(Message::Record(pending)) {
             Ok(()) if self.shared.gathering.is_completed_by(waiting) => self.writer.unpark(),
-            Err(TrySendError::Full(Some(pending))) => match self.unrecordable {
+            Err(TrySendError::Full(Message::Record(pending))) => match self.unrecordable {
                 Unrecordable::Refuse => pending.answer(Err(AuditError::Busy)),
                 Unrecordable::DangerGoOn => {
                     self.shared.count_unrecorded(time);
                     pending.answer(Ok(Receipt::Unrecorded));
                 }
             },
-            Err(TrySendError::Disconnected(Some(pending))) => pending.answer(Err(AuditError::Closed)),
-            Ok(()) | Err(TrySendError::Full(None) | TrySendError::Disconnected(None)) => {}
+            Err(TrySendError::Disconnected(Message::Record(pending))) => pending.answer(Err(AuditError::Closed)),
+            Ok(()) | Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {}
         }
     }
 
@@ -214,18 +233,16 @@ impl AuditLog {
         self.shared.closing.allow_compression();
     }
 
-    /// Moves closed days to another directory, and writes a signed note with their hashes beside the log. Returns
-    /// `None` when there are no such days. Copies whole files, so it may take minutes.
-    ///
-    /// # Errors
-    /// [`ArchiveError`]; no day is lost then, and the next call completes the move.
-    pub fn archive(&self, archive: Archive<'_>) -> Result<Option<SignedArchiveNote>, ArchiveError> {
-        let closing = &self.shared.closing;
-        let _files = closing.take_files().ok_or(ArchiveError::Busy)?;
-        let Some(open) = closing.open_day() else { return Ok(None) };
-        let archive = Archive { before: archive.before.min(open), ..archive };
-        let moving = Move { log: &self.log, from: &self.ports.volume, archive };
-        moving.run((self.ports.clock)(), &*self.ports.signer)
+    /// Allows pieces within a day, Zstandard, summaries and the notes on them. Version 0.4 reads none of these, so allow
+    /// them once that version cannot open the log any more.
+    pub fn allow_pieces(&self) {
+        self.shared.closing.allow_pieces();
+    }
+
+    /// Returns whether [`Self::allow_pieces`] was called.
+    #[must_use]
+    pub fn allows_pieces(&self) -> bool {
+        self.shared.closing.allows_pieces()
     }
 
     /// Returns how the log is.
@@ -237,16 +254,16 @@ impl AuditLog {
     /// Writes the waiting records, stores that the log ended normally, and ends the thread.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
-        let (writer, closed_days) = std::mem::take(&mut *self.running.lock().unwrap_or_else(PoisonError::into_inner));
-        // This comes before the writer releases the lock of the log, because the next process compresses closed days
+        let (writer, closed_pieces) = std::mem::take(&mut *self.running.lock().unwrap_or_else(PoisonError::into_inner));
+        // This comes before the writer releases the lock of the log, because the next process compresses closed pieces
         // too.
-        if let Some(mut closed_days) = closed_days {
-            closed_days.stop();
+        if let Some(mut closed_pieces) = closed_pieces {
+            closed_pieces.stop();
         }
         // A callback can be the last owner. It runs on the writer's thread, which ends when the queue is dropped.
         if let Some(writer) = writer.filter(|_| self.writer.id() != thread::current().id()) {
             // The queue is disconnected only after a panic, which the join reports.
-            drop(self.queue.send(None));
+            drop(self.queue.send(Message::Stop));
             if writer.join().is_err() {
                 tracing::error!("the thread of the audit log panicked");
             }
@@ -260,29 +277,32 @@ impl Drop for AuditLog {
     }
 }
 
-fn run(waiting: &Receiver<Option<Pending>>, mut engine: Engine, shared: &Shared, interval: Duration) {
+fn run(waiting: &Receiver<Message>, mut engine: Engine, shared: &Shared, interval: Duration) {
     let mut next_tick = Instant::now() + interval;
+    let mut after_group = None;
     loop {
         let is_settled = engine.is_settled();
         // An idle writer still checks that no other program has taken its file.
         let wait = if is_settled { interval * 2 } else { next_tick.saturating_duration_since(Instant::now()) };
-        let first = waiting.recv_timeout(wait);
+        let first = after_group.take().map_or_else(|| waiting.recv_timeout(wait), Ok);
         if is_settled {
             next_tick = Instant::now() + interval;
         }
         shared.set_busy(true);
         match first {
-            Ok(Some(first)) => {
-                let (group, is_last) = gather(first, waiting);
+            Ok(Message::Record(first)) => {
+                let (group, next) = gather(first, waiting);
                 engine.write(group);
-                if is_last {
-                    return engine.stop();
+                after_group = next;
+                if after_group.is_none() {
+                    shared.gathering.wait(|| shared.waiting());
                 }
-                shared.gathering.wait(|| shared.waiting());
             }
+            // After its deadline, the caller has no receiver any more.
+            Ok(Message::ClosePiece(done)) => done.send(engine.close_piece()).unwrap_or_default(),
             Err(RecvTimeoutError::Timeout) if is_settled => engine.tick(),
             Err(RecvTimeoutError::Timeout) => {}
-            Ok(None) | Err(RecvTimeoutError::Disconnected) => return engine.stop(),
+            Ok(Message::Stop) | Err(RecvTimeoutError::Disconnected) => return engine.stop(),
         }
         if Instant::now() >= next_tick {
             engine.tick();
@@ -292,15 +312,15 @@ fn run(waiting: &Receiver<Option<Pending>>, mut engine: Engine, shared: &Shared,
     }
 }
 
-/// Takes the waiting records, up to the limits of a group. Also returns whether the log ends after them.
-fn gather(first: Pending, waiting: &Receiver<Option<Pending>>) -> (Vec<Pending>, bool) {
+/// Takes the waiting records, up to the limits of a group. Also returns the other message that has ended it.
+fn gather(first: Pending, waiting: &Receiver<Message>) -> (Vec<Pending>, Option<Message>) {
     let mut bytes = first.record.body().len();
     let mut group = vec![first];
     while bytes < GROUP_BYTES_MAX && group.len() < QUEUE_RECORDS_MAX {
         let Ok(next) = waiting.try_recv() else { break };
-        let Some(next) = next else { return (group, true) };
+        let Message::Record(next) = next else { return (group, Some(next)) };
         bytes += next.record.body().len();
         group.push(next);
     }
-    (group, false)
+    (group, None)
 }

@@ -165,7 +165,7 @@ impl<'a> Survey<'a> {
         from_ms: u64,
         unseen: &Mutex<BTreeSet<(String, String)>>,
     ) -> Result<()> {
-        let mut log = self.logs.open(region, from_ms..u64::MAX)?;
+        let mut log = self.logs.open(region, from_ms..u64::MAX)?.with_groups(BTreeSet::new());
         while unseen.lock().iter().any(|(_, home)| home != region.as_str()) {
             let Some(page) = log.next().await? else { break };
             let served = page.iter().filter_map(|line| match &line.read {

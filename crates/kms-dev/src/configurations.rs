@@ -9,11 +9,15 @@ use super::supervisor::Plan;
 use anyhow::Context as _;
 use kms_files::files;
 use kms_node::config::{
-    BackupTemplate, NodeTemplate, OidcIssuer, Peer, RootKeyPlace, check_token_issuers, load_attestation_roots,
-    load_principals, raft_timing_ms, with_peers,
+    BackupTemplate, NodeTemplate, OidcIssuer, Peer, RetentionTemplate, RootKeyPlace, check_token_issuers,
+    load_attestation_roots, load_principals, raft_timing_ms, with_peers,
 };
 use kms_types::RegionName;
 use std::path::{Path, PathBuf};
+
+/// Size beyond which the oldest audit records of a Region expire, and those of its mirror: about two million records. A
+/// load test on a laptop must not fill its disk.
+pub const AUDIT_KEEP_BYTES: u64 = 256 * 1024 * 1024;
 
 /// What all nodes of the cluster have in common.
 #[derive(Debug)]
@@ -90,6 +94,11 @@ impl Configurations {
             identity_lease: self.options.identity_lease.as_deref(),
             quotas: &self.options.quotas,
             checkpoint_interval: Some("2s"),
+            audit_retention: Some(RetentionTemplate {
+                archive_to: None,
+                keep_bytes: Some(AUDIT_KEEP_BYTES),
+                keep_days: None,
+            }),
             backups: Some(BackupTemplate { directory, recipient, allowed: "any".to_owned() }),
             otlp_endpoint: self.options.otlp_endpoint.as_deref(),
             raft_ms: raft_timing_ms(self.options.latency_ms),

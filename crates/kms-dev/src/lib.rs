@@ -43,6 +43,7 @@ pub use partition::partition_for;
 
 use anyhow::Context as _;
 use chaos_socket::{Call, ChaosReply, ChaosRequest};
+pub use configurations::AUDIT_KEEP_BYTES;
 use configurations::Configurations;
 use data_dir::DataDir;
 use doors::Doors;

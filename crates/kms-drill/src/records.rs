@@ -41,7 +41,8 @@ pub(crate) async fn search(
         let (mut audit, mut after) = (client.audit(region)?, None);
         let failed = |status| ClientError::from_status(region, &status);
         loop {
-            let request = SearchAuditRequest { filter: Some(filter.clone()), limit: PAGE, after: after.take() };
+            let request =
+                SearchAuditRequest { filter: Some(filter.clone()), limit: PAGE, after: after.take(), grouping: None };
             let mut pages = audit.search_audit(request).await.map_err(failed)?.into_inner();
             while let Some(page) = pages.message().await.map_err(failed)? {
                 if page.records.iter().filter_map(|line| parse(line)).try_for_each(&mut take).is_break() {

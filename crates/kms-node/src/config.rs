@@ -20,17 +20,18 @@ mod written;
 pub use attestation_roots::load_attestation_roots;
 pub use backup_recipient::read_recipient;
 pub use environment::{runtime_directory, system_authorities};
+pub(crate) use node_toml::OldPieces;
 pub use node_toml::{
-    ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
-    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint,
-    parse_duration, parse_quota,
+    ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, KEEP_BYTES, KEEP_DAYS,
+    Limits, LogConfig, LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig,
+    is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub use principals::{NO_PRINCIPALS, Principal, load_principals, parse_principals, principals_fingerprint};
 pub use private_file::read_private_text;
 pub use problems::{ConfigError, Problem};
 pub use root_key::{RootKeyError, create_root_key, root_key_file_fingerprint};
 pub use settings::{Setting, Settings, file_names};
-pub use template::{BackupTemplate, NodeTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
+pub use template::{BackupTemplate, NodeTemplate, RetentionTemplate, RootKeyPlace, quote, raft_timing_ms, with_peers};
 pub use token_issuers::{KeyFetch, OidcIssuer, check_token_issuers};
 pub use unit::ServiceUnit;
 pub use variables::Variables;

@@ -1,28 +1,29 @@
-//! Moves closed days: copies them, signs a note, and only then removes them. Every step can be repeated, so that the
-//! next call completes an interrupted one.
+//! Removes closed pieces: copies them to an archive if there is one, has a note signed, and only then deletes them. Every
+//! step can be repeated, so that the next call completes an interrupted one.
 
-use super::notes_file::add_notes;
-use super::{ArchiveNote, ArchivedDay, PLACE_BYTES_MAX, SignedArchiveNote, archive_notes};
+use super::copying::copy_piece;
+use super::notes_file::{add_notes, keep_space_for_notes};
+use super::{ArchiveNote, ArchivedDay, ArchivedPieces, PLACE_BYTES_MAX, Retention, SignedArchiveNote};
 use crate::chain::SealedLine;
 use crate::compression::{NoKeys, PART_SUFFIX};
-use crate::event::RawEvent;
-use crate::log_files::{compressed_file, day_file};
+use crate::event::{RawEvent, may_contain};
+use crate::log_files::{names, unless_missing};
 use crate::verify::Verification;
-use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, LogName, Signer, SignerError, Volume, VolumeFile};
+use crate::{APPLY_CONTROL_CHANGE, Day, Evidence, LogFiles, Piece, SignerError, Volume};
 use kms_types::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 
-/// Bytes that are copied at once.
-const PIECE: usize = 256 * 1024;
+/// Most old pieces that are removed together. Their space is free only after the last one was copied.
+const OLD_PIECES_AT_ONCE: usize = 16;
 
-/// Why days were not moved. No day is lost: each one is in the log's directory, or complete in the archive.
+/// Why pieces were not removed. No piece is lost: each one is in the log's directory, or complete in the archive.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// Another thread works on the files of closed days.
-    #[error("closed days are being compressed or archived; try again later")]
+    /// Another thread works on the files of closed pieces.
+    #[error("closed pieces of the log are being compressed or archived; try again later")]
     Busy,
     /// The caller disconnected, or the node stops.
     #[error("the archiving was stopped")]
@@ -39,7 +40,7 @@ pub enum ArchiveError {
     /// The note cannot be signed.
     #[error(transparent)]
     Signer(#[from] SignerError),
-    /// A file system failed.
+    /// A file system failed, or no Region has signed a mirror's note.
     #[error("could not {action}")]
     Io {
         /// The attempted action.
@@ -49,196 +50,276 @@ pub enum ArchiveError {
     },
 }
 
-fn failed(action: &'static str) -> impl FnOnce(io::Error) -> ArchiveError {
-    move |source| ArchiveError::Io { action, source }
-}
-
-/// The days to move, and their destination.
-#[derive(Clone, Copy)]
-pub struct Archive<'a> {
-    /// The directory that gets the days.
-    pub to: &'a dyn Volume,
-    /// The directory as the operator wrote it.
-    pub place: &'a str,
-    /// The day before which closed days are moved.
-    pub before: Day,
-    /// Called repeatedly; the move stops soon after it returns `false`.
-    pub continues: &'a dyn Fn() -> bool,
-    /// Called after each day that was copied.
-    pub copied: &'a dyn Fn(Day),
-}
-
-impl fmt::Debug for Archive<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Archive").field("place", &self.place).field("before", &self.before).finish_non_exhaustive()
+impl ArchiveError {
+    /// Returns a function that adds the attempted action to an error of the system.
+    pub fn failed(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io { action, source }
     }
 }
 
-/// A move of closed days.
-pub(crate) struct Move<'a> {
-    pub(crate) log: &'a LogName,
-    pub(crate) from: &'a Arc<dyn Volume>,
-    /// The days before [`Archive::before`] are closed: the writer no longer writes to them.
-    pub(crate) archive: Archive<'a>,
+/// Where removed pieces go.
+#[derive(Clone, Copy, Debug)]
+pub enum Destination<'a> {
+    /// They are moved to a directory.
+    Archive {
+        /// The directory.
+        to: &'a dyn Volume,
+        /// Its path, for the note.
+        place: &'a str,
+    },
+    /// They are deleted.
+    Expiry,
 }
 
-impl Move<'_> {
-    /// Moves the days, and returns the note; `None` if no day has to be moved.
-    pub(crate) fn run(&self, time: Timestamp, signer: &dyn Signer) -> Result<Option<SignedArchiveNote>, ArchiveError> {
-        let Archive { to, place, before, copied, .. } = self.archive;
+/// The result of a removal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Moved {
+    /// Its note, which may include earlier removals of the same day.
+    pub signed: SignedArchiveNote,
+    /// Sequence number of the first record of this removal.
+    pub first: u64,
+}
+
+/// One removal.
+#[derive(Clone, Copy)]
+pub(crate) struct Move<'a> {
+    /// The files in the log's own directory.
+    pub(crate) files: &'a LogFiles,
+    pub(crate) destination: Destination<'a>,
+    /// Gets a note without a time, and returns it complete and signed.
+    pub(crate) sign: &'a dyn Fn(ArchiveNote) -> Result<SignedArchiveNote, ArchiveError>,
+    /// Called repeatedly; the removal stops soon after it returns `false`.
+    pub(crate) continues: &'a dyn Fn() -> bool,
+    /// Called after each day that was copied.
+    pub(crate) copied: &'a dyn Fn(Day),
+}
+
+/// Removes the pieces of one log, and remembers what keeps later removals small and quick.
+#[derive(Default)]
+pub(crate) struct Remover {
+    /// The latest note. The next one includes it if both are of the same day, so that the notes grow by the day and not
+    /// by the piece. A note from the disk is never included, because signing it again would authenticate a forged one.
+    last_note: Option<SignedArchiveNote>,
+    /// The stored bytes of compressed pieces, which do not change.
+    sizes: BTreeMap<Piece, u64>,
+    /// Damaged pieces that no note can describe. They stay, and must not keep later pieces from being removed.
+    without_records: BTreeSet<Piece>,
+}
+
+impl fmt::Debug for Remover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Remover").finish_non_exhaustive()
+    }
+}
+
+impl Remover {
+    /// Returns the stored bytes of each piece.
+    pub(crate) fn sizes(&mut self, files: &LogFiles) -> io::Result<Vec<(Piece, u64)>> {
+        let mut sizes = Vec::new();
+        for &piece in files.pieces() {
+            let bytes = match self.sizes.get(&piece) {
+                Some(bytes) => *bytes,
+                None => files.stored_bytes(piece)?,
+            };
+            sizes.push((piece, bytes));
+        }
+
+        let is_final = |(piece, _): &(Piece, u64)| !files.is_plain(*piece) && files.has_summary(*piece);
+        self.sizes = sizes.iter().copied().filter(is_final).collect();
+        Ok(sizes)
+    }
+
+    /// Returns the next pieces before `open` that are beyond the limits.
+    pub(crate) fn old_pieces(
+        &mut self,
+        files: &LogFiles,
+        open: Piece,
+        retention: Retention,
+        now: Timestamp,
+    ) -> io::Result<Vec<Piece>> {
+        let count = retention.count_old(&self.sizes(files)?, files.volume().free()?, now);
+        let old: Vec<Piece> = files.pieces().iter().copied().take(count).filter(|piece| *piece < open).collect();
+        Ok(self.first_batch(&old))
+    }
+
+    /// Returns as many of some old pieces as are removed together.
+    pub(crate) fn first_batch(&self, old: &[Piece]) -> Vec<Piece> {
+        old.iter().copied().filter(|piece| !self.without_records.contains(piece)).take(OLD_PIECES_AT_ONCE).collect()
+    }
+
+    /// Removes closed pieces, oldest first. Returns `None` if none of them has a record.
+    pub(crate) fn remove(&mut self, job: Move<'_>, pieces: &[Piece]) -> Result<Option<Moved>, ArchiveError> {
+        let place = job.check_place()?;
+        let mut days: Vec<ArchivedDay> = Vec::new();
+        let mut removable = Vec::new();
+        for of_day in pieces.chunk_by(|one, next| one.day == next.day) {
+            for &piece in of_day {
+                if let Some(archived) = job.describe(piece)? {
+                    if let Destination::Archive { to, .. } = job.destination {
+                        copy_piece(job.files, piece, to, job.continues)?;
+                    }
+                    add(&mut days, archived);
+                } else if !job.is_empty(piece) {
+                    self.without_records.insert(piece);
+                    continue;
+                }
+                removable.push(piece);
+            }
+            if let Some(archived) = days.last().filter(|archived| of_day.contains(&archived.last_piece())) {
+                (job.copied)(archived.day);
+            }
+        }
+
+        let moved = if days.is_empty() { None } else { Some(self.write_note(job, place, days)?) };
+        job.delete(&removable).map_err(ArchiveError::failed("remove a piece from the log's directory"))?;
+        Ok(moved)
+    }
+
+    /// Has the note signed, and stores it in the archive and beside the log.
+    fn write_note(&mut self, job: Move<'_>, place: &str, days: Vec<ArchivedDay>) -> Result<Moved, ArchiveError> {
+        let files = job.files;
+        let first = days.first().map_or(0, |day| day.first);
+        let is_continued = |earlier: &SignedArchiveNote| match (earlier.note.days.as_slice(), days.first()) {
+            ([only], Some(next)) => earlier.note.place == place && continues(only, next),
+            _ => false,
+        };
+        let included = self.last_note.take().filter(is_continued);
+
+        let mut all_days = included.as_ref().map(|earlier| earlier.note.days.clone()).unwrap_or_default();
+        for day in days {
+            add(&mut all_days, day);
+        }
+        let signed = (job.sign)(ArchiveNote {
+            log: files.log().clone(),
+            time: Timestamp::default(),
+            place: place.to_owned(),
+            days: all_days,
+            mirror_signer: None,
+        })?;
+
+        let mut notes = files.notes().map_err(ArchiveError::failed("read the notes of removed pieces"))?;
+        notes.push(signed.clone());
+        let store = |volume: &dyn Volume| {
+            let added = add_notes(volume, files.log(), files.keeper(), &notes, included.as_ref());
+            added.map_err(ArchiveError::failed("write the note of removed pieces"))
+        };
+        // The archive gets the earlier notes too, so that it can be verified alone.
+        if let Destination::Archive { to, .. } = job.destination {
+            store(to)?;
+        }
+        store(files.volume())?;
+
+        self.last_note = Some(signed.clone());
+        Ok(Moved { signed, first })
+    }
+}
+
+/// Returns whether some pieces directly follow others of the same day.
+fn continues(earlier: &ArchivedDay, next: &ArchivedDay) -> bool {
+    earlier.day == next.day
+        && earlier.last.sequence.checked_add(1) == Some(next.first)
+        && earlier.last.hash == next.previous
+}
+
+/// Adds pieces to the days of a note. After a gap they get an entry of their own, so that verification still finds it.
+fn add(days: &mut Vec<ArchivedDay>, mut next: ArchivedDay) {
+    next.changes_to = days.last().map_or(0, |earlier| earlier.changes_to).max(next.changes_to);
+    let Some(earlier) = days.last_mut().filter(|earlier| continues(earlier, &next)) else {
+        return days.push(next);
+    };
+
+    earlier.pieces.last = next.pieces.last;
+    earlier.pieces.count += next.pieces.count;
+    earlier.last = next.last;
+    earlier.changes_to = next.changes_to;
+    earlier.findings += next.findings;
+}
+
+impl<'a> Move<'a> {
+    /// Returns the place for the note. Refuses the log's own directory under any path: each file would count as its own
+    /// copy, and would then be removed.
+    fn check_place(self) -> Result<&'a str, ArchiveError> {
+        let Destination::Archive { to, place } = self.destination else { return Ok("") };
         if place.len() > PLACE_BYTES_MAX {
             return Err(ArchiveError::LongPlace(place.len()));
         }
-        self.check_place()?;
-        let files = LogFiles::of(Arc::clone(self.from), self.log.clone()).map_err(failed("list the audit log"))?;
-        let mut days: Vec<ArchivedDay> = Vec::new();
-        for day in files.days().iter().copied().filter(|day| *day < before) {
-            let changes_to = days.last().map_or(0, |day| day.changes_to);
-            // A note describes records, so a file without any stays.
-            let Some(archived) = self.read(&files, day, changes_to)? else { continue };
-            for name in self.names(day).map_err(failed("list the audit log"))? {
-                self.copy(&name)?;
-            }
-            days.push(archived);
-            copied(day);
+
+        let from = self.files.volume();
+        let probe = format!("audit-{}.probe", self.files.log().region());
+        from.remove(&probe).map_err(ArchiveError::failed("write into the log's directory"))?;
+        to.open_or_create(&probe).map_err(ArchiveError::failed("write into the folder"))?;
+        let seen = unless_missing(from.open(&probe));
+        to.remove(&probe).map_err(ArchiveError::failed("write into the folder"))?;
+
+        match seen.map_err(ArchiveError::failed("read the log's directory"))? {
+            Some(_) => Err(ArchiveError::SameFolder),
+            None => Ok(place),
         }
-        if days.is_empty() {
-            return Ok(None);
-        }
-        let moved: Vec<Day> = days.iter().map(|archived| archived.day).collect();
-        let note = ArchiveNote { log: self.log.clone(), time, place: place.to_owned(), days };
-        let signed = note.sign(signer)?;
-        let mut notes = archive_notes(&**self.from, self.log).map_err(failed("read the notes of archived days"))?;
-        notes.push(signed.clone());
-        // The archive gets the earlier notes too, so that it can be verified alone.
-        for volume in [to, &**self.from] {
-            add_notes(volume, self.log, &notes).map_err(failed("write the note of archived days"))?;
-        }
-        self.remove(&moved).map_err(failed("remove an archived day from the log's directory"))?;
-        Ok(Some(signed))
     }
 
-    /// Refuses the log's own directory under any path: each file would count as its own copy, and would then be
-    /// removed.
-    fn check_place(&self) -> Result<(), ArchiveError> {
-        let probe = format!("audit-{}.probe", self.log.region());
-        self.from.remove(&probe).map_err(failed("write into the log's directory"))?;
-        self.archive.to.open_or_create(&probe).map_err(failed("write into the folder"))?;
-        let names = self.from.names();
-        self.archive.to.remove(&probe).map_err(failed("write into the folder"))?;
-        let names = names.map_err(failed("list the audit log"))?;
-        if names.contains(&probe) { Err(ArchiveError::SameFolder) } else { Ok(()) }
-    }
-
-    /// Returns the files of a day: two after a crash between compressing and removing the plain one.
-    fn names(&self, day: Day) -> io::Result<Vec<String>> {
-        let region = self.log.region();
-        let present = self.from.names()?;
-        Ok([day_file(region, day), compressed_file(region, day)].into_iter().filter(|n| present.contains(n)).collect())
-    }
-
-    /// Copies a file and compares the copy. An existing copy must be equal.
-    fn copy(&self, name: &str) -> Result<(), ArchiveError> {
-        let from = self.from.open(name).map_err(failed("read a closed day"))?;
-        match self.archive.to.open(name) {
-            Ok(there) => {
-                let is_same = is_same(&*from, &*there).map_err(failed("compare a closed day with its copy"))?;
-                return if is_same { Ok(()) } else { Err(ArchiveError::Occupied(name.to_owned())) };
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(failed("read a file in the folder")(error)),
-        }
-        let part = name.to_owned() + PART_SUFFIX;
-        let written = self.write(&*from, name, &part);
-        if written.is_err() {
-            // If it cannot be removed, the next attempt removes it.
-            self.archive.to.remove(&part).unwrap_or_default();
-            self.check_continues()?;
-        }
-        written.map_err(failed("copy a closed day into the folder"))
-    }
-
-    fn write(&self, from: &dyn VolumeFile, name: &str, part: &str) -> io::Result<()> {
-        self.archive.to.remove(part)?;
-        let mut copy = self.archive.to.open_or_create(part)?;
-        let (mut piece, mut at) = (vec![0; PIECE], 0);
-        loop {
-            let read = from.read_at(&mut piece, at)?;
-            if read == 0 {
-                break;
-            }
-            if !(self.archive.continues)() {
-                return Err(io::ErrorKind::Interrupted.into());
-            }
-            copy.write_at(piece.get(..read).unwrap_or_default(), at)?;
-            at += u64::try_from(read).unwrap_or(u64::MAX);
-        }
-        copy.sync()?;
-        if !is_same(from, &*copy)? {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the copy differs"));
-        }
-        self.archive.to.rename(part, name)?;
-        self.archive.to.sync_names()
-    }
-
-    /// Reads a day and describes it for the note; `None` if the day has no record.
-    fn read(&self, files: &LogFiles, day: Day, changes_to: u64) -> Result<Option<ArchivedDay>, ArchiveError> {
-        let mut verification = Verification::new(self.log, &Evidence::none(&NoKeys));
-        let (mut first, mut changes_to) = (None, changes_to);
-        let read = files.open(day).and_then(|content| {
-            verification.read_day(day, content, &mut |line, head| {
-                let previous = SealedLine::parse(line).map(|sealed| sealed.previous);
-                first = first.or(previous.map(|previous| (head.sequence, previous)));
+    /// Reads a piece and describes it for the note; `None` if it has no record.
+    fn describe(self, piece: Piece) -> Result<Option<ArchivedDay>, ArchiveError> {
+        let mut verification = Verification::new(self.files.log(), &Evidence::none(&NoKeys));
+        let mut first = None;
+        let mut changes_to = 0;
+        let read = self.files.open(piece).and_then(|content| {
+            verification.read_piece(piece, content, &mut |line, head| {
+                if first.is_none() {
+                    first = SealedLine::parse(line).map(|sealed| (head.sequence, sealed.previous));
+                }
                 changes_to = change_recorded_by(line).unwrap_or_default().max(changes_to);
-                if (self.archive.continues)() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                if (self.continues)() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })
         });
         match read {
             Ok(ControlFlow::Continue(())) => {}
             Ok(ControlFlow::Break(())) => return Err(ArchiveError::Stopped),
-            Err(error) => verification.unreadable(day, error).map_err(failed("read a closed day"))?,
+            Err(error) => verification.unreadable(piece, error).map_err(ArchiveError::failed("read a closed piece"))?,
         }
+
         let report = verification.finish();
-        Ok(first.zip(report.last).map(|((first, previous), last)| {
-            let findings = report.findings_total;
-            ArchivedDay { day, first, previous, last, changes_to, findings }
+        let (Some((first, previous)), Some(last)) = (first, report.last) else { return Ok(None) };
+        let pieces = ArchivedPieces { first: piece.start, last: piece.start, count: 1 };
+        Ok(Some(ArchivedDay {
+            day: piece.day,
+            pieces,
+            first,
+            previous,
+            last,
+            changes_to,
+            findings: report.findings_total,
         }))
     }
 
-    fn check_continues(&self) -> Result<(), ArchiveError> {
-        if (self.archive.continues)() { Ok(()) } else { Err(ArchiveError::Stopped) }
+    fn is_empty(self, piece: Piece) -> bool {
+        self.files.open(piece).and_then(|content| content.length()).is_ok_and(|length| length == 0)
     }
 
-    fn remove(&self, days: &[Day]) -> io::Result<()> {
-        for day in days {
-            for name in self.names(*day)? {
-                self.from.remove(&name)?;
+    fn delete(self, pieces: &[Piece]) -> io::Result<()> {
+        let volume = self.files.volume();
+        for &piece in pieces {
+            for name in names::all_files(self.files.log().region(), piece) {
+                for name in [name.clone() + PART_SUFFIX, name] {
+                    if unless_missing(volume.open(&name))?.is_some() {
+                        volume.remove(&name)?;
+                    }
+                }
             }
+            // After a power cut, the remaining pieces must have no gap between them.
+            volume.sync_names()?;
         }
-        self.from.sync_names()
-    }
-}
 
-fn is_same(one: &dyn VolumeFile, other: &dyn VolumeFile) -> io::Result<bool> {
-    if one.length()? != other.length()? {
-        return Ok(false);
-    }
-    let (mut ours, mut theirs, mut at) = (vec![0; PIECE], vec![0; PIECE], 0);
-    loop {
-        let (read, same) = (one.read_at(&mut ours, at)?, other.read_at(&mut theirs, at)?);
-        if read != same || ours.get(..read) != theirs.get(..read) {
-            return Ok(false);
+        // The next removal needs this space only if the disk is full then.
+        if let Err(error) = keep_space_for_notes(volume, self.files.log(), self.files.keeper()) {
+            tracing::debug!(%error, "no space is kept for the next note of removed audit records");
         }
-        if read == 0 {
-            return Ok(true);
-        }
-        at += u64::try_from(read).unwrap_or(u64::MAX);
+        Ok(())
     }
 }
 
 /// Returns the index of the change that a record of the event `ApplyControlChange` names.
 fn change_recorded_by(line: &[u8]) -> Option<u64> {
-    let mark = str::from_utf8(line).ok()?.contains(APPLY_CONTROL_CHANGE);
-    let event = mark.then(|| RawEvent::parse(line)).flatten()?;
+    let text = str::from_utf8(line).ok().filter(|text| may_contain(text, APPLY_CONTROL_CHANGE))?;
+    let event = RawEvent::parse_text(text)?;
     if event.name == APPLY_CONTROL_CHANGE { event.meridian.control_log_index } else { None }
 }

@@ -1,36 +1,105 @@
-//! The content of a day's file, compressed or not.
+//! The content of a piece's file, compressed or not. Offsets count from the start of the piece's day.
 
 use super::gzip::CompressedDay;
+use super::length;
+use super::zstandard::CompressedPiece;
 use crate::{Volume, VolumeFile};
 use std::io;
 
-/// The content of a day.
+/// The form of a compressed file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Codec {
+    Zstandard,
+    /// The form below format level 10.
+    Gzip,
+}
+
+impl Codec {
+    pub(crate) const ALL: [Self; 2] = [Self::Zstandard, Self::Gzip];
+
+    /// Returns what is added to the name of the plain file.
+    pub(crate) const fn suffix(self) -> &'static str {
+        match self {
+            Self::Zstandard => ".zst",
+            Self::Gzip => ".gz",
+        }
+    }
+}
+
+/// The content of a piece.
 #[derive(Debug)]
-pub(crate) enum Content {
+pub(crate) struct Content {
+    /// Offset of its first byte.
+    start: u64,
+    stored: Stored,
+}
+
+#[derive(Debug)]
+enum Stored {
     Plain(Box<dyn VolumeFile>),
-    Compressed(Box<CompressedDay>),
+    Zstandard(Box<CompressedPiece>),
+    Gzip(Box<CompressedDay>),
 }
 
 impl Content {
+    /// Reads a plain file.
+    pub(crate) const fn plain(file: Box<dyn VolumeFile>) -> Self {
+        Self { start: 0, stored: Stored::Plain(file) }
+    }
+
     /// Opens a compressed file.
-    pub(crate) fn compressed(volume: &dyn Volume, name: &str) -> io::Result<Self> {
-        let day = CompressedDay::open(volume.open(name)?, name)?;
-        Ok(Self::Compressed(Box::new(day)))
+    pub(crate) fn compressed(volume: &dyn Volume, name: &str, codec: Codec) -> io::Result<Self> {
+        let file = volume.open(name)?;
+        let stored = match codec {
+            Codec::Zstandard => Stored::Zstandard(Box::new(CompressedPiece::open(file, name)?)),
+            Codec::Gzip => Stored::Gzip(Box::new(CompressedDay::open(file, name)?)),
+        };
+        Ok(Self { start: 0, stored })
     }
 
-    /// Returns the length in bytes, of the plain file.
+    /// Sets the offset of the first byte.
+    pub(crate) fn starting_at(self, start: u64) -> Self {
+        Self { start, ..self }
+    }
+
+    /// Returns the offset of the first byte.
+    pub(crate) const fn start(&self) -> u64 {
+        self.start
+    }
+
+    /// Returns the length in bytes, before compression.
     pub(crate) fn length(&self) -> io::Result<u64> {
-        match self {
-            Self::Plain(file) => file.length(),
-            Self::Compressed(day) => Ok(day.length()),
+        match &self.stored {
+            Stored::Plain(file) => file.length(),
+            Stored::Zstandard(piece) => Ok(piece.length()),
+            Stored::Gzip(day) => Ok(day.length()),
         }
     }
 
-    /// Reads bytes at an offset in the plain content; fewer than requested only at its end.
-    pub(crate) fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        match self {
-            Self::Plain(file) => file.read_at(buffer, offset),
-            Self::Compressed(day) => day.read_at(buffer, offset),
+    /// Returns the offset after the last byte.
+    pub(crate) fn end(&self) -> io::Result<u64> {
+        Ok(self.start.saturating_add(self.length()?))
+    }
+
+    /// Reads at least one byte at an offset, or none at the end. Decompresses no further block only to fill the buffer.
+    pub(crate) fn read_some(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let distance = offset.checked_sub(self.start).ok_or(io::ErrorKind::InvalidInput)?;
+        match &mut self.stored {
+            Stored::Plain(file) => file.read_at(buffer, distance),
+            Stored::Zstandard(piece) => piece.read_some(buffer, distance),
+            Stored::Gzip(day) => day.read_at(buffer, distance),
         }
+    }
+
+    /// Reads bytes at an offset; fewer than requested only at the end.
+    pub(crate) fn read_at(&mut self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        let mut filled = 0;
+        while let Some(rest) = buffer.get_mut(filled..).filter(|rest| !rest.is_empty()) {
+            match self.read_some(rest, offset.saturating_add(length(filled)))? {
+                0 => break,
+                read => filled += read,
+            }
+        }
+        Ok(filled)
     }
 }

@@ -1,4 +1,5 @@
-//! A day as a gzip file (RFC 1952) that `zcat` can print and that can be read from any offset.
+//! A day as a gzip file (RFC 1952) that `zcat` can print and that can be read from any offset. Days are closed in this
+//! form below format level 10.
 //!
 //! The day is divided into blocks of equal length, each compressed as a gzip member. Before them is an empty member,
 //! whose extra field lists the offsets of the others in little-endian order:
@@ -9,25 +10,23 @@
 //!
 //! A reader checks that each member ends where the next one begins, so that the list and `zcat` agree.
 
-use super::length;
+use super::{BLOCK, length};
 use crate::VolumeFile;
+use crate::volume::{Appender, FileFrom};
 use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use flate2::{Compression, GzBuilder};
-use sha2::{Digest as _, Sha256};
 use std::io::{self, BufReader, Read, Write};
 use std::sync::Arc;
 
 /// Identifies the subfield with the list.
 const SUBFIELD: [u8; 2] = *b"MA";
-/// Length of a block, in bytes: a reader decompresses half of it on average before the place that it wants.
-const BLOCK: u64 = 1024 * 1024;
 /// Most blocks, because an extra field has at most 65,535 bytes. A longer day has longer blocks.
 const BLOCKS_MAX: u64 = 8_000;
 /// DEFLATE yields at most this many bytes for one: a match of 258 bytes takes two bits.
 const EXPANSION_MAX: u64 = 1_032;
 /// Bytes that are read and compressed at once.
-const PIECE: usize = 256 * 1024;
+const CHUNK: usize = 256 * 1024;
 
 /// The positions of a day's blocks.
 #[derive(Debug, PartialEq, Eq)]
@@ -82,8 +81,7 @@ fn block_length(day_length: u64) -> u64 {
     BLOCK.max(day_length.div_ceil(BLOCKS_MAX))
 }
 
-/// Compresses a day into an empty file, and returns the SHA-256 of the day. Calls `may_continue` before each piece of
-/// 256 KiB, and returns its error.
+/// Compresses a day into an empty file. Calls `may_continue` before each 256 KiB, and returns its error.
 ///
 /// # Errors
 /// Errors of reading and writing, and that of `may_continue`.
@@ -91,11 +89,10 @@ pub(crate) fn compress(
     day: &dyn VolumeFile,
     to: &mut dyn VolumeFile,
     may_continue: &dyn Fn() -> io::Result<()>,
-) -> io::Result<[u8; 32]> {
+) -> io::Result<()> {
     let mut index = Index::new(day.length()?);
     let mut out = Appender { end: length(index.member()?.len()), file: to };
-    let mut digest = Sha256::new();
-    let mut buffer = vec![0; PIECE];
+    let mut buffer = vec![0; CHUNK];
     let mut at = 0_u64;
     for place in &mut index.places {
         *place = out.end;
@@ -103,35 +100,15 @@ pub(crate) fn compress(
         let mut member = GzEncoder::new(&mut out, Compression::default());
         while at < end {
             may_continue()?;
-            let wanted = usize::try_from(end - at).unwrap_or(usize::MAX).min(PIECE);
+            let wanted = usize::try_from(end - at).unwrap_or(usize::MAX).min(CHUNK);
             let read = day.read_at(buffer.get_mut(..wanted).unwrap_or_default(), at)?;
-            let piece = buffer.get(..read).filter(|piece| !piece.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
-            digest.update(piece);
-            member.write_all(piece)?;
-            at += length(piece.len());
+            let chunk = buffer.get(..read).filter(|chunk| !chunk.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?;
+            member.write_all(chunk)?;
+            at += length(chunk.len());
         }
         member.finish()?;
     }
-    out.file.write_at(&index.member()?, 0)?;
-    Ok(digest.finalize().into())
-}
-
-/// Appends to a file.
-struct Appender<'a> {
-    file: &'a mut dyn VolumeFile,
-    end: u64,
-}
-
-impl Write for Appender<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write_at(bytes, self.end)?;
-        self.end += length(bytes.len());
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    out.file.write_at(&index.member()?, 0)
 }
 
 /// A compressed day, read like a plain file in bounded memory.
@@ -157,21 +134,6 @@ struct Block {
 }
 
 type Member = GzDecoder<BufReader<FileFrom>>;
-
-/// Reads a file from an offset on.
-#[derive(Debug)]
-struct FileFrom {
-    file: Arc<dyn VolumeFile>,
-    place: u64,
-}
-
-impl Read for FileFrom {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.file.read_at(buffer, self.place)?;
-        self.place += length(read);
-        Ok(read)
-    }
-}
 
 impl CompressedDay {
     /// Opens a file.

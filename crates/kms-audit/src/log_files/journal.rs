@@ -15,7 +15,7 @@ impl LogFiles {
     pub fn last_journaled(&self) -> io::Result<Option<u64>> {
         let mut last = None;
         read(&*self.volume, &self.log, |_, sealed| {
-            last = Some(sealed.sequence).filter(|_| self.days.last() == Some(&sealed.day));
+            last = Some(sealed.sequence).filter(|_| self.pieces.last().is_some_and(|piece| piece.day == sealed.day));
             true
         })?;
         Ok(last)
@@ -34,7 +34,7 @@ pub(crate) fn read(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         opened => opened?.length()?,
     };
-    let lines = |start| volume.open(&name).map(|file| Lines::new(Content::Plain(file), start));
+    let lines = |start| volume.open(&name).map(|file| Lines::new(Content::plain(file), start));
     let mut halves = Vec::new();
     for start in [0, length / 2] {
         let first = lines(start)?.next_line()?.and_then(|line| whole(&chain, &line).map(|sealed| sealed.sequence));

@@ -1,25 +1,19 @@
-//! Finds a record by its sequence number, which increases from line to line and from file to file, or by its time.
+//! Finds a record by its sequence number, which increases from line to line and from piece to piece.
 
-use super::{LineKind, LogFiles};
+use super::{BLOCK, LineKind, LogFiles, Piece, unless_missing};
 use crate::chain::SealedLine;
-use crate::history::{CLOCK_STEP_MAX, time_after};
-use crate::{Chain, Cursor, Day, Head};
-use kms_types::Timestamp;
+use crate::{Chain, Cursor, Head};
 use std::io;
 
-/// Size of the part of a file that is read sequentially, in bytes.
-const READ_AT_ONCE: u64 = 1024 * 1024;
-
 impl LogFiles {
-    /// Returns the record with a sequence number; `None` if it is missing or altered. Reads about 1 MiB of a plain file
-    /// of any length.
+    /// Returns the record with a sequence number; `None` if it is missing or altered. Finds it by bisection.
     ///
     /// # Errors
     /// When a file cannot be read.
     pub fn record(&self, sequence: u64) -> io::Result<Option<Head>> {
-        let Some(Cursor { day, offset }) = self.shortly_before(sequence)? else { return Ok(None) };
+        let Some((piece, offset)) = self.shortly_before(sequence)? else { return Ok(None) };
         let chain = Chain::new(self.log().clone());
-        let mut lines = self.lines(day, offset)?;
+        let mut lines = self.lines(piece, offset)?;
         while let Some(line) = lines.next_line()? {
             let Some(read) = SealedLine::parse(line.bytes) else { continue };
             if read.sequence >= sequence {
@@ -35,8 +29,9 @@ impl LogFiles {
     /// # Errors
     /// When a file cannot be read.
     pub fn position_after(&self, sequence: u64) -> io::Result<Option<Cursor>> {
-        let Some(mut position) = self.shortly_before(sequence)? else { return Ok(None) };
-        let mut lines = self.lines(position.day, position.offset)?;
+        let Some((piece, offset)) = self.shortly_before(sequence)? else { return Ok(None) };
+        let mut position = Cursor { day: piece.day, offset };
+        let mut lines = self.lines(piece, offset)?;
         while let Some(line) = lines.next_line()?.filter(|line| line.kind != LineKind::Unfinished) {
             let Some(read) = SealedLine::parse(line.bytes) else { continue };
             if read.sequence <= sequence {
@@ -49,47 +44,60 @@ impl LogFiles {
         Ok(Some(position))
     }
 
-    /// Returns the start of a line in a day, before which all records are older than `time`.
-    pub(crate) fn offset_before(&self, day: Day, time: Timestamp) -> io::Result<u64> {
-        let (mut from, mut to) = (0, self.open(day)?.length()?);
-        while to - from > READ_AT_ONCE {
+    /// Returns the start of a line, at most one block before the place of the record with a sequence number.
+    fn shortly_before(&self, sequence: u64) -> io::Result<Option<(Piece, u64)>> {
+        let Some(piece) = self.piece_with(sequence)? else { return Ok(None) };
+
+        let mut from = piece.start;
+        let mut to = self.open(piece)?.end()?;
+        while to.saturating_sub(from) > BLOCK {
             let middle = from + (to - from) / 2;
-            match time_after(self, Cursor { day, offset: middle })? {
-                Some(found) if found.plus(CLOCK_STEP_MAX) < time => from = middle,
+            match self.first_from(piece, middle, to)? {
+                Some((offset, found)) if found <= sequence => from = offset,
                 Some(_) | None => to = middle,
             }
         }
-        if from == 0 {
-            return Ok(0);
-        }
-        Ok(self.lines(day, from)?.next_line()?.map_or(from, |partial| partial.end))
+        Ok(Some((piece, from)))
     }
 
-    /// Returns the start of a line, at most 1 MiB before the place of the record with a sequence number.
-    fn shortly_before(&self, sequence: u64) -> io::Result<Option<Cursor>> {
-        for day in self.days().iter().rev().copied() {
-            if self.first_from(day, 0, u64::MAX)?.is_none_or(|(_, first)| first > sequence) {
-                continue;
-            }
-            let (mut from, mut to) = (0, self.open(day)?.length()?);
-            while to.saturating_sub(from) > READ_AT_ONCE {
-                let middle = from + (to - from) / 2;
-                match self.first_from(day, middle, to)? {
-                    Some((offset, found)) if found <= sequence => from = offset,
-                    Some(_) | None => to = middle,
+    /// Returns the last piece that begins with a record up to a sequence number.
+    fn piece_with(&self, sequence: u64) -> io::Result<Option<Piece>> {
+        let mut candidates = self.pieces().to_vec();
+        let mut found = None;
+        // A damaged piece matters only if no readable piece shows that the record is elsewhere.
+        let mut damaged: Vec<(Piece, io::Error)> = Vec::new();
+
+        // Most records that are asked for are recent.
+        let mut probe = candidates.len().saturating_sub(1);
+        while let Some(&piece) = candidates.get(probe) {
+            match unless_missing(self.first_from(piece, piece.start, u64::MAX)).map(Option::flatten) {
+                Ok(Some((_, first))) if first <= sequence => {
+                    found = Some(piece);
+                    candidates.drain(..=probe);
+                    damaged.retain(|(other, _)| *other > piece);
                 }
+                Ok(Some(_)) => {
+                    candidates.truncate(probe);
+                    damaged.retain(|(other, _)| *other < piece);
+                }
+                Ok(None) => _ = candidates.remove(probe),
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    damaged.push((candidates.remove(probe), error));
+                }
+                Err(error) => return Err(error),
             }
-            return Ok(Some(Cursor { day, offset: from }));
+            probe = candidates.len() / 2;
         }
-        Ok(None)
+
+        damaged.pop().map_or(Ok(found), |(_, error)| Err(error))
     }
 
     /// Returns position and sequence number of the first record that begins after an offset (or at the beginning of the
-    /// file) and before `to`.
-    fn first_from(&self, day: Day, offset: u64, to: u64) -> io::Result<Option<(u64, u64)>> {
-        let mut lines = self.lines(day, offset)?;
+    /// piece) and before `to`.
+    fn first_from(&self, piece: Piece, offset: u64, to: u64) -> io::Result<Option<(u64, u64)>> {
+        let mut lines = self.lines(piece, offset)?;
         // The first line may have begun before the offset.
-        let mut is_partial = offset > 0;
+        let mut is_partial = offset > piece.start;
         while let Some(line) = lines.next_line()?.filter(|line| line.offset < to) {
             let read = SealedLine::parse(line.bytes).filter(|_| line.kind == LineKind::Whole && !is_partial);
             if let Some(read) = read {

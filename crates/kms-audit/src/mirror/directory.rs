@@ -2,7 +2,8 @@
 
 use super::{Mirror, MirrorError, head_before};
 use crate::chain::SealedLine;
-use crate::compression::compress_day;
+use crate::compression::write_durably;
+use crate::log_files::unless_missing;
 use crate::writer::head_note::HeadFile;
 use crate::{DiskVolume, Event, Filter, Head, LogFiles, LogName, Volume as _, VolumeFile, tail};
 use kms_types::{ClusterId, RegionName};
@@ -11,7 +12,6 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// The file with the cluster's name.
 const CLUSTER_FILE: &str = "cluster";
@@ -82,23 +82,26 @@ impl MirrorDirectory {
         Ok(regions.into_iter().map(of_region).collect::<io::Result<Vec<_>>>()?.concat())
     }
 
-    /// Compresses the closed days whose files have not changed since a time. Stops soon after `continues` returns `false`.
-    ///
-    /// # Errors
-    /// The first failure, after all days were tried. Their plain files are unchanged.
-    pub fn compress(&self, unchanged_since: SystemTime, continues: &dyn Fn() -> bool) -> io::Result<()> {
-        let mut first = Ok(());
-        for MirroredLog { folder, files } in Self::logs(&self.root)? {
-            let closed = files.days().split_last().map(|(_, closed)| closed).unwrap_or_default();
-            for day in closed.iter().copied().filter(|day| !files.is_compressed(*day) && continues()) {
-                let file = folder.join(files.name(day));
-                if std::fs::metadata(&file)?.modified()? <= unchanged_since {
-                    let done = compress_day(&DiskVolume::for_group(folder.clone()), files.log(), day, continues);
-                    first = first.and(done.map_err(|error| io::Error::other(format!("{}: {error}", file.display()))));
-                }
-            }
+    pub(super) fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// Returns the free space of the mirror's volume, in bytes.
+    pub(super) fn free(&self) -> io::Result<u64> {
+        DiskVolume::new(self.root.clone()).free()
+    }
+
+    /// Names the cluster in an existing directory that gets this mirror's old pieces.
+    pub(super) fn mark_archive(&self, archive: &Path) -> io::Result<()> {
+        let expected = format!("{}\n", self.cluster);
+        match unless_missing(std::fs::read_to_string(archive.join(CLUSTER_FILE)))? {
+            Some(found) if found == expected => Ok(()),
+            Some(found) => Err(io::Error::other(MirrorError::OtherCluster(found.trim_end().to_owned()))),
+            None => write_durably(&DiskVolume::for_group(archive.to_owned()), CLUSTER_FILE, |_, file| {
+                file.write_at(expected.as_bytes(), 0)?;
+                file.sync()
+            }),
         }
-        first
     }
 }
 
@@ -108,11 +111,12 @@ impl MirroredLog {
     /// # Errors
     /// When a file cannot be read.
     pub fn before(&self) -> io::Result<Option<Head>> {
-        let Some(day) = self.files.days().first() else { return Ok(None) };
-        let mut lines = self.files.lines(*day, 0)?;
-        while let Some(line) = lines.next_line()? {
-            if let Some(record) = SealedLine::parse(line.bytes) {
-                return Ok(Some(head_before(&record)));
+        for &piece in self.files.pieces() {
+            let Some(mut lines) = unless_missing(self.files.lines(piece, piece.start))? else { continue };
+            while let Some(line) = lines.next_line()? {
+                if let Some(record) = SealedLine::parse(line.bytes) {
+                    return Ok(Some(head_before(&record)));
+                }
             }
         }
         Ok(None)
@@ -138,7 +142,8 @@ impl MirroredLog {
 
 pub(super) fn logs_in(directory: &Path, log: &LogName) -> io::Result<Vec<MirroredLog>> {
     let listed = folders(directory)?.into_iter().map(|(_, folder)| {
-        Ok(MirroredLog { files: LogFiles::of(Arc::new(DiskVolume::new(folder.clone())), log.clone())?, folder })
+        let files = LogFiles::of(Arc::new(DiskVolume::for_group(folder.clone())), log.clone())?;
+        Ok(MirroredLog { files: files.of_mirror(), folder })
     });
     listed.collect()
 }
@@ -165,7 +170,7 @@ pub(super) fn create_next_folder(directory: &Path) -> io::Result<()> {
 }
 
 /// Creates a durable folder that its group can read, unless it exists.
-fn create_folder(folder: &Path) -> io::Result<()> {
+pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o750).create(folder) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created.and_then(|()| File::open(folder.join(".."))?.sync_all()),

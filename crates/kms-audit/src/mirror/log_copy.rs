@@ -1,10 +1,10 @@
-//! The copy of one unbroken chain. Its files have the names and the bytes of the Region's.
+//! The copy of one unbroken chain. Its days have the bytes of the Region's, in pieces of the mirror's own.
 
 use super::{MirrorError, continues, head_before, head_of};
 use crate::chain::SealedLine;
-use crate::log_files::{LineKind, day_file};
+use crate::log_files::{LineKind, plain_file};
 use crate::writer::head_note::{HeadFile, HeadNote};
-use crate::{Chain, Day, Head, LogFiles, LogName, Volume};
+use crate::{Chain, Cursor, Head, LogFiles, LogName, Piece, Volume};
 use std::io;
 use std::sync::Arc;
 
@@ -16,6 +16,10 @@ pub struct LogCopy {
     head_file: HeadFile,
     /// The end of the verified records; `None` before the first one.
     end: Option<HeadNote>,
+    /// The start of the piece in which `end` is.
+    piece_start: u64,
+    /// The length at which a piece is closed.
+    piece_bytes: u64,
 }
 
 impl LogCopy {
@@ -28,29 +32,47 @@ impl LogCopy {
         let (head_file, mut end) = HeadFile::open(&*volume, &log)?.ok_or(MirrorError::InUse)?;
         let (files, chain) = (LogFiles::of(Arc::clone(&volume), log.clone())?, Chain::new(log));
         let is_intact = match end {
-            Some(HeadNote { day, offset: 0, .. }) => files.days().last().is_none_or(|last| *last <= day),
+            Some(HeadNote { day, offset: 0, .. }) => files.pieces().last().is_none_or(|last| *last <= day.into()),
             Some(HeadNote { day, offset, head, .. }) => {
                 files.record(head.sequence)? == Some(head)
                     && files.position_after(head.sequence)?.is_some_and(|at| (at.day, at.offset) == (day, offset))
             }
-            None => files.days().is_empty(),
+            None => files.pieces().is_empty(),
         };
         if !is_intact {
             return Err(MirrorError::Damaged);
         }
-        if let Some(end) = end.as_mut().filter(|end| files.days().contains(&end.day)) {
-            let mut lines = files.lines(end.day, end.offset)?;
+
+        let piece = end.and_then(|end| files.piece_at(Cursor { day: end.day, offset: end.offset }));
+        if let Some((end, piece)) = end.as_mut().zip(piece) {
+            // A compressed piece is the last one only if another program has removed later files.
+            if !files.is_plain(piece) {
+                return Err(MirrorError::Damaged);
+            }
+            let mut lines = files.lines(piece, end.offset)?;
             while let Some(line) = lines.next_line()?.filter(|line| line.kind == LineKind::Whole) {
                 let is_next = |it: &SealedLine<'_>| continues(end.head, it) && chain.hash_of(it) == it.hash;
                 let Some(record) = SealedLine::parse(line.bytes).filter(is_next) else { break };
                 (end.head, end.offset) = (head_of(&record), line.end);
             }
             // A killed mirror may have left records that are only in the page cache.
-            volume.open_or_create(&files.name(end.day))?.sync()?;
+            volume.open_or_create(&files.name(piece))?.sync()?;
             volume.sync_names()?;
         }
-        let has_records = |end: &HeadNote| end.offset > 0 || files.days().first().is_some_and(|first| *first < end.day);
-        Ok(Self { end: end.filter(has_records), volume, chain, head_file })
+
+        let has_records =
+            |end: &HeadNote| end.offset > 0 || files.pieces().first().is_some_and(|first| first.day < end.day);
+        let piece_start = piece.map_or(0, |piece| piece.start);
+        Ok(Self { end: end.filter(has_records), piece_start, piece_bytes: u64::MAX, volume, chain, head_file })
+    }
+
+    /// Begins another piece whenever the open one has this many bytes.
+    pub const fn close_pieces_at(&mut self, bytes: u64) {
+        self.piece_bytes = bytes;
+    }
+
+    pub(super) fn free(&self) -> io::Result<u64> {
+        self.volume.free()
     }
 
     /// Returns the last record, which is durable.
@@ -81,26 +103,29 @@ impl LogCopy {
             let (Some((_, first)), Some((_, last))) = (of_day.first(), of_day.last()) else { continue };
             let mut end = match self.end {
                 // A closed day never changes, whatever day a record names.
-                Some(end) if end.day >= first.day => end,
-                Some(_) | None => self.begin_day(first.day, head_before(first))?,
+                Some(end) if end.day >= first.day && end.offset - self.piece_start < self.piece_bytes => end,
+                Some(end) if end.day >= first.day => self.begin(Piece { day: end.day, start: end.offset }, end.head)?,
+                Some(_) | None => self.begin(first.day.into(), head_before(first))?,
             };
             let mut bytes = Vec::with_capacity(of_day.iter().map(|(line, _)| line.len() + 1).sum());
             for (line, _) in of_day {
                 bytes.extend_from_slice(line.as_bytes());
                 bytes.push(b'\n');
             }
-            let mut file = self.volume.open_or_create(&day_file(self.chain.log().region(), end.day))?;
-            if file.length()? < end.offset {
+
+            let piece = Piece { day: end.day, start: self.piece_start };
+            let mut file = self.volume.open_or_create(&plain_file(self.chain.log().region(), piece))?;
+            let stored = end.offset - piece.start;
+            if file.length()? < stored {
                 return Err(io::Error::other("another program has deleted or truncated the newest file"));
             }
-            file.write_at(&bytes, end.offset)?;
-            let is_new = end.offset == 0;
+            file.write_at(&bytes, stored)?;
             (end.head, end.offset) = (head_of(last), end.offset + bytes.len() as u64);
-            if file.length()? > end.offset {
-                file.set_length(end.offset)?;
+            if file.length()? > end.offset - piece.start {
+                file.set_length(end.offset - piece.start)?;
             }
             file.sync()?;
-            if is_new {
+            if stored == 0 {
                 self.volume.sync_names()?;
             }
             self.head_file.write(&end)?;
@@ -115,11 +140,13 @@ impl LogCopy {
         self.end.map_or(Ok(()), |end| self.head_file.write(&end))
     }
 
-    /// Names a day in the head file before its file exists, so that only that file can have an incomplete end.
-    fn begin_day(&mut self, day: Day, head: Head) -> io::Result<HeadNote> {
+    /// Names a piece in the head file before its file exists, so that only that file can have an incomplete end.
+    fn begin(&mut self, piece: Piece, head: Head) -> io::Result<HeadNote> {
         self.trim()?;
-        let end = HeadNote { day, offset: 0, head, clean: false, unrecorded: None };
-        self.head_file.write(&end).map(|()| end)
+        let end = HeadNote { day: piece.day, offset: piece.start, head, clean: false, unrecorded: None };
+        self.head_file.write(&end)?;
+        self.piece_start = piece.start;
+        Ok(end)
     }
 
     /// Removes what an interrupted write has left after the last record.
@@ -127,11 +154,12 @@ impl LogCopy {
         let files = LogFiles::of(Arc::clone(&self.volume), self.chain.log().clone())?;
         let Some(end) = self.end else {
             // No file has a record, and the first one may be of another day.
-            return files.days().iter().try_for_each(|day| self.volume.remove(&files.name(*day)));
+            return files.pieces().iter().try_for_each(|piece| self.volume.remove(&files.name(*piece)));
         };
-        if files.days().contains(&end.day) && files.open(end.day)?.length()? > end.offset {
-            let mut file = self.volume.open_or_create(&files.name(end.day))?;
-            file.set_length(end.offset)?;
+        let piece = Piece { day: end.day, start: self.piece_start };
+        if files.is_plain(piece) && files.open(piece)?.end()? > end.offset {
+            let mut file = self.volume.open_or_create(&files.name(piece))?;
+            file.set_length(end.offset - piece.start)?;
             file.sync()?;
         }
         Ok(())

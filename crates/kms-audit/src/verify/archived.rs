@@ -1,16 +1,18 @@
-//! Archived days whose files are missing: their notes are used in place of the records.
+//! Removed pieces whose files are missing: their notes are used in place of the records.
+//!
+//! A note fixes the chain only at both ends of a day's pieces. So if one of them is missing, the others are not read.
 
 use super::{Evidence, Flaw};
-use crate::{ArchiveNote, ArchivedDay, Day, LogName};
+use crate::{ArchiveNote, ArchivedDay, Day, LogFiles, LogName, Piece, RecordHash, SignedArchiveNote, Verifier};
 use kms_types::Timestamp;
 use std::collections::BTreeMap;
 
-/// Consecutive days of one note that were not read.
+/// Consecutive records of one note that were not read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadDays {
     /// When they were moved.
     pub time: Timestamp,
-    /// Where they were moved to.
+    /// Where they were moved to; empty if they have expired.
     pub place: String,
     /// The first and the last day.
     pub days: (Day, Day),
@@ -48,28 +50,92 @@ impl UnreadDays {
 impl std::fmt::Display for UnreadDays {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { days: (from, to), records: (first, last), place, .. } = self;
+        if place.is_empty() {
+            return write!(f, "records {first} to {last} ({from} to {to}) have expired");
+        }
         write!(f, "records {first} to {last} ({from} to {to}) were moved to {place} and were not read")
     }
 }
 
-/// The days in notes that the Region has signed.
+/// The pieces in notes that a Region has signed.
 #[derive(Debug)]
-pub(super) struct Archived {
-    days: BTreeMap<Day, (ArchivedDay, UnreadDays)>,
+pub(super) struct Archived<'a> {
+    log: LogName,
+    verifier: &'a dyn Verifier,
+    /// By their first and last piece. A later note of the same pieces replaces an earlier one.
+    waiting: BTreeMap<(Piece, Piece), (ArchivedDay, UnreadDays)>,
+    /// The last piece that a note has replaced.
+    passed_to: Option<Piece>,
+    /// For each piece that was read, the sequence number of its first record and the hash before it.
+    starts: BTreeMap<Piece, (u64, RecordHash)>,
     flaws: Vec<Flaw>,
 }
 
-impl Archived {
-    pub(super) fn new(log: &LogName, evidence: &Evidence<'_>) -> Self {
-        let (mut days, mut flaws) = (BTreeMap::new(), Vec::new());
+/// Pieces that their note replaces.
+#[derive(Debug)]
+pub(super) struct Passed {
+    pub(super) day: ArchivedDay,
+    pub(super) unread: UnreadDays,
+    /// Whether verification has already passed their first record. That happens if they were removed while it ran, or if
+    /// a removal was interrupted and repeated.
+    pub(super) overlaps: bool,
+}
+
+impl<'a> Archived<'a> {
+    pub(super) fn new(log: &LogName, evidence: &Evidence<'a>) -> Self {
+        let mut archived = Self {
+            log: log.clone(),
+            verifier: evidence.verifier,
+            waiting: BTreeMap::new(),
+            passed_to: None,
+            starts: BTreeMap::new(),
+            flaws: Vec::new(),
+        };
         for signed in evidence.archived {
-            if signed.note.log != *log || !signed.is_genuine(evidence.verifier) {
-                flaws.push(Flaw::ArchiveNote);
-                continue;
+            if archived.is_genuine(signed) {
+                signed.note.days.iter().for_each(|day| archived.add(&signed.note, day));
+            } else {
+                archived.flaws.push(Flaw::ArchiveNote);
             }
-            days.extend(signed.note.days.iter().map(|day| (day.day, (*day, UnreadDays::of(&signed.note, day)))));
         }
-        Self { days, flaws }
+        archived
+    }
+
+    fn is_genuine(&self, signed: &SignedArchiveNote) -> bool {
+        signed.note.log == self.log && signed.is_genuine(self.verifier)
+    }
+
+    fn add(&mut self, note: &ArchiveNote, day: &ArchivedDay) {
+        self.waiting.insert((day.first_piece(), day.last_piece()), (*day, UnreadDays::of(note, day)));
+    }
+
+    /// Drops the notes whose pieces are all among the files, because those are read.
+    pub(super) fn forget_present(&mut self, files: &LogFiles) {
+        self.waiting.retain(|_, (day, _)| !files.has_all_of(day));
+    }
+
+    /// Adds the latest of the notes that describes a piece. Returns whether there is one.
+    pub(super) fn add_note_of(&mut self, piece: Piece, notes: &[SignedArchiveNote]) -> bool {
+        for signed in notes.iter().rev() {
+            let day = signed.note.days.iter().find(|day| (day.first_piece()..=day.last_piece()).contains(&piece));
+            if let Some(day) = day
+                && self.is_genuine(signed)
+            {
+                self.add(&signed.note, day);
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Stores how a piece begins.
+    pub(super) fn saw_start(&mut self, piece: Piece, sequence: u64, previous: RecordHash) {
+        self.starts.insert(piece, (sequence, previous));
+    }
+
+    /// Returns whether a note has replaced the piece.
+    pub(super) fn has_passed(&self, piece: Piece) -> bool {
+        Some(piece) <= self.passed_to
     }
 
     /// Takes the flaws of the notes.
@@ -77,16 +143,14 @@ impl Archived {
         std::mem::take(&mut self.flaws)
     }
 
-    /// Takes the first day before the next file. Drops the note of that file's own day, because the file is read.
-    pub(super) fn next_before(&mut self, file: Option<Day>) -> Option<(ArchivedDay, UnreadDays)> {
-        let (day, archived) = self.days.pop_first()?;
-        match file {
-            Some(file) if day > file => {
-                self.days.insert(day, archived);
-                None
-            }
-            Some(file) if day == file => None,
-            Some(_) | None => Some(archived),
-        }
+    /// Takes the first pieces that begin with a file or before it; without a file, the first ones that are left.
+    pub(super) fn next_up_to(&mut self, file: Option<Piece>) -> Option<Passed> {
+        let first = self.waiting.first_entry().filter(|entry| file.is_none_or(|file| entry.key().0 <= file))?;
+        let (day, unread) = first.remove();
+
+        let was_read = self.starts.get(&day.first_piece()) == Some(&(day.first, day.previous));
+        let overlaps = was_read || self.has_passed(day.first_piece());
+        self.passed_to = self.passed_to.max(Some(day.last_piece()));
+        Some(Passed { day, unread, overlaps })
     }
 }

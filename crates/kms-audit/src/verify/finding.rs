@@ -1,14 +1,14 @@
 //! Flaws of a log and their positions.
 
-use crate::{CheckpointFault, Day, RecordHash};
+use crate::{CheckpointFault, Day, Piece, RecordHash};
 use kms_types::RegionName;
 use std::fmt;
 
 /// One flaw and its position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// Day of the file; `None` if it is not in a file.
-    pub day: Option<Day>,
+    /// The piece of the file; `None` if it is not in a file.
+    pub piece: Option<Piece>,
     /// Line in the file, from one.
     pub line: Option<u64>,
     /// Sequence number of the record at this position in the chain, if known.
@@ -81,6 +81,9 @@ pub enum Flaw {
     /// A note of archived days was not signed by the Region.
     #[error("of the notes on archived days is not signed by the Region")]
     ArchiveNote,
+    /// The summary of the piece is not that of its records, so searches may miss some.
+    #[error("the summary does not match the records; delete its file, and it is built again")]
+    Summary,
     /// The record with this sequence number differs from the known one: the log was rewritten.
     #[error("differs from the known record, which has the hash {known}")]
     Contradicted {
@@ -104,14 +107,23 @@ pub enum Flaw {
     StrayCheckpoint,
 }
 
+impl Finding {
+    /// Returns the day of the file; `None` if the flaw is not in a file.
+    #[must_use]
+    pub fn day(&self) -> Option<Day> {
+        self.piece.map(|piece| piece.day)
+    }
+}
+
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (self.day, self.line) {
-            (Some(day), Some(line)) => write!(f, "{day} line {line}: ")?,
-            (Some(day), None) => write!(f, "{day}: ")?,
+        match (self.piece, self.line) {
+            (Some(piece), Some(line)) => write!(f, "{piece} line {line}: ")?,
+            (Some(piece), None) => write!(f, "{piece}: ")?,
             (None, _) => {}
         }
         match self.sequence {
+            _ if self.flaw == Flaw::Summary => write!(f, "{}", self.flaw),
             Some(sequence) => write!(f, "record {sequence} {}", self.flaw),
             None => write!(f, "a line {}", self.flaw),
         }

@@ -28,6 +28,17 @@ impl DiskVolume {
         Self { directory, mode: 0o640 }
     }
 
+    fn list(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in std::fs::read_dir(&self.directory)? {
+            // A file of the log always has a name in UTF-8.
+            if let Ok(name) = entry?.file_name().into_string() {
+                names.push(name);
+            }
+        }
+        Ok(names)
+    }
+
     fn open_with(&self, options: &OpenOptions, name: &str) -> io::Result<Box<dyn VolumeFile>> {
         let path = self.directory.join(name);
         let file = options.open(&path)?;
@@ -38,12 +49,15 @@ impl DiskVolume {
 
 impl Volume for DiskVolume {
     fn names(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.directory)? {
-            // A file of the log always has a name in UTF-8.
-            if let Ok(name) = entry?.file_name().into_string() {
-                names.push(name);
-            }
+        let modified = || std::fs::metadata(&self.directory)?.modified();
+        let before = modified()?;
+        let mut names = self.list()?;
+
+        // A listing can miss both names of a piece that is compressed meanwhile. The next listing has the new one.
+        if modified()? != before {
+            names.extend(self.list()?);
+            names.sort_unstable();
+            names.dedup();
         }
         Ok(names)
     }

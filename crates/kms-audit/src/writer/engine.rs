@@ -3,14 +3,14 @@
 //! A record is acknowledged only after the sync that covers it. After a failure the writer refuses records, removes
 //! unsynced bytes, and tries again until it can write a record of the failure.
 
-use super::day_file::{DayFile, Taken};
 use super::head_note::{HeadFile, HeadNote, Unrecorded};
 use super::journal::Journal;
 use super::opening::Opened;
+use super::piece_file::{PieceFile, Taken};
 use super::reserve::Reserve;
 use super::trouble::{Trouble, TroubleKind};
 use super::{AuditError, Pending, Priority, Receipt, Shared, Unrecordable, WriterOptions, WriterPorts};
-use crate::{Chain, Day, Gap, Head, LogEvent, Record, ServiceEvent, ServiceRecord, Started};
+use crate::{Chain, Day, Gap, Head, LogEvent, Piece, Record, Retention, ServiceEvent, ServiceRecord, Started};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,9 +26,14 @@ pub(super) struct Engine {
     /// The last durable record.
     head: Head,
     /// The file that is being written; `None` before the first record.
-    file: Option<DayFile>,
-    /// The day before which no file is opened again.
-    day: Day,
+    file: Option<PieceFile>,
+    /// The piece before which no file is opened again.
+    piece: Piece,
+    /// The length at which the open piece is closed.
+    piece_bytes: u64,
+    /// What that length follows from.
+    fixed_piece_bytes: Option<u64>,
+    retention: Retention,
     /// Whether the file ends within a line, so that an end of line must precede the next record.
     missing_line_end: bool,
     head_file: Arc<Mutex<HeadFile>>,
@@ -58,7 +63,10 @@ impl Engine {
             chain: opened.chain,
             head: opened.head,
             file: opened.file,
-            day: opened.day,
+            piece: opened.piece,
+            piece_bytes: 0,
+            fixed_piece_bytes: options.piece_bytes,
+            retention: options.retention,
             missing_line_end: opened.missing_line_end,
             head_file: Arc::new(Mutex::new(opened.head_file)),
             noted: None,
@@ -71,6 +79,7 @@ impl Engine {
             shared,
             buffer: Vec::new(),
         };
+        engine.choose_piece_bytes();
         if let Err(error) = engine.catch_up() {
             engine.fail(&error);
         }
@@ -106,7 +115,7 @@ impl Engine {
         let mut day = None;
         let mut taken = VecDeque::new();
         while let Some(next) = waiting.front() {
-            let its_day = next.record.day().max(self.day);
+            let its_day = next.record.day().max(self.piece.day);
             // A late record goes into the file of the record before it, so that the files have the order of the chain.
             let file_day = day.map_or(its_day, |day| its_day.max(day));
             if day.is_some_and(|day| day != file_day) || self.admits(next.priority).is_err() {
@@ -162,17 +171,35 @@ impl Engine {
         }
         self.head = head;
         self.missing_line_end = false;
-        // The head file must name this day before the former one counts as closed. A start after a crash reads the file
-        // that the head file names, so that file must not be moved yet. After an error the next record tries again.
-        if self.shared.closing.open_day() != Some(day) && self.note(false).is_ok() {
-            self.shared.closing.opened(day);
-        }
+        // After an error the next record tries again.
+        self.report_open_piece().unwrap_or_default();
         Ok(heads)
     }
 
-    /// Opens the file of a day unless it is open. The previous file is complete and synced then.
+    /// Lets the earlier pieces count as closed. The head file must name the open piece first: a start after a crash reads
+    /// the file that it names, so that file must not be moved yet.
+    fn report_open_piece(&mut self) -> io::Result<()> {
+        if self.shared.closing.open_piece() != Some(self.piece) {
+            self.note(false)?;
+            self.shared.closing.opened(self.piece);
+        }
+        Ok(())
+    }
+
+    /// Closes the open piece now, unless it is empty. This needs no space, so it works on a full disk.
+    pub(super) fn close_piece(&mut self) -> io::Result<()> {
+        // After an error the next file may exist, so no further record must go into this one.
+        self.piece_bytes = 0;
+        let closed = self.open(self.piece.day).and_then(|()| self.report_open_piece());
+        if let Err(error) = &closed {
+            self.fail(error);
+        }
+        closed
+    }
+
+    /// Opens the piece for the next records of a day, unless it is open. The previous file is complete and synced then.
     fn open(&mut self, day: Day) -> io::Result<()> {
-        if self.file.as_ref().is_some_and(|file| file.day() == day) {
+        if self.file.as_ref().is_some_and(|file| file.piece().day == day && !self.is_complete(file)) {
             return Ok(());
         }
         self.replace_if_taken()?;
@@ -180,10 +207,24 @@ impl Engine {
             // Only the last file can have an incomplete end.
             before.settle(&mut self.journal)?;
         }
-        self.file = Some(DayFile::open(&*self.ports.volume, self.chain.log(), day, 0, Vec::new())?);
+
+        let next = self.file.as_ref().map_or(self.piece, PieceFile::next_piece).max(day.into());
+        self.file = Some(PieceFile::open(&*self.ports.volume, self.chain.log(), next, 0, Vec::new())?);
         self.journal.reconsider();
-        self.day = day;
+        self.piece = next;
+        self.choose_piece_bytes();
         Ok(())
+    }
+
+    /// Returns whether the next record of the same day begins another piece.
+    fn is_complete(&self, file: &PieceFile) -> bool {
+        file.end() >= self.piece_bytes.max(1) && !self.missing_line_end && self.shared.closing.allows_pieces()
+    }
+
+    fn choose_piece_bytes(&mut self) {
+        // A disk that cannot report its space gets the shortest pieces.
+        let by_space = || self.retention.piece_bytes(self.ports.volume.free().unwrap_or_default());
+        self.piece_bytes = self.fixed_piece_bytes.unwrap_or_else(by_space);
     }
 
     /// Continues in a new file if another program has deleted, renamed or truncated the present one.
@@ -192,7 +233,7 @@ impl Engine {
         if !file.is_taken()? {
             return Ok(());
         }
-        let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.day());
+        let (volume, last, day) = (&*self.ports.volume, self.head.sequence, file.piece().day);
         self.head_file.lock().unwrap_or_else(PoisonError::into_inner).keep_name(volume)?;
         let is_whole = file.replace(volume, self.chain.log(), last)?;
         // The journal may have been removed too, and the new file has its records.
@@ -276,7 +317,8 @@ impl Engine {
 
     /// Returns whether nothing is left to do until the next record.
     pub(super) fn is_settled(&self) -> bool {
-        let is_noted = self.noted == Some(self.position(false)) && !self.file.as_ref().is_some_and(DayFile::is_syncing);
+        let is_noted =
+            self.noted == Some(self.position(false)) && !self.file.as_ref().is_some_and(PieceFile::is_syncing);
         self.trouble.is_none() && self.unrecorded.is_none() && is_noted
     }
 
@@ -287,7 +329,7 @@ impl Engine {
         }
         if self.trouble.is_none() {
             let stopped = self.own_record(ServiceEvent::Log(LogEvent::Stopped));
-            match self.append(stopped.day().max(self.day), [&stopped]) {
+            match self.append(stopped.day().max(self.piece.day), [&stopped]) {
                 Ok(_) => self.note(true).unwrap_or_else(|error| self.fail(&error)),
                 Err(error) => self.fail(&error),
             }
@@ -370,7 +412,7 @@ impl Engine {
 
     fn append_own(&mut self, event: ServiceEvent<'_>) -> io::Result<()> {
         let record = self.own_record(event);
-        self.append(record.day().max(self.day), [&record]).map(|_| self.shared.count_records(1))
+        self.append(record.day().max(self.piece.day), [&record]).map(|_| self.shared.count_records(1))
     }
 
     fn own_record(&self, event: ServiceEvent<'_>) -> Record {
@@ -405,7 +447,7 @@ impl Engine {
         }
     }
 
-    /// Stores the head in the head file, unless it is there already. The record is durable in the day's file by then.
+    /// Stores the head in the head file, unless it is there already. The record is durable in the open piece by then.
     fn note(&mut self, clean: bool) -> io::Result<()> {
         if let Some(file) = &mut self.file {
             file.settle(&mut self.journal)?;
@@ -420,13 +462,14 @@ impl Engine {
 
     /// Returns the end of the log for the head file.
     fn position(&self, clean: bool) -> HeadNote {
-        let (day, offset) = self.file.as_ref().map_or((self.day, 0), |file| (file.day(), file.end()));
-        HeadNote { day, offset, head: self.head, clean, unrecorded: self.unrecorded }
+        let end = self.file.as_ref().map_or(self.piece, PieceFile::next_piece);
+        HeadNote { day: end.day, offset: end.start, head: self.head, clean, unrecorded: self.unrecorded }
     }
 
     fn bytes_since_note(&self) -> u64 {
-        let noted = self.noted.map_or((self.day, 0), |note| (note.day, note.offset));
-        self.file.as_ref().map_or(0, |file| if file.day() == noted.0 { file.end() - noted.1 } else { u64::MAX })
+        let end = self.position(false);
+        let (day, offset) = self.noted.map_or((self.piece.day, self.piece.start), |note| (note.day, note.offset));
+        if end.day == day { end.offset.saturating_sub(offset) } else { u64::MAX }
     }
 
     fn publish(&self) {

@@ -27,9 +27,9 @@ const END: &str = "\"}";
 /// The position of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HeadNote {
-    /// The file that is being written.
+    /// The day that is being written.
     pub(crate) day: Day,
-    /// Its length, in bytes.
+    /// The length of all its pieces, in bytes.
     pub(crate) offset: u64,
     /// The last durable record.
     pub(crate) head: Head,

@@ -1,6 +1,6 @@
 //! The writer's dependencies and options.
 
-use crate::{Head, Signer, Uuid, Volume};
+use crate::{Head, Retention, Signer, Uuid, Volume};
 use kms_types::Timestamp;
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub struct WriterPorts {
     pub clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Creates the IDs of the writer's own records.
     pub event_ids: Arc<dyn Fn() -> Uuid + Send + Sync>,
-    /// Signs gap records.
+    /// Signs gap records, and the notes of removed pieces.
     pub signer: Arc<dyn Signer>,
 }
 
@@ -48,8 +48,13 @@ pub struct WriterOptions {
     /// Records that are known to have existed, from checkpoints or the Region's own store. A log without one of them
     /// is damaged.
     pub known_heads: Vec<Head>,
-    /// Compresses the files of closed days after [`crate::AuditLog::allow_compression`]. Default `true`.
+    /// Compresses closed pieces after [`crate::AuditLog::allow_compression`]. Default `true`.
     pub compress_closed_days: bool,
+    /// The limits for [`crate::AuditLog::remove_old`].
+    pub retention: Retention,
+    /// The length at which a piece is closed after [`crate::AuditLog::allow_pieces`], in bytes. Default: by
+    /// [`Retention::piece_bytes`].
+    pub piece_bytes: Option<u64>,
     /// Continues a damaged log after the last known record, and records this in the log. Default `false`.
     pub danger_go_on_after_damage: bool,
 }
@@ -74,6 +79,8 @@ impl Default for WriterOptions {
             deadline: Duration::from_secs(10),
             known_heads: Vec::new(),
             compress_closed_days: true,
+            retention: Retention::default(),
+            piece_bytes: None,
             danger_go_on_after_damage: false,
         }
     }

@@ -42,17 +42,18 @@ pub(crate) fn archive(
     before: Day,
 ) -> Result<Option<SignedArchiveNote>, ArchiveError> {
     log.archive(Archive { to, place: PLACE, before, continues: &|| true, copied: &|_| () })
+        .map(|moved| moved.map(|moved| moved.signed))
 }
 
 pub(crate) fn notes(node: &Node) -> Vec<SignedArchiveNote> {
     archive_notes(&node.volume, &node.log).unwrap()
 }
 
-fn with_archive(node: &Node, archive: &MemoryVolume) -> LogFiles {
+pub(crate) fn with_archive(node: &Node, archive: &MemoryVolume) -> LogFiles {
     node.files().with_archive(Arc::new(archive.clone()), &notes(node)).unwrap()
 }
 
-fn verified(node: &Node, files: &LogFiles, notes: &[SignedArchiveNote]) -> Report {
+pub(crate) fn verified(node: &Node, files: &LogFiles, notes: &[SignedArchiveNote]) -> Report {
     let verifier = Keys::of(node.log.region());
     let evidence = Evidence {
         start: Start::Origin,
@@ -187,7 +188,7 @@ fn a_power_cut_at_any_step_loses_no_day_and_the_next_archiving_completes_it() {
 #[test]
 fn nothing_is_moved_onto_itself_or_over_another_file() {
     let (node, log) = four_days();
-    let before = node.files().days().to_vec();
+    let before = node.files().days();
     let refused = archive(&log, &node.volume, day(2)).unwrap_err();
     assert!(matches!(refused, ArchiveError::SameFolder), "{refused}");
     let place = MemoryVolume::new();
@@ -208,7 +209,7 @@ fn nothing_is_moved_onto_itself_or_over_another_file() {
             log.archive(Archive { to: &place, place: PLACE, before: day(2), continues: &continues, copied: &|_| () });
         assert!(matches!(stopped, Err(ArchiveError::Stopped)), "{stopped:?}");
     }
-    assert_eq!((node.files().days(), notes(&node).len()), (before.as_slice(), 0));
+    assert_eq!((node.files().days(), notes(&node).len()), (before, 0));
     archive(&log, &place, day(2)).unwrap().unwrap();
 }
 

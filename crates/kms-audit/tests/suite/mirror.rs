@@ -3,8 +3,8 @@
 use crate::archiving::archive;
 use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, log, wait_until};
 use kms_audit::{
-    Day, Filter, Follower, Head, LogCopy, LogFiles, MemoryVolume, Mirror, MirrorDirectory, MirrorError, PageBounds,
-    PowerCut, Search, Volume as _, tail,
+    Day, Filter, Follower, Head, LogCopy, LogFiles, MemoryVolume, Mirror, MirrorDirectory, MirrorError, MirrorUpkeep,
+    PageBounds, PlainLimits, PowerCut, Search, Volume as _, tail,
 };
 use kms_types::Timestamp;
 use std::os::unix::fs::PermissionsExt as _;
@@ -76,9 +76,13 @@ fn the_mirror_has_each_record_once_across_midnight_compression_archiving_and_its
     let folder = directory.path().join("eu-west-1/0001");
     let compressed = folder.join("audit-eu-west-1-2026-11-24.jsonl.gz");
     let mirror = MirrorDirectory::open(directory.path(), log().cluster()).unwrap();
-    mirror.compress(SystemTime::UNIX_EPOCH, &|| true).unwrap();
+    let compress = |unchanged_since| {
+        let limits = PlainLimits { unchanged_since, keep_bytes: None, allows_pieces: false };
+        MirrorUpkeep::default().compress(&mirror, limits, &|| true).unwrap();
+    };
+    compress(SystemTime::UNIX_EPOCH);
     assert!(!compressed.exists(), "a shipper may still need the plain file");
-    mirror.compress(SystemTime::now(), &|| true).unwrap();
+    compress(SystemTime::now());
     assert_eq!(copies(directory.path()), [all]);
     for file in [compressed, folder.join("audit-eu-west-1-2026-11-25.jsonl")] {
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o137, 0, "{}", file.display());

@@ -1,12 +1,13 @@
 //! Reads a period of a Region's audit log page by page: from the Region, and from a mirror what the Region lacks.
 
 use crate::{Client, ClientError, Result};
-use kms_audit::{Filter, MirrorDirectory, PageBounds, ReadLine, Search};
-use kms_proto::cluster::v1::{AuditCursor, AuditFilter, AuditPage, SearchAuditRequest};
+use kms_audit::{CallGroup, Filter, LogFiles, MirrorDirectory, Page, PageBounds, ReadLine, Search};
+use kms_proto::cluster::v1::{AuditCallGroup, AuditCursor, AuditFilter, AuditGrouping, AuditPage, SearchAuditRequest};
 use kms_types::{RegionName, Timestamp};
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::path::Path;
+use tokio::task::spawn_blocking;
 use tonic::Streaming;
 
 /// Most records that a Region sends for one request.
@@ -22,10 +23,14 @@ pub(super) struct Logs<'a> {
     pub(super) mirror: Option<&'a Path>,
 }
 
+/// A record, or a group of records that mean the same.
 pub(super) struct Line {
     pub(super) read: ReadLine,
-    pub(super) time_ms: u64,
+    pub(super) calls: u64,
+    pub(super) first_ms: u64,
+    pub(super) last_ms: u64,
     pub(super) bytes: usize,
+    pub(super) is_group: bool,
 }
 
 /// A reading in progress.
@@ -34,8 +39,9 @@ pub(super) struct Log<'a> {
     region: &'a RegionName,
     period_ms: Range<u64>,
     source: Source,
-    /// The time of the Region's own first record, at which the mirror's part ends.
-    region_begins: Option<Timestamp>,
+    /// `None` reads every record by itself.
+    tested: Option<BTreeSet<String>>,
+    emptied: BTreeSet<String>,
 }
 
 enum Source {
@@ -45,7 +51,8 @@ enum Source {
     },
     /// A mirror has a further log for each lost disk.
     Mirror {
-        searches: VecDeque<Search>,
+        search: Option<Box<Search>>,
+        copies: VecDeque<LogFiles>,
         continues_in_region: bool,
     },
     Ended,
@@ -53,9 +60,9 @@ enum Source {
 
 impl Logs<'_> {
     pub(super) fn open<'a>(&'a self, region: &'a RegionName, period_ms: Range<u64>) -> Result<Log<'a>> {
-        let mirrored = self.mirror.map(|mirror| self.searches(mirror, region, period_ms.start));
+        let mirrored = self.mirror.map(|mirror| self.copies(mirror, region));
         let continues_in_region = !self.silent.contains(region);
-        let searches = if continues_in_region {
+        let copies = if continues_in_region {
             // The forecast states where the records begin.
             mirrored.and_then(Result::ok).unwrap_or_default()
         } else {
@@ -64,95 +71,153 @@ impl Logs<'_> {
             })??
         };
 
-        let source = Source::Mirror { searches, continues_in_region };
-        Ok(Log { client: self.client, region, period_ms, source, region_begins: None })
+        let source = Source::Mirror { search: None, copies, continues_in_region };
+        Ok(Log { client: self.client, region, period_ms, source, tested: None, emptied: BTreeSet::new() })
     }
 
-    fn searches(&self, mirror: &Path, region: &RegionName, from_ms: u64) -> Result<VecDeque<Search>> {
+    fn copies(&self, mirror: &Path, region: &RegionName) -> Result<VecDeque<LogFiles>> {
         let wrong = |reason: String| {
             ClientError::unavailable(format!("{region} does not answer, and the mirror {} {reason}", mirror.display()))
         };
         let logs = MirrorDirectory::logs(mirror).map_err(|error| wrong(format!("cannot be read: {error}")))?;
 
         let name = kms_audit::LogName::new(self.client.cluster_id().clone(), region.clone());
-        let filter = Filter { from: Some(Timestamp::from_millis(from_ms)), ..Filter::default() };
-        let own = logs.into_iter().filter(|log| *log.files.log() == name);
-        let searches: VecDeque<_> = own.map(|log| Search::new(log.files, filter.clone())).collect();
-        if searches.is_empty() { Err(wrong(format!("has no log of this cluster's {region}"))) } else { Ok(searches) }
+        let copies: VecDeque<_> = logs.into_iter().map(|log| log.files).filter(|files| *files.log() == name).collect();
+        if copies.is_empty() { Err(wrong(format!("has no log of this cluster's {region}"))) } else { Ok(copies) }
     }
 }
 
 impl Log<'_> {
+    /// Reads groups of equal calls where the log has summaries. `tested` are the names in the encryption context whose values
+    /// must be exact.
+    pub(super) fn with_groups(self, tested: BTreeSet<String>) -> Self {
+        Self { tested: Some(tested), ..self }
+    }
+
+    /// Returns the names in the encryption context whose values some of the lines so far lack.
+    pub(super) const fn emptied(&self) -> &BTreeSet<String> {
+        &self.emptied
+    }
+
     /// Returns the next lines, or `None` after the period.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Line>>> {
-        let Some(texts) = self.next_texts().await? else { return Ok(None) };
-        let line = |text: &String| {
-            let (read, time) = ReadLine::parse(text);
-            Line { read, time_ms: time.map_or(self.period_ms.start, Timestamp::millis), bytes: text.len() }
-        };
+        let Some(page) = self.next_page().await? else { return Ok(None) };
+        self.emptied.extend(page.emptied_context);
 
-        let lines: Vec<Line> = texts.iter().map(line).collect();
-        // A filter on the end would make the Region read the rest of its log.
-        if lines.last().is_some_and(|line| line.time_ms >= self.period_ms.end) {
+        let mut lines = Vec::new();
+        for AuditCallGroup { record, calls, first_ms, last_ms } in page.groups {
+            lines.push(Line {
+                read: ReadLine::parse(&record).0,
+                calls,
+                first_ms,
+                last_ms,
+                bytes: record.len(),
+                is_group: true,
+            });
+        }
+        for text in page.records {
+            let (read, time) = ReadLine::parse(&text);
+            let time_ms = time.map_or(self.period_ms.start, Timestamp::millis);
+            lines.push(Line {
+                read,
+                calls: 1,
+                first_ms: time_ms,
+                last_ms: time_ms,
+                bytes: text.len(),
+                is_group: false,
+            });
+        }
+
+        // With a filter on the end, a Region before version 0.5 would read the rest of its log.
+        if lines.last().is_some_and(|line| !line.is_group && line.last_ms >= self.period_ms.end) {
             self.source = Source::Ended;
         }
         Ok(Some(lines))
     }
 
-    async fn next_texts(&mut self) -> Result<Option<Vec<String>>> {
+    async fn next_page(&mut self) -> Result<Option<AuditPage>> {
         let Self { client, region, .. } = *self;
         match &mut self.source {
             Source::Region { stream: stream @ None, after } => {
-                let filter = AuditFilter { from_ms: Some(self.period_ms.start), ..AuditFilter::default() };
-                let request =
-                    SearchAuditRequest { filter: Some(filter), limit: RECORDS_PER_REQUEST, after: after.take() };
+                let request = SearchAuditRequest {
+                    filter: Some(AuditFilter { from_ms: Some(self.period_ms.start), ..AuditFilter::default() }),
+                    limit: RECORDS_PER_REQUEST,
+                    after: after.take(),
+                    grouping: self
+                        .tested
+                        .as_ref()
+                        .map(|tested| AuditGrouping { tested_context: tested.iter().cloned().collect() }),
+                };
                 *stream = Some(Box::new(client.ask(region, client.audit(region)?.search_audit(request)).await?));
             }
             Source::Region { stream: Some(stream), after } => {
-                if let Some(page) = next_page(client, region, stream).await? {
-                    *after = page.next;
-                    return Ok(Some(page.records));
+                if let Some(mut page) = next_page(client, region, stream).await? {
+                    *after = page.next.take();
+                    return Ok(Some(page));
                 }
                 self.source =
                     after.take().map_or(Source::Ended, |after| Source::Region { stream: None, after: Some(after) });
             }
-            Source::Mirror { searches, continues_in_region } => {
-                let Some(mut search) = searches.pop_front() else {
+            Source::Mirror { search: search @ None, copies, continues_in_region } => {
+                let Some(files) = copies.pop_front() else {
                     self.source =
                         if *continues_in_region { Source::Region { stream: None, after: None } } else { Source::Ended };
-                    return Ok(Some(Vec::new()));
+                    return Ok(Some(AuditPage::default()));
                 };
-                let read =
-                    tokio::task::spawn_blocking(move || search.page(MIRROR_PAGE).map(|page| (search, page))).await;
+
+                let mut filter =
+                    Filter { from: Some(Timestamp::from_millis(self.period_ms.start)), ..Filter::default() };
+                // The mirror's latest log is the Region's present one, unless the disk was lost since the mirror last ran.
+                if *continues_in_region && copies.is_empty() {
+                    filter.to = first_time(client, region, self.period_ms.start).await?;
+                }
+                let mut begun = Search::new(files, filter);
+                if let Some(tested) = &self.tested {
+                    begun = begun.with_groups(tested.clone());
+                }
+                *search = Some(Box::new(begun));
+            }
+            Source::Mirror { search: slot, .. } => {
+                let Some(mut search) = slot.take() else { return Ok(None) };
+                let read = spawn_blocking(move || search.page(MIRROR_PAGE).map(|page| (search, page))).await;
                 let (search, page) = read.map_err(ClientError::caused_by)?.map_err(ClientError::caused_by)?;
 
-                let mut texts: Vec<String> = page.found.into_iter().map(|found| found.text).collect();
-                // The mirror's latest log is the Region's present one, unless the disk was lost since the mirror last ran.
-                if *continues_in_region && searches.is_empty() && self.region_begins.is_none() {
-                    self.region_begins = first_time(client, region, self.period_ms.start).await?;
-                }
-                if let Some(begins) = self.region_begins
-                    && let Some(shared) = texts.iter().position(|text| ReadLine::parse(text).1 >= Some(begins))
-                {
-                    texts.truncate(shared);
-                } else if !page.ended {
-                    searches.push_front(search);
+                let has_ended = page.ended;
+                let mut page = as_sent(page);
+                if !has_ended {
+                    *slot = Some(search);
                 } else if search.unreadable() > 0 {
                     // An empty line is read as a missing record.
-                    texts.push(String::new());
+                    page.records.push(String::new());
                 }
-                return Ok(Some(texts));
+                return Ok(Some(page));
             }
             Source::Ended => return Ok(None),
         }
-        Ok(Some(Vec::new()))
+        Ok(Some(AuditPage::default()))
+    }
+}
+
+/// Converts a page of the mirror into the form in which a Region sends one.
+fn as_sent(page: Page) -> AuditPage {
+    let group = |CallGroup { record, calls, first, last }| AuditCallGroup {
+        record,
+        calls,
+        first_ms: first.millis(),
+        last_ms: last.millis(),
+    };
+    AuditPage {
+        records: page.found.into_iter().map(|found| found.text).collect(),
+        groups: page.groups.into_iter().map(group).collect(),
+        emptied_context: page.emptied.into_iter().collect(),
+        ..AuditPage::default()
     }
 }
 
 /// Returns the time of the first record that a Region itself has from `from_ms` on.
 async fn first_time(client: &Client, region: &RegionName, from_ms: u64) -> Result<Option<Timestamp>> {
     let filter = AuditFilter { from_ms: Some(from_ms), ..AuditFilter::default() };
-    let request = SearchAuditRequest { filter: Some(filter), limit: 1, after: None };
+    let request = SearchAuditRequest { filter: Some(filter), limit: 1, ..SearchAuditRequest::default() };
     let mut stream = client.ask(region, client.audit(region)?.search_audit(request)).await?;
 
     while let Some(page) = next_page(client, region, &mut stream).await? {

@@ -34,6 +34,10 @@ struct Replayer<'a> {
     waiting_bytes: usize,
     /// The names in the encryption context that any Region tests, by [`RecordedCall::subject`].
     tested: HashMap<u64, BTreeSet<String>>,
+    /// Those of all subjects.
+    all_tested: BTreeSet<String>,
+    /// The names whose values some groups of calls lacked.
+    emptied: BTreeSet<String>,
     sessions: Sessions,
     /// The Regions that are not asked again.
     failures: BTreeMap<RegionName, ClientError>,
@@ -48,22 +52,20 @@ pub(super) async fn without<'a>(
     others: Vec<&'a RegionName>,
     forecast: &mut Forecast,
 ) {
-    let is_mirrored = survey.logs.silent.contains(home);
-    let mut replayer = Replayer {
-        survey,
-        home,
-        others,
-        period: Period { region: home.to_string(), is_mirrored, from: None, to: None, calls: 0 },
-        waiting: HashMap::new(),
-        waiting_bytes: 0,
-        tested: HashMap::new(),
-        sessions: Sessions::default(),
-        failures: BTreeMap::new(),
-        unrecorded: 0,
-        tally: Tally::default(),
+    let from_ms = survey.now_ms - forecast.since_ms;
+    let mut exact = BTreeSet::new();
+    let (replayer, read) = loop {
+        let mut replayer = Replayer::new(survey, home, others.clone());
+        let read = replayer.read(from_ms, &exact).await;
+        replayer.replay_waiting().await;
+
+        // Only the replay shows which names matter. Each further pass has more exact ones, so the passes end.
+        let lacking = replayer.lacking_values();
+        if lacking.is_subset(&exact) {
+            break (replayer, read);
+        }
+        exact.extend(lacking);
     };
-    let read = replayer.read(survey.now_ms - forecast.since_ms).await;
-    replayer.replay_waiting().await;
 
     let Replayer { period, failures, unrecorded, tally, .. } = replayer;
     let mut gaps = Vec::new();
@@ -83,17 +85,52 @@ pub(super) async fn without<'a>(
     forecast.read.push(period);
 }
 
-impl Replayer<'_> {
-    async fn read(&mut self, from_ms: u64) -> Result<()> {
+impl<'a> Replayer<'a> {
+    fn new(survey: &'a Survey<'a>, home: &'a RegionName, others: Vec<&'a RegionName>) -> Self {
+        let is_mirrored = survey.logs.silent.contains(home);
+        Self {
+            survey,
+            home,
+            others,
+            period: Period { region: home.to_string(), is_mirrored, from: None, to: None, calls: 0 },
+            waiting: HashMap::new(),
+            waiting_bytes: 0,
+            tested: HashMap::new(),
+            all_tested: BTreeSet::new(),
+            emptied: BTreeSet::new(),
+            sessions: Sessions::default(),
+            failures: BTreeMap::new(),
+            unrecorded: 0,
+            tally: Tally::default(),
+        }
+    }
+
+    /// Returns the names in the encryption context that a Region tests, and whose values some groups lacked.
+    fn lacking_values(&self) -> BTreeSet<String> {
+        self.all_tested.intersection(&self.emptied).cloned().collect()
+    }
+
+    /// Reads the period with `exact` values of these names in the encryption context. Ends early if another name matters.
+    async fn read(&mut self, from_ms: u64, exact: &BTreeSet<String>) -> Result<()> {
         let Survey { logs, now_ms, .. } = self.survey;
-        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS)?;
+        let mut log = logs.open(self.home, from_ms..now_ms + CLOCK_SKEW_MS)?.with_groups(exact.clone());
         let mut reported = Instant::now();
+        let mut has_waiting_groups = false;
 
         while let Some(page) = log.next().await? {
-            page.into_iter().for_each(|line| self.add(line));
-            if self.waiting_bytes >= WAITING_BYTES_MAX {
+            self.emptied.clone_from(log.emptied());
+            // The groups show which values matter, so that fewer of the single records differ.
+            let follows_groups = has_waiting_groups && page.first().is_some_and(|line| !line.is_group);
+            if follows_groups || self.waiting_bytes >= WAITING_BYTES_MAX {
                 self.replay_waiting().await;
+                has_waiting_groups = false;
             }
+            if !self.lacking_values().is_subset(exact) {
+                return Ok(());
+            }
+
+            has_waiting_groups |= page.iter().any(|line| line.is_group);
+            page.into_iter().for_each(|line| self.add(line));
             if reported.elapsed() >= PROGRESS_PAUSE {
                 reported = Instant::now();
                 let reached = time(self.period.to.unwrap_or(from_ms));
@@ -107,32 +144,32 @@ impl Replayer<'_> {
         Ok(())
     }
 
-    fn add(&mut self, Line { read, time_ms, bytes }: Line) {
-        self.period.from.get_or_insert(time_ms);
-        self.period.to = self.period.to.max(Some(time_ms));
+    fn add(&mut self, Line { read, calls, first_ms, last_ms, bytes, .. }: Line) {
+        self.period.from = Some(self.period.from.map_or(first_ms, |from| from.min(first_ms)));
+        self.period.to = self.period.to.max(Some(last_ms));
 
         let mut call = match read {
             ReadLine::Use(call) if call.outcome() != CallOutcome::Failed => call,
             ReadLine::Session(start) => return self.sessions.add(&start),
             ReadLine::FailoverCheck(principal) => return self.tally.add_agent_user(principal),
             ReadLine::Change(principal) => return self.tally.add_administrator(principal),
-            ReadLine::Missing(calls) => return self.unrecorded += calls,
+            ReadLine::Missing(missing) => return self.unrecorded += missing * calls,
             ReadLine::Use(_) | ReadLine::Other => return,
         };
         if let Some(tested) = self.tested.get(&call.subject()) {
             call.keep_context(|name| tested.contains(name));
         }
 
-        let one = Count { calls: 1, last_ms: time_ms };
+        let more = Count { calls, last_ms };
         if let Some(count) = self.waiting.get_mut(&call) {
-            count.add(one);
+            count.add(more);
         } else if self.is_wanted(&call) {
             self.waiting_bytes += bytes;
-            self.waiting.insert(call, one);
+            self.waiting.insert(call, more);
         } else {
             return;
         }
-        self.period.calls += 1;
+        self.period.calls += calls;
     }
 
     fn is_wanted(&self, call: &RecordedCall) -> bool {
@@ -198,6 +235,8 @@ impl Replayer<'_> {
             tested.extend(
                 replies.iter().filter_map(|(_, reply)| *reply).flat_map(|reply| reply.tested_context.iter().cloned()),
             );
+
+            self.all_tested.extend(tested.iter().cloned());
 
             let depends_on_context = !tested.is_empty();
             self.tally.add(call, *count, judgement::of(call, replies[0], &replies[1..]), depends_on_context);

@@ -101,7 +101,8 @@ impl FormatLevel {
             }
             Self::APPLICATIONS => {
                 "Every Region runs version 0.5 or later, so every new backup names its certificate authority. An \
-                 operator can disable a key in all its Regions."
+                 operator can disable a key in all its Regions. The audit log is closed and compressed in pieces, which can \
+                 be archived or expire."
             }
             _ => "",
         }

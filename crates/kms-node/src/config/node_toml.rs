@@ -34,7 +34,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use api::{ApiTls, Forward};
-pub use audit::AuditConfig;
+pub(crate) use audit::OldPieces;
+pub use audit::{AuditConfig, KEEP_BYTES, KEEP_DAYS};
 pub use backup::{BackupFolderConfig, BackupRecipients};
 pub use identity::IDENTITY_LEASE_MIN;
 use kms_tls::TlsFiles;

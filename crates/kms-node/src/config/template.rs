@@ -50,6 +50,8 @@ pub struct NodeTemplate<'a> {
     pub quotas: &'a [(&'static str, u64)],
     /// How often the audit log is signed, as written; absent for the default.
     pub checkpoint_interval: Option<&'a str>,
+    /// What happens to old audit records; absent if they stay.
+    pub audit_retention: Option<RetentionTemplate>,
     /// Settings for backups; absent for none.
     pub backups: Option<BackupTemplate>,
     /// Where traces go, as written; absent for nowhere.
@@ -61,6 +63,25 @@ pub struct NodeTemplate<'a> {
     /// The other Regions.
     pub peers: &'a [Peer],
 }
+
+/// The keys of `[audit]` that remove old records.
+#[derive(Clone, Debug)]
+pub struct RetentionTemplate {
+    /// The folder that gets them; absent if they are deleted.
+    pub archive_to: Option<String>,
+    /// Most bytes of the log.
+    pub keep_bytes: Option<u64>,
+    /// Number of days before today that stay.
+    pub keep_days: Option<u64>,
+}
+
+/// What a `node.toml` says if its operator has not chosen yet.
+const RETENTION_CHOICE: &str = "
+# The audit log grows until its volume is full, and then every request fails. To bound it, set one of these keys in a
+# section \"audit\" (docs/audit.md). The log then keeps half of its volume, or what keep_bytes and keep_days say.
+#   archive_to = \"/mnt/archive\"    moves old records to a folder on another volume
+#   expire = true                  deletes old records
+";
 
 /// The section `[backup]` of a generated `node.toml`.
 #[derive(Clone, Debug)]
@@ -138,8 +159,9 @@ impl NodeTemplate<'_> {
         if self.founds_at_once {
             line("founding_wait_ms", "0".to_owned());
         }
-        if let Some(interval) = self.checkpoint_interval {
-            line("\n[audit]\ncheckpoint_interval", quote(interval));
+        for (index, (name, value)) in self.audit_keys().into_iter().enumerate() {
+            let name = if index == 0 { format!("\n[audit]\n{name}") } else { name.to_owned() };
+            line(&name, value);
         }
         if let Some(BackupTemplate { directory, recipient, allowed }) = &self.backups {
             line("\n[backup]\nrecipients", format!("[{}]", quote(allowed)));
@@ -155,7 +177,22 @@ impl NodeTemplate<'_> {
             let name = if index == 0 { format!("\n[quotas]\n{name}") } else { (*name).to_owned() };
             line(&name, value.to_string());
         }
+        if self.audit_retention.is_none() {
+            text += RETENTION_CHOICE;
+        }
         text + &peer_sections(self.peers)
+    }
+
+    /// Returns the keys of `[audit]` with their values.
+    fn audit_keys(&self) -> Vec<(&'static str, String)> {
+        let mut keys =
+            Vec::from_iter(self.checkpoint_interval.map(|interval| ("checkpoint_interval", quote(interval))));
+        let Some(RetentionTemplate { archive_to, keep_bytes, keep_days }) = &self.audit_retention else { return keys };
+
+        keys.push(archive_to.as_ref().map_or(("expire", "true".to_owned()), |folder| ("archive_to", quote(folder))));
+        keys.extend(keep_bytes.map(|bytes| ("keep_bytes", bytes.to_string())));
+        keys.extend(keep_days.map(|days| ("keep_days", days.to_string())));
+        keys
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         identity_lease: Some("90s"),
         quotas: &[("keys_per_account", 7), ("grants_per_key", 3)],
         checkpoint_interval: None,
+        audit_retention: None,
         backups: None,
         otlp_endpoint: Some("http://collector:4317"),
         raft_ms: raft_timing_ms(0),

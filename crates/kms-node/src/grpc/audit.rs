@@ -5,6 +5,7 @@
 
 mod archiving;
 mod files;
+mod mirror_note;
 mod reader;
 
 use super::recording::Call;
@@ -18,7 +19,8 @@ use kms_proto::cluster::v1::audit_server::Audit;
 use kms_proto::rpc::Messages;
 use kms_types::{KeyId, Timestamp};
 use parking_lot::Mutex;
-use reader::{Following, Reader};
+use reader::{Following, Form, Reader};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -37,6 +39,8 @@ const SEARCH_RECORDS: u32 = 1_000;
 const TAIL_RECORDS_MAX: u32 = 1_000;
 /// Most records that a follower may name as known.
 const KNOWN_MAX: usize = 256;
+/// Most names in the encryption context that a search may list as tested.
+const TESTED_MAX: usize = 1_000;
 /// Pages that wait for the caller.
 const PAGES_WAITING: usize = 2;
 
@@ -90,8 +94,9 @@ impl AuditService {
         let filter = filter(asked.filter.as_ref())?;
         let after = asked.after.as_ref().map(cursor).transpose()?;
         let limit = if asked.limit == 0 { SEARCH_RECORDS } else { asked.limit.min(SEARCH_RECORDS_MAX) };
+        let tested = asked.grouping.as_ref().map(tested_context).transpose()?;
         let (reader, pages) = self.reader(filter, self.permit()?);
-        self.start(reader.search(after, count(limit)));
+        self.start(reader.search(after, count(limit), tested));
         Ok(pages)
     }
 
@@ -99,7 +104,12 @@ impl AuditService {
         let filter = filter(asked.filter.as_ref())?;
         let last = count(asked.count.min(TAIL_RECORDS_MAX));
         let known = asked.resume.as_ref().map(|resume| known(&resume.known)).transpose()?;
-        let following = Following { known, has_positions: asked.positions, is_mirror: asked.mirror };
+        let form = match (asked.mirror, asked.packs) {
+            (false, _) => Form::Filtered,
+            (true, false) => Form::Mirrored,
+            (true, true) => Form::Packed,
+        };
+        let following = Following { known, has_positions: asked.positions, form };
         let (reader, pages) = self.reader(filter, self.permit()?);
         self.start(reader.tail(last, asked.follow.then_some(following)));
         Ok(pages)
@@ -130,6 +140,13 @@ impl Audit for AuditService {
         let evidence = report.wants_evidence.then(|| without_journal(&control.state(), &member.cluster_id).to_text());
         let evidence = evidence.transpose().map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(pb::ReportMirrorResponse { evidence: evidence.unwrap_or_default() }))
+    }
+
+    async fn sign_mirror_note(
+        &self,
+        request: Request<pb::SignMirrorNoteRequest>,
+    ) -> Result<Response<pb::SignMirrorNoteResponse>, Status> {
+        mirror_note::sign(&self.handles, request).await
     }
 
     async fn read_audit_evidence(
@@ -174,7 +191,7 @@ impl Audit for AuditService {
         request: Request<pb::ArchiveAuditRequest>,
     ) -> Result<Response<Messages<pb::ArchiveAuditProgress>>, Status> {
         let shown = archiving::shown(request.get_ref());
-        let recording = Call::change("ArchiveAuditLog", shown).begin(&self.handles, &request)?;
+        let recording = Call::change("ArchiveAuditLog", shown).begin_to_free_space(&self.handles, &request)?;
         let begun = archiving::Move::parse(request.get_ref()).and_then(|asked| Ok((asked, self.permit()?)));
         let (asked, permit) = match begun {
             Ok(begun) => begun,
@@ -222,6 +239,11 @@ fn filter(asked: Option<&pb::AuditFilter>) -> Result<Filter, Status> {
 fn cursor(asked: &pb::AuditCursor) -> Result<Cursor, Status> {
     let day = Day::parse(&asked.day).ok_or_else(|| Status::invalid_argument("after.day is not a day"))?;
     Ok(Cursor { day, offset: asked.offset })
+}
+
+fn tested_context(asked: &pb::AuditGrouping) -> Result<BTreeSet<String>, Status> {
+    super::status::check_count("tested names", asked.tested_context.len(), TESTED_MAX)?;
+    Ok(asked.tested_context.iter().cloned().collect())
 }
 
 fn known(positions: &[pb::AuditPosition]) -> Result<Vec<Head>, Status> {

@@ -78,12 +78,39 @@ impl Call {
     /// # Errors
     /// `INTERNAL` when the call could not be recorded. It must not be made then.
     pub(super) fn begin<T>(self, handles: &Arc<Handles>, request: &Request<T>) -> Result<Recording, Status> {
+        self.begin_unless(handles, request, |_| true)
+    }
+
+    /// Begins a call that frees the audit log's disk, also if not even the reserve is left. Its record is written with the
+    /// space that it has freed.
+    ///
+    /// # Errors
+    /// As for [`Self::begin`].
+    pub(super) fn begin_to_free_space<T>(
+        self,
+        handles: &Arc<Handles>,
+        request: &Request<T>,
+    ) -> Result<Recording, Status> {
+        self.begin_unless(handles, request, |error| error != AuditError::Exhausted)
+    }
+
+    /// Begins the call, unless the audit log has an error that `prevents` it.
+    fn begin_unless<T>(
+        self,
+        handles: &Arc<Handles>,
+        request: &Request<T>,
+        prevents: fn(AuditError) -> bool,
+    ) -> Result<Recording, Status> {
         let operator = request.extensions().get::<Peer>().and_then(|peer| match &peer.certificate.identity {
             PeerIdentity::Operator(name, _) => Some((name.clone(), peer.certificate.serial.clone())),
             PeerIdentity::Region(_) | PeerIdentity::Principal(_) => None,
         });
         let priority = if operator.is_some() { Priority::Operator } else { Priority::Request };
-        handles.requests.call_log.check(priority).map_err(|error| unrecorded(&error))?;
+        if let Err(error) = handles.requests.call_log.check(priority)
+            && prevents(error)
+        {
+            return Err(unrecorded(&error));
+        }
         let mut record = handles.requests.call_log.begin(priority, new_request_id(), self.operation, UNANSWERED);
         record.origin = origin_of(request);
         record.operator = operator;

@@ -21,7 +21,7 @@ const ADMIN: Need = Need::Right(Rights::Admin);
 /// Services with one need, and their methods that have it.
 const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Access", READ, &["ExplainAccess", "ReplayCalls"]),
-    ("meridian.cluster.v1.Audit", READ, &["SearchAudit", "TailAudit", "ReportMirror"]),
+    ("meridian.cluster.v1.Audit", READ, &["SearchAudit", "TailAudit", "ReportMirror", "SignMirrorNote"]),
     ("meridian.cluster.v1.Audit", READ, &["ReadAuditEvidence", "ListAuditFiles", "ReadAuditFile"]),
     ("meridian.cluster.v1.Audit", ADMIN, &["ArchiveAudit"]),
     ("meridian.cluster.v1.Backup", BACKUP, &["BackUpRegion", "ConfirmBackup"]),

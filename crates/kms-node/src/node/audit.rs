@@ -7,6 +7,7 @@ pub(super) mod events;
 pub(super) mod faults;
 pub(super) mod history;
 mod mirror_lag;
+pub(super) mod retention;
 pub(super) mod store_trouble;
 mod watched_store;
 
@@ -14,13 +15,14 @@ use crate::config::NodeConfig;
 use crate::signatures::RegionSigner;
 use futures::FutureExt as _;
 use kms_audit::{
-    Archive, ArchiveError, AuditError, AuditLog, DamagedDays, Day, DiskVolume, Head, LogFiles, LogName, LogState,
-    OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, Unrecordable, Uuid,
-    WriterOptions, WriterPorts, WriterStatus, derived_id,
+    Archive, ArchiveError, ArchiveNote, AuditError, AuditLog, DamagedDays, Day, DiskVolume, Head, LogFiles, LogName,
+    LogState, Moved, OpenError, Priority, Receipt, Record, ServiceEvent, ServiceRecord, SignedArchiveNote, SignerError,
+    Unrecordable, Uuid, WriterOptions, WriterPorts, WriterStatus, derived_id,
 };
 use kms_core::control::FormatLevel;
 use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
+use kms_types::Timestamp;
 use mirror_lag::MirrorLag;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,6 +34,9 @@ use tokio::sync::oneshot;
 /// Longest wait for a record to be durable. The writer also refuses records when the device does not answer for this
 /// long.
 const DEADLINE: Duration = Duration::from_secs(10);
+
+/// Time between two checks whether the writer has space again.
+const SPACE_POLL: Duration = Duration::from_millis(100);
 
 /// Answers that are handed over at once.
 const ANSWERS_AT_ONCE: usize = 256;
@@ -50,15 +55,17 @@ pub(crate) fn directory(data_dir: &Path) -> PathBuf {
 #[derive(Debug)]
 pub(crate) struct RegionAudit {
     /// How far the mirrors have stored this log.
-    pub(crate) mirror: MirrorLag,
+    pub(crate) mirror: Arc<MirrorLag>,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
     directory: PathBuf,
     name: LogName,
     clock: Arc<dyn Clock>,
+    signer: Arc<RegionSigner>,
     goes_on_without: bool,
     lacks_known_records: bool,
     damaged_days: DamagedDays,
+    is_retention_failing: AtomicBool,
     is_settled: AtomicBool,
     is_accounted_for: AtomicBool,
 }
@@ -96,6 +103,7 @@ impl RegionAudit {
             deadline: DEADLINE,
             known_heads: known,
             compress_closed_days: config.audit.compress_closed_days,
+            retention: config.audit.retention,
             danger_go_on_after_damage: config.audit.danger_go_on_after_damage,
             ..WriterOptions::default()
         };
@@ -105,15 +113,22 @@ impl RegionAudit {
             let advice = if matches!(error, OpenError::Damaged(_)) { ADVICE } else { "" };
             anyhow::Error::new(error).context(format!("the audit log in {place} cannot be opened{advice}"))
         })?;
+
+        let mirror = Arc::new(MirrorLag::new(&directory));
+        let awaited = Arc::clone(&mirror);
+        log.set_before_removal(Box::new(move |sequence, continues| awaited.let_catch_up(sequence, continues)));
+
         let (answers, to_hand_over) = unbounded_channel();
         tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
-            mirror: MirrorLag::new(&directory),
+            mirror,
             log,
             answers,
             directory,
             name,
             clock: Arc::clone(clock),
+            signer: Arc::clone(signer),
+            is_retention_failing: AtomicBool::new(false),
             goes_on_without: config.audit.danger_go_on,
             lacks_known_records,
             damaged_days: DamagedDays::default(),
@@ -176,8 +191,12 @@ impl RegionAudit {
     }
 
     /// Allows the files that every version reads to which a member can still return. The first release reads neither the
-    /// journal nor compressed days, and 0.2 reads only the first half of the journal.
+    /// journal nor compressed days, 0.2 reads only the first half of the journal, and 0.4 reads no pieces.
     pub(crate) fn allow_files_of(&self, level: FormatLevel) {
+        // This comes first, so that no piece is compressed in the older form.
+        if level >= FormatLevel::APPLICATIONS {
+            self.log.allow_pieces();
+        }
         if level > FormatLevel::FIRST {
             self.log.allow_journal();
             self.log.allow_compression();
@@ -211,20 +230,54 @@ impl RegionAudit {
         self.damaged_days.days()
     }
 
-    /// Moves closed days to a directory, and returns the signed note; `None` when there are no such days. Blocks: to be
-    /// called off the async threads.
+    /// Moves the records before a day to a directory. Returns `None` when there are none. Blocks: to be called off the
+    /// async threads.
     ///
     /// # Errors
-    /// [`ArchiveError`]; no day is lost then.
+    /// [`ArchiveError`]; no record is lost then.
     pub(crate) fn archive(
         &self,
         directory: &str,
         before: Day,
         continues: &dyn Fn() -> bool,
         copied: &dyn Fn(Day),
-    ) -> Result<Option<SignedArchiveNote>, ArchiveError> {
+    ) -> Result<Option<Moved>, ArchiveError> {
         let to = DiskVolume::new(PathBuf::from(directory));
         self.log.archive(Archive { to: &to, place: directory, before, continues, copied })
+    }
+
+    /// Returns whether the newest records are from before a day, and the format level does not allow to archive them.
+    pub(crate) fn keeps_open_day_before(&self, day: Day) -> bool {
+        !self.log.allows_pieces() && self.log.open_piece().is_some_and(|open| open.day < day)
+    }
+
+    /// Waits until the writer has noticed that a full disk has space for an operator's record again, or for the deadline.
+    pub(crate) async fn await_space(&self) {
+        let deadline = tokio::time::Instant::now() + DEADLINE;
+        while self.log.check(Priority::Operator) == Err(AuditError::Exhausted) && tokio::time::Instant::now() < deadline
+        {
+            tokio::time::sleep(SPACE_POLL).await;
+        }
+    }
+
+    /// Returns the time by which records expire; `None` until the format level allows pieces. No wall clock alone destroys
+    /// anything, so it is the earlier time of both clocks.
+    pub(crate) fn upkeep_time(&self) -> Option<Timestamp> {
+        self.log.allows_pieces().then(|| self.clock.earliest())
+    }
+
+    /// Returns whether the last attempt to archive or delete old pieces has failed.
+    pub(crate) fn is_retention_failing(&self) -> bool {
+        self.is_retention_failing.load(Ordering::Relaxed)
+    }
+
+    /// Signs the note of a mirror, as of now.
+    ///
+    /// # Errors
+    /// Fails when the Region's key cannot be used.
+    pub(crate) fn sign_for_mirror(&self, note: ArchiveNote) -> Result<SignedArchiveNote, SignerError> {
+        let note = ArchiveNote { time: self.clock.now(), mirror_signer: Some(self.name.region().clone()), ..note };
+        note.sign(&*self.signer)
     }
 
     /// Returns why requests are refused; `None` while they are recorded, or are answered unrecorded by configuration.

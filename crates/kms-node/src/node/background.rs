@@ -140,6 +140,8 @@ pub(super) fn start_for_audit(
     let admission = Arc::clone(&handles.requests.admission);
     let faults = Faults::new(config.region.clone(), control.clone(), Arc::clone(audit), admission);
     tasks.spawn("audit faults", faults.run(stop.clone()));
+    let retention = audit::retention::run(Arc::clone(audit), config.audit.old_pieces.clone(), stop.clone());
+    tasks.spawn("audit retention", retention);
     tasks.spawn_finite("store trouble", Arc::clone(&handles.store_trouble).run(Arc::clone(audit), stop));
     Ok(())
 }

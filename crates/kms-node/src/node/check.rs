@@ -96,10 +96,12 @@ fn unwritable(data_dir: &Path) -> Option<String> {
     }
     let entries = |directory: &Path| std::fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path());
     let (store, audit) = (audit::store_trouble::store_directory(data_dir), audit::directory(data_dir));
-    // Closed days of the audit log are only read.
-    let is_open = |path: &PathBuf| path.extension().is_none_or(|kind| kind != "gz" && kind != "jsonl");
-    let last_day = entries(&audit).filter(|path| path.extension().is_some_and(|kind| kind == "jsonl")).max();
-    let files: Vec<_> = entries(&store).chain(entries(&audit).filter(is_open)).chain(last_day).collect();
+    // Closed pieces of the audit log are only read.
+    let is_piece =
+        |path: &PathBuf| path.file_name().and_then(|name| kms_audit::Piece::of_file(name.to_str()?)).is_some();
+    let is_open = |path: &PathBuf| !is_piece(path);
+    let last_piece = entries(&audit).filter(|path| path.extension().is_some_and(|kind| kind == "jsonl")).max();
+    let files: Vec<_> = entries(&store).chain(entries(&audit).filter(is_open)).chain(last_piece).collect();
     let directories = [data_dir.to_owned(), store, audit, region_keys::directory(data_dir)];
     let of_directories = directories.iter().filter(|path| path.exists()).find_map(|path| refusal(path, of_directory));
     let of_file = |path: &PathBuf| refusal(path, Access::READ_OK | Access::WRITE_OK).filter(|_| path.exists());

@@ -78,6 +78,11 @@ fn observe(node: &super::handles::Handles) -> String {
         "Highest format level that this version reads; higher than the one in force until an upgrade is finished",
         u64::from(FormatLevel::LATEST.0),
     );
+    gauge(
+        "meridian_audit_retention_failing",
+        "1 while old pieces of the audit log cannot be archived or deleted",
+        node.audit.is_retention_failing(),
+    );
     backup_folder::observe(node);
     material::observe(node);
     let mut series = Exposition::default();

@@ -1,5 +1,5 @@
 //! `meridian audit`: reads, verifies and reconciles audit logs, from files or from the running Regions. `archive` asks
-//! the Regions to move closed days, and `mirror` copies their logs.
+//! the Regions to move old records, and `mirror` copies their logs.
 
 mod archive;
 mod cloudtrail;
@@ -35,7 +35,7 @@ Examples:
   meridian audit search --cloudtrail > all.json     for programs that read CloudTrail's files
   meridian audit verify --cluster prod              finds edited, removed and moved records
   meridian audit verify --from 2026-11-28           the same, from this day on
-  meridian audit verify audit-eu-west-1-*.jsonl     copies, with witnesses.jsonl beside them
+  meridian audit verify audit-eu-west-1-*           copies, with witnesses.jsonl beside them
   meridian audit reconcile --data-dir DIR           compares all Regions and their checkpoints
   meridian audit reconcile --key KEY                also lists every use of one key
   meridian audit archive --to /mnt/archive          move days older than 90 days
@@ -48,9 +48,9 @@ Otherwise they read audit/ in the Regions' data directories. DIR is the director
 cluster, of one of its Regions, or the data_dir of a node; the default is the development cluster
 that runs at --port. While a log is being written, its last line can be unfinished.
 
-Closed days are compressed (zcat reads them). Archived days are read from the folders that --archive
-names, and without --cluster from the folder in their note. Without them, verify and reconcile use
-the signed notes.
+Closed pieces are compressed (zstdcat reads them). Archived pieces are read from the folders that
+--archive names, and without --cluster from the folder in their note. For missing and expired ones,
+verify and reconcile use the signed notes.
 
 Exit codes: 0 no findings   1 findings, which are listed   2 wrong command line
   69 nothing to read, or a Region does not answer")]
@@ -60,7 +60,7 @@ pub(crate) struct AuditArgs {
     /// Directory of a development cluster, of a Region of it, or a node's data_dir.
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
-    /// Folder with archived days, if it is not the one in their signed note. May be given several times.
+    /// Folder with archived records, if it is not the one in their signed note. May be given several times.
     #[arg(long = "archive", value_name = "DIR", global = true)]
     archives: Vec<PathBuf>,
     /// Ask the running Regions of the cluster instead of reading files. --cluster does this too.
@@ -142,16 +142,21 @@ enum AuditCommand {
         #[command(flatten)]
         mirror: MirrorArg,
     },
-    /// Move closed days to another folder, with a note that the Region signs.
+    /// Move old records to another folder, with a note that the Region signs.
     #[command(after_help = "Examples:
-  meridian audit archive --to /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod")]
+  meridian audit archive --to /mnt/archive --keep-days 30 --region eu-west-1 --cluster prod
+  meridian audit archive --to /mnt/archive --keep-days 0 --cluster prod   frees a full volume")]
     Archive(archive::ArchiveArgs),
     /// Keep a verified copy of every Region's log on this machine, until SIGTERM or Ctrl-C.
     #[command(after_help = "Examples:
   meridian audit mirror --to /var/lib/meridian-mirror --cluster mirror/cluster.toml
+  meridian audit mirror --to DIR --expire --keep-days 400 --cluster mirror/cluster.toml
 
-It needs the right `read`, and resumes where it has stopped. The files only grow and their group can
-read them, so a log shipper can follow DIR/*/*/*.jsonl.")]
+It needs the right `read`, and resumes where it has stopped. The plain files only grow and their
+group can read them, so a log shipper can follow DIR/*/*/*.jsonl.
+
+Without --archive-to or --expire, it removes nothing. With one of them and no limit, it keeps half
+of its volume.")]
     Mirror(mirror::MirrorArgs),
 }
 
@@ -189,7 +194,7 @@ pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
     let names_regions = asks || args.data_dir.is_some() || args.cluster.has_port();
     let source = places::Source { data_dir: args.data_dir, port: args.cluster.port(), archives: args.archives };
     let logs = |days, named: MirrorArg| {
-        let spans = Mirrored::open(named.mirror.as_deref())?.spans()?;
+        let spans = Mirrored::open(named.mirror.as_deref(), &source.archives)?.spans()?;
         let mut logs = if asks { places::Logs::of_cluster(&client()?, &source.archives) } else { source.logs() }?;
         logs.mirror = mirrored::check(spans, Some(&logs), days)?;
         logs.limited(days)
@@ -211,9 +216,9 @@ pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
             let is_development = source.data_dir.is_none() && !args.cluster.names_file();
             let mirrored = match &mirror {
                 None if is_development => {
-                    Mirrored::open(DevelopmentMirror::folder(source.port).as_deref()).unwrap_or_default()
+                    Mirrored::open(DevelopmentMirror::folder(source.port).as_deref(), &[]).unwrap_or_default()
                 }
-                named => Mirrored::open(named.as_deref())?,
+                named => Mirrored::open(named.as_deref(), &source.archives)?,
             };
             let limit = limit.unwrap_or(if cloudtrail { usize::MAX } else { LIMIT_DEFAULT });
             let files = || anyhow::Ok(if mirror.is_none() || names_regions { source.logs()?.logs } else { Vec::new() });
@@ -225,7 +230,10 @@ pub(crate) fn run(mut args: AuditArgs) -> anyhow::Result<()> {
             }
         }
         AuditCommand::Verify { days, mirror: MirrorArg { mirror: Some(directory) }, .. } if !names_regions => {
-            verify::of_mirror(&mirrored::check(Mirrored::open(Some(&directory))?.spans()?, None, days)?, args.output)
+            verify::of_mirror(
+                &mirrored::check(Mirrored::open(Some(&directory), &source.archives)?.spans()?, None, days)?,
+                args.output,
+            )
         }
         AuditCommand::Verify { files, days, mirror, .. } if files.is_empty() => {
             verify::run(&logs(days, mirror)?, args.output)

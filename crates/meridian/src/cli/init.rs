@@ -3,6 +3,7 @@
 mod administrator;
 pub(super) mod backups;
 mod members;
+mod retention;
 pub(super) mod standby;
 
 use super::node_directory::{NodeDirectories, NodeSettings, systemd};
@@ -20,6 +21,7 @@ use kms_node::config::Peer;
 use kms_tls::pki::{self, Authority};
 use kms_types::{AccountId, ClusterId, RegionName};
 use members::{Member, MemberArgs};
+use retention::RetentionArgs;
 use std::path::{Path, PathBuf};
 
 /// File of the configuration for AWS's tools.
@@ -61,6 +63,8 @@ pub(crate) struct InitArgs {
     settings: NodeSettings,
     #[command(flatten)]
     backups: BackupArgs,
+    #[command(flatten)]
+    retention: RetentionArgs,
 }
 
 pub(crate) fn run(args: InitArgs) -> anyhow::Result<()> {
@@ -77,6 +81,7 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
     let cluster_id = ClusterId::parse(&args.cluster_id)
         .map_err(|_invalid| Failure::usage("--cluster-id must be 1 to 64 characters of a-z, 0-9 and -"))?;
     let backups = args.backups.read(&args.settings)?;
+    let audit_retention = args.retention.template(&args.settings)?;
     let moving =
         members.iter().filter(|_| args.settings.standby).map(|it| Ok((&it.node.region, standby::address(&it.host)?)));
     let moving = moving.collect::<Result<Vec<_>, Failure>>()?;
@@ -100,10 +105,12 @@ pub(super) fn write(args: &InitArgs) -> anyhow::Result<Vec<Member>> {
             principals: &principals,
             peers: &peers,
             backups: backups.map(|backups| &backups.section),
+            audit_retention: audit_retention.as_ref(),
         };
         let directory = args.out.join(node.region.as_str());
         directories.write(&directory, node, names, node.node_id == 1)?;
         backups.map_or(Ok(()), |backups| backups.write(&directory))?;
+        args.retention.write(&directory, &args.settings)?;
     }
     moving.into_iter().try_for_each(|(region, address)| standby::write(&args.out.join(region.as_str()), address))?;
     authority.issue_operator()?.write(&args.out, "operator")?;
@@ -145,6 +152,7 @@ fn report(args: &InitArgs, members: &[Member], backups: Option<&Backups>) -> any
     let installation = args.settings.installation();
     let installation = backups.map_or_else(|| installation.clone(), |backups| backups.added_to(&installation));
     output::line(if args.settings.standby { standby::INSTALL } else { &installation });
+    output::line(args.retention.advice(&args.settings));
     output::line(format_args!(
         "From here         meridian status --cluster {out}/cluster.toml\n\
          AWS tools         export AWS_CONFIG_FILE='{}'\n\

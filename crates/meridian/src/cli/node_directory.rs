@@ -6,7 +6,7 @@ use super::init::standby;
 use clap::Args;
 use kms_core::control::RegionRole;
 use kms_files::files;
-use kms_node::config::{self, BackupTemplate, NodeTemplate, Peer, RootKeyPlace, raft_timing_ms};
+use kms_node::config::{self, BackupTemplate, NodeTemplate, Peer, RetentionTemplate, RootKeyPlace, raft_timing_ms};
 use kms_tls::pki::{self, Authority};
 use kms_types::{ClusterId, Partition, RegionName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -109,6 +109,8 @@ pub(super) struct NodeDirectories<'a> {
     pub(super) peers: &'a [Peer],
     /// The section for backups, if the nodes get one.
     pub(super) backups: Option<&'a BackupTemplate>,
+    /// What happens to old audit records, if the operator has chosen it.
+    pub(super) audit_retention: Option<&'a RetentionTemplate>,
 }
 
 impl NodeDirectories<'_> {
@@ -171,6 +173,7 @@ impl NodeDirectories<'_> {
             identity_lease: None,
             quotas: &[],
             checkpoint_interval: None,
+            audit_retention: self.audit_retention.cloned(),
             backups: self.backups.cloned(),
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(settings.latency),

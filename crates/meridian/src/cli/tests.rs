@@ -169,6 +169,10 @@ fn good_lines_are_accepted_and_bad_ones_refused() {
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host:port",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --systemd --containers",
         "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --backup-directory /b",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-keep-days 9",
+        "meridian init --out d --cluster-id c --account 1 --region us-east-1=host --audit-expire --audit-archive-to /a",
+        "meridian audit mirror --to d --keep-days 9",
+        "meridian audit mirror --to d --expire --keep-bytes 9",
     ] {
         assert!(parse(bad).is_err_and(|error| error.exit_code() == 2), "{bad}");
     }
@@ -209,6 +213,27 @@ fn an_error_message_has_each_cause_once() {
     assert_eq!(with_causes(error.as_ref()), "cannot write a: disk full");
     let error = Err::<(), _>(std::io::Error::other("disk full")).context("cannot write a").unwrap_err();
     assert_eq!(with_causes(error.as_ref()), "cannot write a: disk full");
+}
+
+#[test]
+fn init_removes_old_audit_records_only_if_the_operator_chooses_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let choices = [
+        ("", None),
+        ("--audit-expire --audit-keep-days 400", Some("expire = true\nkeep_days = 400")),
+        ("--systemd --audit-archive-to /mnt/a", Some("archive_to = \"/mnt/a\"")),
+    ];
+    for (index, (options, keys)) in choices.into_iter().enumerate() {
+        let out = directory.path().join(index.to_string());
+        let start = "meridian init --cluster-id prod --account 111122223333 --region us-east-1=10.0.0.1";
+        init::write(&init_args(format!("{start} --out {} {options}", out.display()).trim_end())).unwrap();
+
+        let text = std::fs::read_to_string(out.join("us-east-1/node.toml")).unwrap();
+        let written: toml::Table = text.parse().unwrap();
+        assert_eq!(written.get("audit").cloned(), keys.map(|keys| toml::Value::Table(keys.parse().unwrap())));
+        assert_eq!(text.contains("# The audit log grows until its volume is full"), keys.is_none());
+        assert_eq!(out.join("us-east-1/audit-archive.conf").exists(), options.contains("--systemd"));
+    }
 }
 
 #[test]

@@ -162,6 +162,14 @@ groups:
           summary: "another program has deleted, renamed or truncated the audit file of {{ $labels.instance }}"
           description: "The Region continues in a new file. `meridian audit verify` shows whether records are missing."
           runbook: "docs/alerts.md#an-audit-file-is-missing-or-damaged"
+      - alert: MeridianAuditRetentionFailing
+        expr: meridian_audit_retention_failing{job="meridian"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot archive or delete old audit records"
+          description: "The audit log keeps growing. The node's log has the cause, such as an archive that is full or not mounted."
+          runbook: "docs/alerts.md#old-audit-records-are-not-removed"
       - alert: MeridianAuditDayDamaged
         expr: meridian_audit_damaged_day{job="meridian"} == 1
         labels: {severity: warning}

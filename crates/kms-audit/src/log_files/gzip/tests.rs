@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::{MemoryVolume, RecordHash, Volume as _};
+use sha2::{Digest as _, Sha256};
 
 /// Returns text that compresses like records, because most of it repeats.
 fn text(lines: usize) -> Vec<u8> {
@@ -14,8 +15,7 @@ fn compressed(day: &[u8]) -> MemoryVolume {
     let volume = MemoryVolume::new();
     volume.put("day", day);
     let mut to = volume.open_or_create("day.gz").unwrap();
-    let digest = compress(&*volume.open("day").unwrap(), &mut *to, &|| Ok(())).unwrap();
-    assert_eq!(digest.as_slice(), Sha256::digest(day).as_slice());
+    compress(&*volume.open("day").unwrap(), &mut *to, &|| Ok(())).unwrap();
     volume
 }
 

@@ -1,8 +1,8 @@
-//! Moving closed days of the log to a directory of this machine.
+//! Moves records of the log to a directory of this machine.
 
 use crate::grpc::recording::Recording;
 use crate::node::audit::RegionAudit;
-use kms_audit::{ArchiveError, Day, Elements, Member, SignedArchiveNote};
+use kms_audit::{ArchiveError, Day, Elements, Member, Moved};
 use kms_proto::cluster::v1 as pb;
 use std::path::Path;
 use std::sync::Arc;
@@ -45,20 +45,23 @@ impl Move {
         shutdown: CancellationToken,
     ) {
         let progress = messages.clone();
+        let needs_upgrade = audit.keeps_open_day_before(self.before);
+        let log = Arc::clone(&audit);
         let moved = spawn_blocking(move || {
             let continues = || !progress.is_closed() && !shutdown.is_cancelled();
             let copied = |day: Day| {
-                let message = pb::ArchiveAuditProgress { copied_day: day.to_string(), archived: None };
+                let message = pb::ArchiveAuditProgress { copied_day: day.to_string(), ..Default::default() };
                 // A caller that reads slowly misses some days.
                 progress.try_send(Ok(message)).unwrap_or_default();
             };
-            audit.archive(&self.directory, self.before, &continues, &copied)
+            log.archive(&self.directory, self.before, &continues, &copied)
         });
         let outcome = match moved.await {
-            Ok(Ok(note)) => {
-                let archived = note.as_ref().and_then(summary);
+            Ok(Ok(moved)) => {
+                audit.await_space().await;
+                let archived = moved.as_ref().and_then(summary);
                 recording.answered(archived.as_ref().map(elements).unwrap_or_default());
-                Ok(pb::ArchiveAuditProgress { copied_day: String::new(), archived })
+                Ok(pb::ArchiveAuditProgress { copied_day: String::new(), archived, needs_upgrade })
             }
             Ok(Err(error)) => Err(refused(&error)),
             Err(error) => Err(Status::internal(format!("the archiving ended: {error}"))),
@@ -69,12 +72,13 @@ impl Move {
     }
 }
 
-fn summary(signed: &SignedArchiveNote) -> Option<pb::ArchivedAudit> {
+fn summary(moved: &Moved) -> Option<pb::ArchivedAudit> {
+    let signed = &moved.signed;
     let (first, last) = (signed.note.days.first()?, signed.note.days.last()?);
     Some(pb::ArchivedAudit {
         first_day: first.day.to_string(),
         last_day: last.day.to_string(),
-        first_sequence: first.first,
+        first_sequence: moved.first,
         last_sequence: last.last.sequence,
         last_hash: last.last.hash.to_string(),
     })

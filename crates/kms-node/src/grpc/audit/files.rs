@@ -31,13 +31,14 @@ pub(super) async fn names(volume: DiskVolume, region: RegionName) -> Result<Vec<
 impl Content {
     /// Opens one of the files that [`names`] lists.
     pub(super) async fn open(volume: DiskVolume, region: RegionName, name: String) -> Result<Self, Status> {
-        let listed = names(volume.clone(), region).await?;
-        if !listed.contains(&name) {
+        if !is_verified_file(&region, &name) {
             return Err(unreadable(&io::ErrorKind::NotFound.into()));
         }
-        let is_written = listed.iter().rfind(|name| name.ends_with(".jsonl")) == Some(&name);
         let open = move || {
             let file = volume.open(&name)?;
+            // The names of pieces sort in the order of the chain.
+            let is_plain = |name: &String| name.ends_with(".jsonl") && is_verified_file(&region, name);
+            let is_written = is_plain(&name) && !volume.names()?.iter().any(|other| is_plain(other) && *other > name);
             let length = if is_written { complete_length(&*file)? } else { file.length()? };
             Ok(Self::File(file.into(), length))
         };
@@ -77,7 +78,7 @@ impl Content {
     }
 }
 
-/// Returns the length of a day without the record that is being written, which would be reported as unfinished.
+/// Returns the length of a piece without the record that is being written, which would be reported as unfinished.
 fn complete_length(file: &dyn VolumeFile) -> io::Result<u64> {
     let length = file.length()?;
     let count = usize::try_from(length).unwrap_or(usize::MAX).min(RECORD_BYTES_MAX);

@@ -1,8 +1,12 @@
 //! One read of the audit log: from files to pages, off the async threads.
 
 use crate::node::audit::RegionAudit;
-use kms_audit::{Cursor, Filter, Followed, Follower, Found, Head, Page, PageBounds, Search, tail_while};
+use kms_audit::{
+    CallGroup, Cursor, Filter, Followed, Follower, Found, Head, LogFiles, Page, PageBounds, Search, pack_lines,
+    tail_while,
+};
 use kms_proto::cluster::v1 as pb;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +34,40 @@ pub(super) struct Following {
     /// Records after which to continue; `None` begins with the last records.
     pub(super) known: Option<Vec<Head>>,
     pub(super) has_positions: bool,
-    pub(super) is_mirror: bool,
+    pub(super) form: Form,
+}
+
+/// Which lines a follower gets, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    /// The records that match its filter.
+    Filtered,
+    /// Every line, for a mirror.
+    Mirrored,
+    /// Every line, compressed.
+    Packed,
+}
+
+/// A follower with the files that it reads. A long log has many files, so they are listed only when it needs another one.
+struct Position {
+    follower: Follower,
+    files: LogFiles,
+}
+
+impl Position {
+    /// Reads the next lines, up to the record with the sequence number `durable`. Blocks.
+    fn read(&mut self, log: &RegionAudit, durable: u64, bounds: PageBounds) -> io::Result<Followed> {
+        let page = self.follower.read(&self.files, durable, bounds)?;
+        if !page.ended || self.follower.position().sequence >= durable {
+            return Ok(page);
+        }
+        if !page.lines.is_empty() {
+            return Ok(Followed { ended: false, ..page });
+        }
+
+        self.files = log.files()?;
+        self.follower.read(&self.files, durable, bounds)
+    }
 }
 
 /// See the module. Holds a permit among the readers until it ends.
@@ -72,9 +109,10 @@ impl Reader {
         Self { log, filter, pages, _permit: permit }
     }
 
-    /// Sends at most `limit` records, from a place on if one is given.
-    pub(super) async fn search(self, after: Option<Cursor>, limit: usize) {
-        let ended = self.send_found(after, limit).await;
+    /// Sends at most `limit` records, from a place on if one is given. With `tested`, as in [`Search::with_groups`], also
+    /// sends groups.
+    pub(super) async fn search(self, after: Option<Cursor>, limit: usize, tested: Option<BTreeSet<String>>) {
+        let ended = self.send_found(after, limit, tested).await;
         self.close(ended).await;
     }
 
@@ -84,19 +122,28 @@ impl Reader {
         self.close(ended).await;
     }
 
-    async fn send_found(&self, after: Option<Cursor>, limit: usize) -> Result<(), End> {
+    async fn send_found(
+        &self,
+        after: Option<Cursor>,
+        limit: usize,
+        tested: Option<BTreeSet<String>>,
+    ) -> Result<(), End> {
         let deadline = Instant::now() + DEADLINE;
         let mut search = self.open(after).await?;
+        if let Some(tested) = tested {
+            search = search.with_groups(tested);
+        }
+
         let mut left = limit;
         loop {
             let bounds = PageBounds { records: PAGE.records.min(left), ..PAGE };
             let page;
             (search, page) = read(search, bounds).await?;
             left = left.saturating_sub(page.found.len());
-            let last = page.ended || left == 0 || Instant::now() >= deadline;
+            let last = page.ended || !search.has_waiting_groups() && (left == 0 || Instant::now() >= deadline);
             let next = search.cursor().filter(|_| last && !page.ended);
-            if last || !page.found.is_empty() {
-                self.send(&page.found, next).await?;
+            if last || !page.found.is_empty() || !page.groups.is_empty() {
+                self.send(page, next).await?;
             }
             if last {
                 return Ok(());
@@ -108,16 +155,20 @@ impl Reader {
     }
 
     async fn send_tail(&self, last: usize, following: Option<Following>) -> Result<(), End> {
-        let Some(Following { known, has_positions, is_mirror }) = following else {
+        let Some(Following { known, has_positions, form }) = following else {
             return self.send_last(last, false).await.map(drop);
         };
         let known = match known {
             Some(known) => known,
             None => vec![self.send_last(last, has_positions).await?],
         };
-        let (log, filter) = (Arc::clone(&self.log), (!is_mirror).then(|| self.filter.clone()));
-        let follower = off_thread(move || Follower::after(&log.files()?, filter, &known)).await?;
-        self.follow(follower, has_positions, is_mirror).await
+        let log = Arc::clone(&self.log);
+        let filter = (form == Form::Filtered).then(|| self.filter.clone());
+        let begin = move || {
+            let files = log.files()?;
+            Ok(Position { follower: Follower::after(&files, filter, &known)?, files })
+        };
+        self.follow(off_thread(begin).await?, has_positions, form).await
     }
 
     /// Sends the last matching records. Returns the record up to which the log was searched.
@@ -130,31 +181,51 @@ impl Reader {
         let found = off_thread(move || tail_while(&log.files()?, &filter, last, &in_time)).await?;
         for page in found.chunks(PAGE_OF_TAIL) {
             let position = page.last().filter(|_| has_positions).map(|found| position(found.event.head));
-            self.send_page(pb::AuditPage { records: texts(page), next: None, position }).await?;
+            self.send_page(pb::AuditPage { records: texts(page), position, ..Default::default() }).await?;
         }
         Ok(found.last().map_or(seen, |found| seen.max(found.event.head)))
     }
 
     /// Sends the durable records after a position, and new ones, until the caller disconnects.
-    async fn follow(&self, mut follower: Follower, has_positions: bool, is_mirror: bool) -> Result<(), End> {
-        let (bounds, pause) = if is_mirror { (MIRROR_PAGE, MIRROR_INTERVAL) } else { (PAGE, LOOK_INTERVAL) };
-        let (mut page, mut heartbeat, mut read_to) = (Followed::default(), Instant::now(), 0);
+    async fn follow(&self, mut at: Position, has_positions: bool, form: Form) -> Result<(), End> {
+        let (bounds, pause) =
+            if form == Form::Filtered { (PAGE, LOOK_INTERVAL) } else { (MIRROR_PAGE, MIRROR_INTERVAL) };
+        let mut page = Followed::default();
+        let mut heartbeat = Instant::now();
+        let mut read_to = 0;
         loop {
             if !page.lines.is_empty() || has_positions && Instant::now() >= heartbeat {
-                let (records, position) =
-                    (std::mem::take(&mut page.lines), has_positions.then(|| position(follower.position())));
-                self.send_page(pb::AuditPage { records, next: None, position }).await?;
+                let mut message = self.page_of(std::mem::take(&mut page.lines), form).await?;
+                message.position = has_positions.then(|| position(at.follower.position()));
+                self.send_page(message).await?;
                 heartbeat = Instant::now() + HEARTBEAT;
             }
             if self.pages.is_closed() || page.ended && tokio::time::timeout(pause, self.pages.closed()).await.is_ok() {
                 return Err(Gone.into());
             }
-            let (log, durable) = (Arc::clone(&self.log), self.log.status().head.sequence);
+
+            let log = Arc::clone(&self.log);
+            let durable = self.log.status().head.sequence;
             if !page.ended || durable != read_to {
-                let read = move || follower.read(&log.files()?, durable, bounds).map(|page| (follower, page));
-                ((follower, page), read_to) = (off_thread(read).await?, durable);
+                (at, page) = off_thread(move || at.read(&log, durable, bounds).map(|page| (at, page))).await?;
+                read_to = durable;
             }
         }
+    }
+
+    /// Returns a follower's page with these lines.
+    async fn page_of(&self, lines: Vec<String>, form: Form) -> io::Result<pb::AuditPage> {
+        let mut page = pb::AuditPage::default();
+        if form != Form::Filtered {
+            page.upkeep_time_ms = self.log.upkeep_time().map(|time| time.millis());
+        }
+
+        if form == Form::Packed && !lines.is_empty() {
+            page.packed_records = off_thread(move || pack_lines(&lines)).await?;
+        } else {
+            page.records = lines;
+        }
+        Ok(page)
     }
 
     async fn open(&self, after: Option<Cursor>) -> io::Result<Search> {
@@ -166,9 +237,15 @@ impl Reader {
         .await
     }
 
-    async fn send(&self, found: &[Found], next: Option<Cursor>) -> Result<(), Gone> {
-        let next = next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset });
-        self.send_page(pb::AuditPage { records: texts(found), next, position: None }).await
+    async fn send(&self, page: Page, next: Option<Cursor>) -> Result<(), Gone> {
+        self.send_page(pb::AuditPage {
+            records: page.found.into_iter().map(|found| found.text).collect(),
+            next: next.map(|next| pb::AuditCursor { day: next.day.to_string(), offset: next.offset }),
+            groups: page.groups.into_iter().map(group).collect(),
+            emptied_context: page.emptied.into_iter().collect(),
+            ..Default::default()
+        })
+        .await
     }
 
     async fn send_page(&self, page: pb::AuditPage) -> Result<(), Gone> {
@@ -195,6 +272,10 @@ const PAGE_OF_TAIL: usize = 16;
 
 fn texts(found: &[Found]) -> Vec<String> {
     found.iter().map(|found| found.text.clone()).collect()
+}
+
+fn group(CallGroup { record, calls, first, last }: CallGroup) -> pb::AuditCallGroup {
+    pb::AuditCallGroup { record, calls, first_ms: first.millis(), last_ms: last.millis() }
 }
 
 fn position(head: Head) -> pb::AuditPosition {

@@ -3,10 +3,17 @@
 use kms_files::files;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// An empty file that shows that a mirror has reported. Without it, a restart would hide a mirror that has died.
 const MARK: &str = "mirrored";
+
+/// A mirror that is further behind is taken to be down, and no removal of records waits for it.
+const FOLLOWING_LAG_MAX: Duration = Duration::from_secs(30);
+/// Longest wait for a mirror before records are removed, and the time between two checks.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
+const CATCH_UP_POLL: Duration = Duration::from_millis(50);
 
 /// The reports of the mirrors.
 #[derive(Debug)]
@@ -14,6 +21,8 @@ pub(crate) struct MirrorLag {
     mark: PathBuf,
     /// `None` if no mirror has ever reported.
     progress: Mutex<Option<Progress>>,
+    /// The last record that a mirror has reported as stored.
+    stored: AtomicU64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +36,11 @@ struct Progress {
 impl MirrorLag {
     pub(super) fn new(audit_directory: &Path) -> Self {
         let mark = audit_directory.join(MARK);
-        Self { progress: Mutex::new(mark.exists().then(|| Progress::since(Instant::now()))), mark }
+        Self {
+            progress: Mutex::new(mark.exists().then(|| Progress::since(Instant::now()))),
+            mark,
+            stored: AtomicU64::new(0),
+        }
     }
 
     /// Returns the time since a mirror last had the whole log; `None` if no mirror has ever reported.
@@ -35,10 +48,25 @@ impl MirrorLag {
         self.progress.lock().map(|progress| progress.complete_to.elapsed())
     }
 
+    /// Gives a running mirror the time to fetch the records up to `sequence` before they are removed. Blocks.
+    pub(super) fn let_catch_up(&self, sequence: u64, continues: &dyn Fn() -> bool) {
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        while self.stored.load(Ordering::Relaxed) < sequence
+            && self.lag().is_some_and(|lag| lag < FOLLOWING_LAG_MAX)
+            && Instant::now() < deadline
+            && continues()
+        {
+            std::thread::sleep(CATCH_UP_POLL);
+        }
+    }
+
     /// Processes the report of a mirror that has stored the records up to `stored`, while the log ends with `head`.
     pub(crate) async fn report(&self, stored: u64, head: u64) {
         let (now, is_first) = (Instant::now(), self.progress.lock().is_none());
         self.progress.lock().get_or_insert(Progress::since(now)).report(stored, head, now);
+        if stored <= head {
+            self.stored.fetch_max(stored, Ordering::Relaxed);
+        }
         if is_first {
             let mark = self.mark.clone();
             if !matches!(tokio::task::spawn_blocking(move || files::replace(&mark, &[], 0o600)).await, Ok(Ok(()))) {

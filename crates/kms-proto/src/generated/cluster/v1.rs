@@ -3065,6 +3065,30 @@ pub struct SearchAuditRequest {
     /// The position where an earlier search ended.
     #[prost(message, optional, tag = "3")]
     pub after: ::core::option::Option<AuditCursor>,
+    /// Lets pages have groups of equal calls in place of records. Applies only to a filter by time alone. Regions before
+    /// version 0.5 ignore it.
+    #[prost(message, optional, tag = "4")]
+    pub grouping: ::core::option::Option<AuditGrouping>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditGrouping {
+    /// The names in the encryption context whose values must be exact, in lower case; at most 1,000.
+    #[prost(string, repeated, tag = "1")]
+    pub tested_context: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Records that no access decision can distinguish, apart from the values that the page lists as emptied.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditCallGroup {
+    /// The members of the records that decisions depend on.
+    #[prost(string, tag = "1")]
+    pub record: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub calls: u64,
+    /// The earliest and the latest of their times, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    pub first_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub last_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TailAuditRequest {
@@ -3085,6 +3109,9 @@ pub struct TailAuditRequest {
     /// With `resume`: send every line as it is, without a filter. The call is recorded as MirrorAuditLog.
     #[prost(bool, tag = "77")]
     pub mirror: bool,
+    /// With `mirror`: send `packed_records` instead of `records`. Regions before version 0.5 ignore it.
+    #[prost(bool, tag = "78")]
+    pub packs: bool,
 }
 /// Where a follower continues.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3118,7 +3145,7 @@ pub struct ReportMirrorResponse {
     #[prost(string, tag = "1")]
     pub evidence: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditPage {
     /// Complete lines of the log, without line breaks.
     #[prost(string, repeated, tag = "1")]
@@ -3129,6 +3156,31 @@ pub struct AuditPage {
     /// The last record that was read for this page, whether it matches or not. Only if the follower asked for positions.
     #[prost(message, optional, tag = "75")]
     pub position: ::core::option::Option<AuditPosition>,
+    /// Only if the search asked for them. They do not count towards its limit.
+    #[prost(message, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<AuditCallGroup>,
+    /// The names in the encryption context whose values these groups or later ones lack, in lower case.
+    #[prost(string, repeated, tag = "4")]
+    pub emptied_context: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// If the mirror asked for it: the lines, each with its line break, as one Zstandard frame of at most 4 MiB of content.
+    #[prost(bytes = "vec", tag = "5")]
+    pub packed_records: ::prost::alloc::vec::Vec<u8>,
+    /// For a mirror, once format level 10 is in force: the earlier time of the Region's two clocks, in milliseconds since
+    /// the Unix epoch. From then on the mirror stores pieces, and lets no record expire before this time has reached its date.
+    #[prost(uint64, optional, tag = "6")]
+    pub upkeep_time_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignMirrorNoteRequest {
+    /// The note as a line of JSON without a signature; at most 64 KiB. The Region sets its time and its signer.
+    #[prost(string, tag = "1")]
+    pub note: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignMirrorNoteResponse {
+    /// The line with the signature.
+    #[prost(string, tag = "1")]
+    pub signed_note: ::prost::alloc::string::String,
 }
 /// A position in the log.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3136,7 +3188,7 @@ pub struct AuditCursor {
     /// Day of the log file, such as 2026-11-28.
     #[prost(string, tag = "1")]
     pub day: ::prost::alloc::string::String,
-    /// Offset in the file, in bytes.
+    /// Offset in the day, in bytes before compression.
     #[prost(uint64, tag = "2")]
     pub offset: u64,
 }
@@ -3172,7 +3224,7 @@ pub struct ArchiveAuditRequest {
     /// Absolute path of a directory that exists on the Region's machine.
     #[prost(string, tag = "1")]
     pub directory: ::prost::alloc::string::String,
-    /// Closed days before this one are moved, as 2026-11-28.
+    /// Records of the days before this one are moved, as 2026-11-28. With tomorrow, all records so far are.
     #[prost(string, tag = "2")]
     pub before_day: ::prost::alloc::string::String,
 }
@@ -3184,6 +3236,9 @@ pub struct ArchiveAuditProgress {
     /// Set in the last message, unless there was nothing to move.
     #[prost(message, optional, tag = "2")]
     pub archived: ::core::option::Option<ArchivedAudit>,
+    /// Set in the last message if the newest day was asked for and stays, because format level 10 is not in force.
+    #[prost(bool, tag = "3")]
+    pub needs_upgrade: bool,
 }
 /// What was moved.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3232,6 +3287,12 @@ pub mod audit_client {
         ) -> rpc::Reply<'_, super::ReportMirrorResponse> {
             self.0.unary("/meridian.cluster.v1.Audit/ReportMirror", request)
         }
+        pub fn sign_mirror_note(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignMirrorNoteRequest>,
+        ) -> rpc::Reply<'_, super::SignMirrorNoteResponse> {
+            self.0.unary("/meridian.cluster.v1.Audit/SignMirrorNote", request)
+        }
         pub fn read_audit_evidence(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadAuditEvidenceRequest>,
@@ -3274,6 +3335,10 @@ pub mod audit_server {
             &self,
             request: tonic::Request<super::ReportMirrorRequest>,
         ) -> impl Future<Output = tonic::Result<tonic::Response<super::ReportMirrorResponse>>> + Send;
+        fn sign_mirror_note(
+            &self,
+            request: tonic::Request<super::SignMirrorNoteRequest>,
+        ) -> impl Future<Output = tonic::Result<tonic::Response<super::SignMirrorNoteResponse>>> + Send;
         fn read_audit_evidence(
             &self,
             request: tonic::Request<super::ReadAuditEvidenceRequest>,
@@ -3303,6 +3368,9 @@ pub mod audit_server {
                 }
                 "/meridian.cluster.v1.Audit/ReportMirror" => {
                     call.unary(it, |it, request| Box::pin(it.report_mirror(request)))
+                }
+                "/meridian.cluster.v1.Audit/SignMirrorNote" => {
+                    call.unary(it, |it, request| Box::pin(it.sign_mirror_note(request)))
                 }
                 "/meridian.cluster.v1.Audit/ReadAuditEvidence" => {
                     call.server_streaming(it, |it, request| Box::pin(it.read_audit_evidence(request)))

@@ -16,7 +16,8 @@ pub(super) struct ArchiveArgs {
     /// Folder on the machine of the Region. It must exist, and the node must be allowed to write there.
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// Number of days before today that stay in the data directory. AWS's event history has 90 too.
+    /// Number of days before today that stay in the data directory. AWS's event history has 90 too. With 0, today's
+    /// records are moved as well.
     #[arg(long, value_name = "DAYS", default_value_t = 90)]
     keep_days: u16,
     /// Only this Region. Default: all Regions, one after the other.
@@ -34,12 +35,15 @@ impl ArchiveArgs {
     }
 }
 
-/// Asks Regions to move their closed days, and prints what they moved.
+/// Asks Regions to move their old records, and prints what they moved.
 pub(super) fn run(client: &Client, args: &ArchiveArgs, format: Format) -> anyhow::Result<()> {
     // The node can have a different current directory, so it needs an absolute path.
     let directory = std::path::absolute(&args.to)?;
     let today = jiff::Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).date();
-    let before = today.checked_sub(jiff::Span::new().days(args.keep_days))?;
+    let before = match args.keep_days {
+        0 => today.tomorrow()?,
+        days => today.checked_sub(jiff::Span::new().days(days))?,
+    };
     let regions = match &args.region {
         Some(region) => vec![client.known(region)?],
         None => client.regions().cloned().collect(),
@@ -66,6 +70,9 @@ async fn archive(
     let mut messages = client.ask(region, audit.archive_audit(request)).await?;
     // No deadline: a long day takes minutes, and keep-alive detects a Region that fails.
     while let Some(message) = messages.message().await.map_err(|status| ClientError::from_status(region, &status))? {
+        if message.needs_upgrade {
+            output::note(format_args!("{region}: its newest day stays until you run `meridian upgrade finish`"));
+        }
         if message.copied_day.is_empty() {
             return Ok(message.archived);
         }

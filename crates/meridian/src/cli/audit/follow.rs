@@ -174,8 +174,9 @@ impl Followers {
             let page = page.map_err(|status| ClientError::from_status(region, &explained(status)))?;
             let (page, present) = (page.ok_or_else(|| silent("has ended the stream"))?, self.client());
             // The first page may only name the position, and a fault would show in the next one.
-            let has_passed = !std::mem::take(&mut is_first) || !page.records.is_empty();
-            if page.position.is_some() && page.records.is_empty() {
+            let has_records = !page.records.is_empty() || !page.packed_records.is_empty();
+            let has_passed = !std::mem::take(&mut is_first) || has_records;
+            if page.position.is_some() && !has_records {
                 patience = SILENCE;
             }
             if !sink.take(&present, page).await? || present.address_of(region) != client.address_of(region) {

@@ -4,6 +4,7 @@ mod check;
 
 pub(super) use check::{Checked, check};
 
+use super::places::{with_folders, with_noted_archives};
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
@@ -36,11 +37,14 @@ pub(super) struct Seen {
 }
 
 impl Mirrored {
-    /// Lists the logs in a mirror; none without a directory.
-    pub(super) fn open(directory: Option<&Path>) -> Result<Self, Failure> {
+    /// Lists the logs in a mirror; none without a directory. Adds their archived pieces, from the folders in their notes
+    /// and from `archives`.
+    pub(super) fn open(directory: Option<&Path>, archives: &[PathBuf]) -> Result<Self, Failure> {
         let Some(directory) = directory else { return Ok(Self::default()) };
         let wrong = |reason: &str| Failure::unavailable(format!("the mirror {} {reason}", directory.display()));
-        let logs = MirrorDirectory::logs(directory).map_err(|error| wrong(&format!("cannot be read: {error}")))?;
+        let logs = MirrorDirectory::logs(directory)
+            .and_then(|logs| logs.into_iter().map(|log| with_archives(log, directory, archives)).collect());
+        let logs: Vec<MirroredLog> = logs.map_err(|error| wrong(&format!("cannot be read: {error}")))?;
         if logs.is_empty() { Err(wrong("has no audit log")) } else { Ok(Self(logs)) }
     }
 
@@ -74,6 +78,18 @@ impl Mirrored {
         }
         Ok(seen)
     }
+}
+
+/// Adds the archived pieces of a copy. An archive has the layout of the mirror.
+fn with_archives(log: MirroredLog, mirror: &Path, archives: &[PathBuf]) -> io::Result<MirroredLog> {
+    let notes = log.files.notes()?;
+    let within = log.folder.strip_prefix(mirror).map_err(io::Error::other)?;
+
+    let mut files = with_noted_archives(log.files, &notes);
+    for archive in archives {
+        files = with_folders(files, &notes, |_| archive.join(within));
+    }
+    Ok(MirroredLog { files, folder: log.folder })
 }
 
 /// Says that a search has left out records.

@@ -119,7 +119,8 @@ async fn each_in(
     let (mut count, mut after) = (0, None);
     while count < limit {
         let left = bounded(limit - count);
-        let request = SearchAuditRequest { filter: Some(filter.clone()), limit: left, after: after.take() };
+        let request =
+            SearchAuditRequest { filter: Some(filter.clone()), limit: left, after: after.take(), grouping: None };
         let mut pages = client.ask(region, audit.search_audit(request)).await?;
         while let Some(page) = next(region, &mut pages).await? {
             count += page.records.len();

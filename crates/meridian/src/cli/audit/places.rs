@@ -11,8 +11,8 @@ use crate::output;
 use anyhow::Context as _;
 use clap::Args;
 use kms_audit::{
-    Day, DeclaredBreak, DiskVolume, Excerpt, Filter, LogFiles, LogName, Report, SignedArchiveNote, SignedCheckpoint,
-    Start, archive_notes, ended_by, tail,
+    Day, DeclaredBreak, DiskVolume, Excerpt, Filter, LogFiles, LogName, Piece, Report, SignedArchiveNote,
+    SignedCheckpoint, Start, archive_notes, ended_by, tail,
 };
 use kms_client::Client;
 use kms_dev::runtime_file;
@@ -27,7 +27,7 @@ use std::sync::Arc;
 pub(super) struct Source {
     pub(super) data_dir: Option<PathBuf>,
     pub(super) port: u16,
-    /// Folders with archived days, in addition to those in their notes.
+    /// Folders with archived pieces, in addition to those in their notes.
     pub(super) archives: Vec<PathBuf>,
 }
 
@@ -73,13 +73,6 @@ impl DaysArgs {
 
 fn day(text: &str) -> Result<Day, &'static str> {
     Day::parse(text).ok_or("must be a day such as 2026-11-28")
-}
-
-/// Returns the last archived day that is not among the files of a log, with the folder in its note.
-pub(super) fn last_unread(log: &Excerpt) -> Option<(Day, &str)> {
-    let notes = log.archived.iter().map(|signed| &signed.note);
-    let moved = notes.flat_map(|note| note.days.iter().map(|archived| (archived.day, note.place.as_str())));
-    moved.filter(|(day, _)| !log.files.days().contains(day)).max()
 }
 
 /// Returns a log from its origin on, with the checkpoints and breaks that `copy` has of it.
@@ -201,7 +194,7 @@ impl Source {
     }
 }
 
-/// Prints a warning if the last day's file lacks records that the journal has.
+/// Prints a warning if the last file lacks records that the journal has.
 fn warn_if_incomplete(files: &LogFiles) -> std::io::Result<()> {
     // The journal comes first, because a running Region writes each record to the day's file before.
     let Some(journaled) = files.last_journaled()? else { return Ok(()) };
@@ -216,30 +209,44 @@ fn warn_if_incomplete(files: &LogFiles) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Adds the archived days in these folders.
+/// Adds the archived pieces in these folders.
 fn with_named_archives(
     mut files: LogFiles,
     notes: &[SignedArchiveNote],
     archives: &[PathBuf],
 ) -> anyhow::Result<LogFiles> {
-    for folder in archives {
-        let named = || format!("the archive {}", folder.display());
-        files = files.with_archive(Arc::new(DiskVolume::new(folder.clone())), notes).with_context(named)?;
+    for archive in archives {
+        std::fs::read_dir(archive).with_context(|| format!("the archive {}", archive.display()))?;
+        files = with_folders(files, notes, |signed| signed.folder_in(archive));
     }
     Ok(files)
 }
 
-/// Adds the archived days in these folders and in those of their notes.
+/// Adds the archived pieces in these folders and in those of their notes.
 fn with_archives(files: LogFiles, notes: &[SignedArchiveNote], archives: &[PathBuf]) -> anyhow::Result<LogFiles> {
-    let mut files = with_named_archives(files, notes, archives)?;
-    let noted: BTreeSet<PathBuf> = notes.iter().map(|signed| PathBuf::from(&signed.note.place)).collect();
-    for folder in noted {
+    with_named_archives(with_noted_archives(files, notes), notes, archives)
+}
+
+/// Adds the archived pieces in the folders of their notes.
+pub(super) fn with_noted_archives(files: LogFiles, notes: &[SignedArchiveNote]) -> LogFiles {
+    with_folders(files, notes, |signed| PathBuf::from(&signed.note.place))
+}
+
+/// Adds the pieces of each note from its folder.
+pub(super) fn with_folders(
+    mut files: LogFiles,
+    notes: &[SignedArchiveNote],
+    folder_of: impl Fn(&SignedArchiveNote) -> PathBuf,
+) -> LogFiles {
+    let archived: Vec<SignedArchiveNote> = notes.iter().filter(|signed| !signed.note.has_expired()).cloned().collect();
+    for notes in archived.chunk_by(|one, next| folder_of(one) == folder_of(next)) {
+        let Some(folder) = notes.first().map(&folder_of) else { continue };
         // The folder may be on another machine or not mounted. Verification uses the notes then.
         if let Ok(more) = files.clone().with_archive(Arc::new(DiskVolume::new(folder)), notes) {
             files = more;
         }
     }
-    Ok(files)
+    files
 }
 
 /// Returns the log of some files in one directory. Files from the middle of a log are verified from their first record
@@ -254,7 +261,7 @@ pub(super) fn of_files(files: &[PathBuf], cluster_id: Option<&str>, archives: &[
         if !file.is_file() {
             return Err(Failure::unavailable(format!("{} is no file", file.display())).into());
         }
-        let name = file.file_name().and_then(|name| name.to_str()).and_then(parse_name);
+        let name = file.file_name().and_then(|name| name.to_str()).and_then(Piece::of_file);
         named.insert(name.ok_or_else(|| {
             Failure::usage(format!("{} is not named like an audit log: audit-REGION-DAY.jsonl", file.display()))
         })?);
@@ -265,7 +272,7 @@ pub(super) fn of_files(files: &[PathBuf], cluster_id: Option<&str>, archives: &[
     let (Some(directory), 1, 1) = (directories.first(), directories.len(), regions.len()) else {
         return Err(Failure::usage("name files of one Region in one directory, or use --data-dir").into());
     };
-    let days: Vec<Day> = named.iter().map(|(_, day)| *day).collect();
+    let pieces: Vec<Piece> = named.iter().map(|(_, piece)| *piece).collect();
     let copy = CheckpointCopy::read(directory)?;
     let cluster = match (cluster_id, &copy) {
         (Some(given), _) => ClusterId::parse(given)?,
@@ -274,18 +281,18 @@ pub(super) fn of_files(files: &[PathBuf], cluster_id: Option<&str>, archives: &[
     };
     let region = named.first().map(|(region, _)| region.clone()).ok_or_else(|| Failure::usage("name a file"))?;
     let all = LogFiles::of(Arc::new(DiskVolume::new(directory.clone())), LogName::new(cluster.clone(), region))?;
-    let (Some(first), Some(last)) = (days.first().copied(), days.last().copied()) else {
+    let (Some(first), Some(last)) = (pieces.first().copied(), pieces.last().copied()) else {
         return Err(Failure::usage("name a file").into());
     };
-    let files = all.clone().starting(first).ending(last);
-    if files.days() != days {
-        return Err(Failure::usage("also name all files between the first and the last day").into());
+    let files = all.clone().only(|piece| (first..=last).contains(&piece));
+    if files.pieces() != pieces {
+        return Err(Failure::usage("also name all files between the first and the last one").into());
     }
-    let is_first = all.days().first() == Some(&first);
+    let is_first = all.pieces().first() == Some(&first);
     let mut archived = archive_notes(&DiskVolume::new(directory.clone()), files.log())?;
     let mut copy = copy.unwrap_or_else(|| CheckpointCopy::new(cluster));
     let mut start = if is_first { Start::Origin } else { Start::Anywhere };
-    if all.days().last() != Some(&last) {
+    if all.pieces().last() != Some(&last) {
         // Evidence about later records must not count as missing records of these files.
         copy.checkpoints.clear();
         copy.breaks.clear();
@@ -319,7 +326,7 @@ fn no_copy(directory: &Path) -> Failure {
 fn regions_of(directory: &Path) -> anyhow::Result<BTreeSet<RegionName>> {
     let mut regions = BTreeSet::new();
     for entry in std::fs::read_dir(directory)? {
-        if let Some((region, _)) = entry?.file_name().to_str().and_then(parse_name) {
+        if let Some((region, _)) = entry?.file_name().to_str().and_then(Piece::of_file) {
             regions.insert(region);
         }
     }
@@ -330,30 +337,4 @@ fn regions_of(directory: &Path) -> anyhow::Result<BTreeSet<RegionName>> {
         regions.extend(region.and_then(|region| RegionName::parse(region).ok()));
     }
     Ok(regions)
-}
-
-/// Parses Region and day in the name of a file.
-fn parse_name(name: &str) -> Option<(RegionName, Day)> {
-    let rest = name.strip_prefix("audit-")?;
-    let rest = rest.strip_suffix(".gz").unwrap_or(rest).strip_suffix(".jsonl")?;
-    let at = rest.len().checked_sub("2026-11-28".len())?;
-    let (region, day) = (rest.get(..at)?.strip_suffix('-')?, rest.get(at..)?);
-    Some((RegionName::parse(region).ok()?, Day::parse(day)?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn file_names_contain_region_and_day() {
-        for name in ["audit-eu-west-1-2026-11-28.jsonl", "audit-eu-west-1-2026-11-28.jsonl.gz"] {
-            let (region, day) = parse_name(name).unwrap();
-            assert_eq!((region.as_str(), day.to_string().as_str()), ("eu-west-1", "2026-11-28"));
-        }
-        for other in ["audit-eu-west-1.head", "audit--2026-11-28.jsonl", "audit-eu-west-1-2026-13-28.jsonl", "x.jsonl"]
-        {
-            assert_eq!(parse_name(other), None, "{other}");
-        }
-    }
 }

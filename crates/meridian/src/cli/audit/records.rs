@@ -2,12 +2,12 @@
 
 use super::cloudtrail::RecordsFile;
 use super::mirrored::Mirrored;
-use super::places::{Source, last_unread};
+use super::places::Source;
 use super::reconcile::key_of;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format, Layout};
 use clap::Args;
-use kms_audit::{Day, Event, Excerpt, Filter, Found, Search, WantedOutcome, tail as last_of};
+use kms_audit::{ArchiveNote, ArchivedDay, Day, Event, Excerpt, Filter, Found, Search, WantedOutcome, tail as last_of};
 use kms_client::text::time;
 use kms_proto::cluster::v1::AuditFilter;
 use kms_types::{RegionName, Timestamp};
@@ -135,12 +135,7 @@ fn each(
     for log in logs.iter().filter(|log| args.admits(log.files.log().region())) {
         let region = log.files.log().region();
         let mut seen = mirrored.search(region, &filter, limit, &mut take)?;
-        let unread = last_unread(log).filter(|(day, _)| filter.from.is_none_or(|from| *day >= Day::of(from)));
-        if let Some((day, place)) = unread {
-            output::note(format_args!(
-                "{region}: days up to {day} were moved to {place} and are not searched; name their folder with --archive"
-            ));
-        }
+        note_unsearched(log, &filter);
         let mut records = Search::new(log.files.clone(), filter.clone());
         while let Some(record) = (!seen.exceeds(limit)).then(|| records.next()).flatten().transpose()? {
             if seen.admits(region, &record, limit)? {
@@ -156,6 +151,24 @@ fn each(
         mirrored.search(region, &filter, limit, &mut take)?;
     }
     Ok(())
+}
+
+/// Says if records of the searched period were archived or have expired.
+fn note_unsearched(log: &Excerpt, filter: &Filter) {
+    let Some((note, ArchivedDay { day, .. })) = log.last_unread() else { return };
+    if filter.from.is_some_and(|from| *day < Day::of(from)) {
+        return;
+    }
+
+    let ArchiveNote { log, place, .. } = note;
+    let region = log.region();
+    if note.has_expired() {
+        output::note(format_args!("{region}: records of the days up to {day} have expired"));
+    } else {
+        output::note(format_args!(
+            "{region}: days up to {day} were moved to {place} and are not searched; name their folder with --archive"
+        ));
+    }
 }
 
 pub(super) fn print(mut found: Vec<Found>, format: Format) -> anyhow::Result<()> {

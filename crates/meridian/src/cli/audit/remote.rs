@@ -4,11 +4,12 @@ use super::progress::Progress;
 use crate::cli::evidence::next_part;
 use crate::cli::{Runtime, runtime};
 use crate::exit::Failure;
-use kms_audit::{Volume, VolumeFile};
+use kms_audit::{Piece, Volume, VolumeFile};
 use kms_client::Client;
 use kms_proto::cluster::v1::{AuditFilePart, ListAuditFilesRequest, ReadAuditFileRequest};
 use kms_types::RegionName;
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use tonic::{Code, Response, Streaming};
@@ -27,14 +28,14 @@ pub(super) struct RemoteVolume {
     runtime: Runtime,
     progress: Arc<Progress>,
     /// The files, as the Region has listed them once.
-    names: Arc<[String]>,
+    names: Arc<BTreeSet<String>>,
 }
 
 #[derive(Debug)]
 struct RemoteFile {
     volume: RemoteVolume,
     name: String,
-    /// The length when the file was opened. The newest day grows.
+    /// The length when the file was opened. The open piece grows.
     length: u64,
     window: Mutex<Window>,
 }
@@ -58,7 +59,7 @@ impl RemoteVolume {
             client.ask(region, client.audit(region)?.list_audit_files(ListAuditFilesRequest {})).await
         })?;
         let (client, region, progress) = (client.clone(), region.clone(), Arc::clone(progress));
-        Ok(Self { client, region, runtime, progress, names: listed.names.into() })
+        Ok(Self { client, region, runtime, progress, names: Arc::new(listed.names.into_iter().collect()) })
     }
 
     /// Starts a stream at `offset`, and returns it with the length of the file.
@@ -134,12 +135,14 @@ fn read_only<T>() -> io::Result<T> {
 
 impl Volume for RemoteVolume {
     fn names(&self) -> io::Result<Vec<String>> {
-        Ok(self.names.to_vec())
+        Ok(self.names.iter().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn VolumeFile>> {
-        // The Region records every call, so it is not asked in vain. A listed day may have been compressed since.
-        if !self.names.iter().any(|listed| name.starts_with(listed)) {
+        // The Region records every call, so it is not asked in vain. A listed piece may have been compressed since, and
+        // the notes may be new.
+        let plain = name.split_inclusive(".jsonl").next().unwrap_or(name);
+        if Piece::of_file(name).is_some() && !self.names.contains(name) && !self.names.contains(plain) {
             return Err(self.missing(name));
         }
         let (window, length) = self.runtime.block_on(self.window(name, 0))?;

@@ -4,7 +4,7 @@ use super::mirrored::Checked;
 use super::places::Logs;
 use crate::exit::Failure;
 use crate::output::{self, Fit, Format};
-use kms_audit::{Evidence, Report, verify};
+use kms_audit::{Evidence, Report, UnreadDays, verify};
 use kms_client::text::time;
 use kms_types::RegionName;
 use serde_json::{Value, json};
@@ -81,7 +81,7 @@ fn result(report: &Report) -> String {
     }
 }
 
-/// Prints what no checkpoint covers, the archived days that were not read, every declared loss, and every finding
+/// Prints what no checkpoint covers, the removed records that were not read, every declared loss, and every finding
 /// with its position.
 pub(super) fn findings(logs: &Logs, reports: &[Report]) {
     for (log, report) in logs.logs.iter().zip(reports) {
@@ -99,10 +99,7 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
             let declared = time(end.time.millis());
             output::line(format_args!("{region}: these files are of a former log; its end was declared {declared}"));
         }
-        for unread in &report.archived {
-            let moved = time(unread.time.millis());
-            output::line(format_args!("{region}: {unread}; the Region signed that on {moved}"));
-        }
+        output::lines(unread_sentences(report).map(|sentence| format!("{region}: {sentence}")));
         for loss in report.losses.iter().filter(|loss| !logs.mirror.has_log_before(&loss.declared)) {
             let countersigners: Vec<&str> = loss.countersigners.iter().map(RegionName::as_str).collect();
             let vouching =
@@ -116,6 +113,22 @@ pub(super) fn findings(logs: &Logs, reports: &[Report]) {
         output::lines(report.findings.iter().map(|finding| format!("{region}: {finding}")));
     }
     logs.mirror.print();
+}
+
+/// Describes the records that notes have replaced. Retention writes a note each day, so consecutive ones are joined.
+pub(super) fn unread_sentences(report: &Report) -> impl Iterator<Item = String> {
+    let continues =
+        |one: &UnreadDays, next: &UnreadDays| one.place == next.place && next.records.0 <= one.records.1 + 1;
+    report.archived.chunk_by(continues).filter_map(|run| {
+        let first = run.first()?;
+        let last = run.last()?;
+        let all = UnreadDays {
+            days: (first.days.0, last.days.1),
+            records: (first.records.0, last.records.1),
+            ..last.clone()
+        };
+        Some(format!("{all}; the Region signed that on {}", time(last.time.millis())))
+    })
 }
 
 pub(super) fn as_json(report: &Report) -> Value {
@@ -137,6 +150,7 @@ pub(super) fn as_json(report: &Report) -> Value {
         "archived": report.archived.iter().map(|unread| json!({
             "time_ms": unread.time.millis(),
             "directory": unread.place,
+            "expired": unread.place.is_empty(),
             "first_day": unread.days.0.to_string(),
             "last_day": unread.days.1.to_string(),
             "first_sequence": unread.records.0,
@@ -148,7 +162,8 @@ pub(super) fn as_json(report: &Report) -> Value {
         })),
         "findings_total": report.findings_total,
         "findings": report.findings.iter().map(|finding| json!({
-            "day": finding.day.map(|day| day.to_string()),
+            "day": finding.day().map(|day| day.to_string()),
+            "piece_offset": finding.piece.map(|piece| piece.start),
             "line": finding.line,
             "sequence": finding.sequence,
             "text": finding.to_string(),

@@ -95,7 +95,7 @@ impl Backups {
 }
 
 /// Accepts a path that a shell and a systemd unit read without quotes.
-fn absolute(path: &str) -> Result<String, String> {
+pub(super) fn absolute(path: &str) -> Result<String, String> {
     let is_plain = path.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
     if path.starts_with('/') && is_plain {
         return Ok(path.to_owned());

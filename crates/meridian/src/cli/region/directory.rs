@@ -170,7 +170,16 @@ impl Directory {
 
     fn common<'a>(&'a self, settings: &'a NodeSettings) -> NodeDirectories<'a> {
         let Self { cluster_id, partition, authority, principals, peers, .. } = self;
-        NodeDirectories { settings, cluster_id, partition: *partition, authority, principals, peers, backups: None }
+        NodeDirectories {
+            settings,
+            cluster_id,
+            partition: *partition,
+            authority,
+            principals,
+            peers,
+            backups: None,
+            audit_retention: None,
+        }
     }
 }
 

@@ -127,6 +127,7 @@ pub(in crate::node) mod tests {
             identity_lease: None,
             quotas: &[],
             checkpoint_interval: None,
+            audit_retention: None,
             backups: None,
             otlp_endpoint: None,
             raft_ms: raft_timing_ms(0),

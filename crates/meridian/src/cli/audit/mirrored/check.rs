@@ -6,7 +6,8 @@ use crate::cli::audit::verify;
 use crate::exit::Failure;
 use crate::output::{self, Fit};
 use kms_audit::{
-    Chain, DeclaredBreak, Event, Evidence, Excerpt, Flaw, Head, LogFiles, MirroredLog, Report, Start, ended_by,
+    ArchivedDay, Chain, DeclaredBreak, Event, Evidence, Excerpt, Flaw, Head, LogFiles, MirroredLog, Report,
+    SignedArchiveNote, Start, ended_by,
 };
 use kms_client::text::time;
 use kms_node::checkpoint_copy::CheckpointCopy;
@@ -20,6 +21,8 @@ pub(in crate::cli::audit) struct Span {
     last: Event,
     /// The record that the mirror has stored last, according to its head file.
     stored: Option<Head>,
+    /// The notes of its archived and expired pieces.
+    notes: Vec<SignedArchiveNote>,
 }
 
 /// Why a copy ends.
@@ -56,18 +59,52 @@ pub(in crate::cli::audit) struct Checked(Vec<Verified>);
 impl Mirrored {
     /// Reads the ends of the copies that have records.
     pub(in crate::cli::audit) fn spans(&self) -> anyhow::Result<Vec<Span>> {
-        let mut spans = Vec::new();
+        let mut spans: Vec<Span> = Vec::new();
         for log in &self.0 {
-            match (log.stored()?, log.before()?.zip(log.last()?)) {
-                (stored, Some((before, last))) => spans.push(Span { log: log.clone(), before, last, stored }),
-                (Some(_), None) => {
-                    return Err(Failure::failed(format!("{} has lost its records", log.folder.display())).into());
-                }
-                (None, None) => {}
+            let stored = log.stored()?;
+            let ends = log.before()?.zip(log.last()?);
+            let mut notes = log.files.notes()?;
+
+            if let Some((before, last)) = ends {
+                let before = begin_of_notes(&mut notes, before);
+                spans.push(Span { log: log.clone(), before, last, stored, notes });
+            } else if stored.is_some() {
+                self.check_emptied(log, &spans)?;
             }
         }
         Ok(spans)
     }
+
+    /// Accepts a copy without records only if it is older than every record that the mirror has of its Region.
+    fn check_emptied(&self, emptied: &MirroredLog, earlier: &[Span]) -> Result<(), Failure> {
+        let name = emptied.files.log();
+        let folder = emptied.folder.display();
+        let is_newest =
+            self.0.iter().rfind(|log| log.files.log() == name).is_some_and(|log| log.folder == emptied.folder);
+        if is_newest || earlier.iter().any(|span| span.log.files.log() == name) {
+            return Err(Failure::failed(format!("{folder} has lost its records")));
+        }
+
+        output::note(format_args!("{folder} has no records left: it was the oldest copy, and they were removed"));
+        Ok(())
+    }
+}
+
+/// Returns the head at which a copy begins, whose files begin after `before`. That is where its notes begin, as far as they
+/// lead to the files without a gap. Drops earlier notes: the operator may have deleted the oldest pieces by hand since.
+fn begin_of_notes(notes: &mut Vec<SignedArchiveNote>, before: Head) -> Head {
+    let mut removed: Vec<&ArchivedDay> = notes.iter().flat_map(|signed| &signed.note.days).collect();
+    removed.sort_by_key(|day| day.first);
+
+    let mut begin = before;
+    for day in removed.into_iter().rev() {
+        if day.first <= begin.sequence && begin.sequence <= day.last.sequence {
+            begin = Head { sequence: day.first.saturating_sub(1), hash: day.previous };
+        }
+    }
+
+    notes.retain(|signed| signed.note.days.iter().any(|day| day.first > begin.sequence));
+    begin
 }
 
 /// Verifies the copies. `logs` are the Regions' own, with all their days.
@@ -158,7 +195,7 @@ fn verify_copy(
     saved.breaks.clear();
     let is_origin = span.before.sequence == 0;
     let start = Start::After(if is_origin { Chain::new(files.log().clone()).origin() } else { span.before });
-    let mut log = Excerpt { start, ..whole(files, Vec::new(), &saved) };
+    let mut log = Excerpt { start, ..whole(files, span.notes.clone(), &saved) };
     days.limit(&mut log)?;
     // The end of a former log can be a loss, but records that the mirror has stored cannot.
     let is_cut = span.stored.is_some_and(|stored| stored.sequence > span.last.head.sequence);
@@ -168,7 +205,7 @@ fn verify_copy(
         checkpoints: &log.checkpoints,
         breaks: &[],
         ended_by: ended_by.filter(|_| !is_cut),
-        archived: &[],
+        archived: &log.archived,
         verifier: &saved.verifier(),
     };
     let mut report = kms_audit::verify(&log.files, &evidence)?;
@@ -283,6 +320,6 @@ impl Verified {
                 Some(format!("the Region no longer has record {last} of {at}, and has not declared that it lost it"))
             }
         };
-        before.into_iter().chain(after).collect()
+        before.into_iter().chain(verify::unread_sentences(&self.report)).chain(after).collect()
     }
 }

@@ -1,9 +1,9 @@
-//! The file of the present day. An append is either durable or has no effect.
+//! The file of the open piece. An append is either durable or has no effect.
 
 use super::journal::Journal;
 use super::taken::{self, Remains};
-use crate::log_files::day_file;
-use crate::{Day, LogName, Volume, VolumeFile};
+use crate::log_files::plain_file;
+use crate::{LogName, Piece, Volume, VolumeFile};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -12,8 +12,8 @@ use std::thread::{self, JoinHandle};
 const STACK_BYTES: usize = 128 * 1024;
 
 #[derive(Debug)]
-pub(super) struct DayFile {
-    day: Day,
+pub(super) struct PieceFile {
+    piece: Piece,
     file: Box<dyn VolumeFile>,
     /// The same file, for the thread that syncs it.
     second: Arc<Mutex<Box<dyn VolumeFile>>>,
@@ -31,35 +31,40 @@ pub(super) struct DayFile {
 
 /// The error of an append to a file that another program has deleted, renamed or truncated.
 #[derive(Debug, thiserror::Error)]
-#[error("another program has taken the file of the day")]
+#[error("another program has taken the file of the open piece")]
 pub(super) struct Taken;
 
-impl DayFile {
-    /// Opens the file of a day. Keeps its first `synced` bytes and continues with those from the journal.
+impl PieceFile {
+    /// Opens the file of a piece. Keeps its first `synced` bytes and continues with those from the journal.
     pub(super) fn open(
         volume: &dyn Volume,
         log: &LogName,
-        day: Day,
+        piece: Piece,
         synced: u64,
         journaled: Vec<u8>,
     ) -> io::Result<Self> {
-        let name = day_file(log.region(), day);
+        let name = plain_file(log.region(), piece);
         let (file, second) = (volume.open_or_create(&name)?, Arc::new(Mutex::new(volume.open_or_create(&name)?)));
         // A killed writer may have left bytes that are only in the page cache. They are read like any others, so the file
         // must be synced before the head file names its end.
         let dirty = !journaled.is_empty() || file.length()? > 0 || synced > 0;
         // The file's name must be durable before its content counts as durable.
         volume.sync_names()?;
-        Ok(Self { day, file, second, syncing: None, synced, journaled, dirty, ends_line: false })
+        Ok(Self { piece, file, second, syncing: None, synced, journaled, dirty, ends_line: false })
     }
 
-    pub(super) const fn day(&self) -> Day {
-        self.day
+    pub(super) const fn piece(&self) -> Piece {
+        self.piece
     }
 
     /// Returns the length that is durable here or in the journal.
     pub(super) fn end(&self) -> u64 {
         self.synced + length(&self.journaled)
+    }
+
+    /// Returns the piece that would follow this one on the same day.
+    pub(super) fn next_piece(&self) -> Piece {
+        Piece { day: self.piece.day, start: self.piece.start + self.end() }
     }
 
     /// Appends bytes and makes them durable, in the journal if they fit. After an error the end is unchanged.
@@ -103,9 +108,9 @@ impl DayFile {
         // Nothing depends on that sync any more, but its thread must not store a position in the former file later.
         self.await_sync().unwrap_or_default();
         let remains = Remains { file: &*self.file, synced: self.synced, journaled: &self.journaled };
-        let length = taken::replace(volume, &day_file(log.region(), self.day), &remains, mark)?;
+        let length = taken::replace(volume, &plain_file(log.region(), self.piece), &remains, mark)?;
         let is_whole = length == self.end();
-        *self = Self { ends_line: true, ..Self::open(volume, log, self.day, length, Vec::new())? };
+        *self = Self { ends_line: true, ..Self::open(volume, log, self.piece, length, Vec::new())? };
         Ok(is_whole)
     }
 
@@ -140,7 +145,7 @@ impl DayFile {
 
     fn await_sync(&mut self) -> io::Result<()> {
         let Some((thread, bytes)) = self.syncing.take() else { return Ok(()) };
-        let synced = thread.join().unwrap_or_else(|_| Err(io::Error::other("the sync of the day's file panicked")));
+        let synced = thread.join().unwrap_or_else(|_| Err(io::Error::other("the sync of the open piece panicked")));
         synced.inspect_err(|_| self.dirty = true)?;
         self.synced += length(self.journaled.drain(..bytes).as_slice());
         Ok(())

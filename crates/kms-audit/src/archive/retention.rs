@@ -1,0 +1,88 @@
+//! Which pieces of a log are old. No I/O and no clock.
+
+use crate::{Day, Piece};
+use kms_types::Timestamp;
+
+const DAY_MILLIS: u64 = 86_400_000;
+/// A piece takes at most this part of the free space and of the log's limit, because it is plain until it is closed.
+const PIECES_IN_FREE_SPACE: u64 = 32;
+const PIECES_IN_LIMIT: u64 = 8;
+/// Bounds for the length of a piece, in bytes. Searches and forecasts read the open piece without a summary.
+const PIECE_BYTES_MIN: u64 = 1024 * 1024;
+const PIECE_BYTES_MAX: u64 = 64 * 1024 * 1024;
+
+/// How much of a log stays in its directory. Without any limit, the log keeps half of the space that it could use.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retention {
+    /// Most bytes of its files.
+    pub keep_bytes: Option<u64>,
+    /// Number of days before today that stay.
+    pub keep_days: Option<u64>,
+}
+
+impl Retention {
+    /// Returns the length at which a piece is closed.
+    #[must_use]
+    pub fn piece_bytes(self, free: u64) -> u64 {
+        let of_limit = self.keep_bytes.unwrap_or(u64::MAX) / PIECES_IN_LIMIT;
+        of_limit.min(free / PIECES_IN_FREE_SPACE).clamp(PIECE_BYTES_MIN, PIECE_BYTES_MAX)
+    }
+
+    /// Returns how many of the oldest pieces are beyond the limits. `sizes` has the stored bytes of every piece in
+    /// order, and `free` the space that the log could still use.
+    pub(crate) fn count_old(self, sizes: &[(Piece, u64)], free: u64, now: Timestamp) -> usize {
+        let mut total: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();
+        let bytes_max = match self {
+            Self { keep_bytes: Some(bytes), .. } => bytes,
+            Self { keep_days: Some(_), .. } => u64::MAX,
+            Self { .. } => total.saturating_add(free) / 2,
+        };
+        let kept_millis = self.keep_days.map_or(u64::MAX, |days| days.saturating_mul(DAY_MILLIS));
+        let first_day = Day::of(Timestamp::from_millis(now.millis().saturating_sub(kept_millis)));
+
+        let mut count = 0;
+        for (piece, bytes) in sizes {
+            if total <= bytes_max && piece.day >= first_day {
+                break;
+            }
+            total -= bytes;
+            count += 1;
+        }
+        count
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_pieces_go_until_both_limits_hold() {
+        let day = |number: u64| Day::of(Timestamp::from_millis(number * DAY_MILLIS));
+        let sizes =
+            [(1, 0), (1, 7), (2, 0), (3, 0), (3, 9)].map(|(number, start)| (Piece { day: day(number), start }, 10));
+        let now = Timestamp::from_millis(3 * DAY_MILLIS + 5);
+
+        for (keep_bytes, keep_days, free, old) in [
+            (Some(50), None, 0, 0),
+            (Some(49), None, 0, 1),
+            (None, Some(2), 0, 0),
+            (None, Some(1), 0, 2),
+            (None, Some(0), 0, 3),
+            (Some(10), Some(1), 0, 4),
+            (None, None, 50, 0),
+            (None, None, 10, 2),
+        ] {
+            let retention = Retention { keep_bytes, keep_days };
+            assert_eq!(retention.count_old(&sizes, free, now), old, "{retention:?} with {free} free");
+        }
+    }
+
+    #[test]
+    fn a_piece_is_a_small_part_of_the_free_space_and_of_the_limit() {
+        const MIB: u64 = 1024 * 1024;
+        let unlimited = Retention::default();
+        assert_eq!([0, 96 * MIB, u64::MAX].map(|free| unlimited.piece_bytes(free)), [MIB, 3 * MIB, 64 * MIB]);
+        assert_eq!(Retention { keep_bytes: Some(16 * MIB), keep_days: None }.piece_bytes(u64::MAX), 2 * MIB);
+    }
+}

@@ -1,0 +1,241 @@
+//! The work on a mirror's closed pieces: summaries, compression, and the removal of old ones.
+
+use super::directory::create_folder;
+use super::{MirrorDirectory, MirroredLog};
+use crate::archive::{Move, Remover};
+use crate::compression::{ClosedPiece, NotCompressed};
+use crate::log_files::LineKind;
+use crate::log_files::content::Codec;
+use crate::{ArchiveError, ArchiveNote, Destination, DiskVolume, LogFiles, Moved, Piece, Retention, SignedArchiveNote};
+use kms_types::Timestamp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+/// The plain pieces of all Regions take at most this part of the mirror's volume.
+const PLAIN_SHARE_OF_VOLUME: u64 = 4;
+
+/// How long closed pieces stay plain, so that a shipper can finish them.
+#[derive(Clone, Copy, Debug)]
+pub struct PlainLimits {
+    /// Pieces that have not changed since this time are compressed.
+    pub unchanged_since: SystemTime,
+    /// The limit of each Region's copies, if there is one. Plain pieces take at most half of it.
+    pub keep_bytes: Option<u64>,
+    /// Whether format level 10 is in force. Until then the mirror writes only what version 0.4 reads.
+    pub allows_pieces: bool,
+}
+
+/// What happens to a mirror's old pieces.
+#[derive(Clone, Copy)]
+pub struct MirrorRetention<'a> {
+    /// The limits, for all copies of a Region together.
+    pub retention: Retention,
+    /// The directory that gets the pieces, in the layout of a mirror; `None` deletes them.
+    pub archive: Option<&'a Path>,
+    /// The present time.
+    pub now: Timestamp,
+    /// Has a Region record and sign a note.
+    pub sign: &'a dyn Fn(ArchiveNote) -> Result<SignedArchiveNote, ArchiveError>,
+}
+
+impl fmt::Debug for MirrorRetention<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("MirrorRetention").field("retention", &self.retention).finish_non_exhaustive()
+    }
+}
+
+/// What one mirror remembers between two rounds of that work.
+#[derive(Debug, Default)]
+pub struct MirrorUpkeep {
+    /// By the folder of the copy.
+    removers: BTreeMap<PathBuf, Remover>,
+    /// Pieces that stay as they are, as evidence.
+    damaged: BTreeSet<(PathBuf, Piece)>,
+}
+
+/// A copy, with the pieces that no longer change.
+struct ListedCopy {
+    log: MirroredLog,
+    closed: Vec<Piece>,
+}
+
+impl MirrorUpkeep {
+    /// Summarises closed pieces, and compresses those beyond the limits. Stops soon after `continues` returns `false`.
+    /// Returns whether a piece was compressed before its time, for lack of space.
+    ///
+    /// # Errors
+    /// The first failure, after all pieces were tried. Their records are unchanged.
+    pub fn compress(
+        &mut self,
+        mirror: &MirrorDirectory,
+        limits: PlainLimits,
+        continues: &dyn Fn() -> bool,
+    ) -> io::Result<bool> {
+        let regions = copies_by_region(mirror)?;
+        let (usable, _) = self.space(mirror, &regions)?;
+        let of_volume = usable / PLAIN_SHARE_OF_VOLUME / regions.len().max(1) as u64;
+        let plain_bytes_max = of_volume.min(limits.keep_bytes.unwrap_or(u64::MAX) / 2);
+        let codec = if limits.allows_pieces { Codec::Zstandard } else { Codec::Gzip };
+
+        let mut first_failure = Ok(());
+        let mut was_early = false;
+        for copies in &regions {
+            let mut plain_bytes = 0;
+            // The newest pieces are those that a shipper may not have finished.
+            let closed = copies.iter().flat_map(|copy| copy.closed.iter().map(|piece| (&copy.log, *piece)));
+            for (MirroredLog { folder, files }, piece) in closed.rev() {
+                if !continues() || self.damaged.contains(&(folder.clone(), piece)) {
+                    continue;
+                }
+
+                let file = folder.join(files.name(piece));
+                let mut is_due = false;
+                if files.is_plain(piece) {
+                    let metadata = std::fs::metadata(&file)?;
+                    plain_bytes += metadata.len();
+                    let is_old = metadata.modified()? <= limits.unchanged_since;
+                    is_due = is_old || limits.allows_pieces && plain_bytes > plain_bytes_max;
+                    was_early |= is_due && !is_old;
+                }
+
+                let closed = ClosedPiece { files, piece, continues };
+                let outcome = if is_due {
+                    closed.compress(codec)
+                } else if limits.allows_pieces && !files.has_summary(piece) {
+                    closed.summarise()
+                } else {
+                    continue;
+                };
+                let Err(error) = outcome else { continue };
+                if error.is_damage() {
+                    self.damaged.insert((folder.clone(), piece));
+                }
+                if !matches!(error, NotCompressed::Stopped) {
+                    first_failure = first_failure.and(Err(io::Error::other(format!("{}: {error}", file.display()))));
+                }
+            }
+        }
+        first_failure.map(|()| was_early)
+    }
+
+    /// Removes some of each Region's pieces that are beyond the limits. Returns the removals with the folders of their
+    /// copies. Call it again until it returns none.
+    ///
+    /// # Errors
+    /// The first failure, after all Regions were tried. The next call completes that removal.
+    pub fn remove_old(
+        &mut self,
+        mirror: &MirrorDirectory,
+        old: MirrorRetention<'_>,
+        continues: &dyn Fn() -> bool,
+    ) -> Result<Vec<(PathBuf, Moved)>, ArchiveError> {
+        let regions = copies_by_region(mirror).map_err(ArchiveError::failed("list the mirror"))?;
+        let (usable, sizes) = self.space(mirror, &regions).map_err(ArchiveError::failed("measure the mirror"))?;
+        let share = usable / regions.len().max(1) as u64;
+
+        let mut removals = Vec::new();
+        let mut first_failure = Ok(());
+        for (copies, sizes) in regions.iter().zip(sizes) {
+            let free = share.saturating_sub(sizes.iter().map(|(_, bytes)| bytes).sum());
+            let mut count = old.retention.count_old(&sizes, free, old.now);
+
+            for copy in copies {
+                let pieces: Vec<Piece> = copy.closed.iter().copied().take(count).collect();
+                count = count.saturating_sub(copy.log.files.pieces().len());
+                match self.remove(mirror, &copy.log, &pieces, old, continues) {
+                    Ok(None) => continue,
+                    Ok(Some(moved)) => removals.push((copy.log.folder.clone(), moved)),
+                    Err(error) => first_failure = first_failure.and(Err(error)),
+                }
+                // A later copy must not lose pieces while an earlier one still has some.
+                break;
+            }
+        }
+        first_failure.map(|()| removals)
+    }
+
+    fn remove(
+        &mut self,
+        mirror: &MirrorDirectory,
+        log: &MirroredLog,
+        pieces: &[Piece],
+        old: MirrorRetention<'_>,
+        continues: &dyn Fn() -> bool,
+    ) -> Result<Option<Moved>, ArchiveError> {
+        let files = &log.files;
+        let remover = self.removers.entry(log.folder.clone()).or_default();
+        let pieces = remover.first_batch(pieces);
+        if pieces.is_empty() {
+            return Ok(None);
+        }
+
+        let folder = old.archive.map(|archive| archive_folder(mirror, archive, &log.folder)).transpose();
+        let folder = folder.map_err(ArchiveError::failed("create a folder in the archive"))?;
+        let archive = folder.map(|folder| (folder.display().to_string(), DiskVolume::for_group(folder)));
+        let mut destination = Destination::Expiry;
+        if let Some((place, to)) = &archive {
+            destination = Destination::Archive { to, place };
+            for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
+                // A piece that cannot be compressed is archived as it is.
+                ClosedPiece { files, piece, continues }.compress(Codec::Zstandard).unwrap_or_default();
+            }
+        }
+
+        let job = Move { files, destination, sign: old.sign, continues, copied: &|_| () };
+        remover.remove(job, &pieces)
+    }
+
+    /// Returns the space that the mirror has or could still use, and for each Region the stored bytes of its pieces.
+    fn space(&mut self, mirror: &MirrorDirectory, regions: &[Vec<ListedCopy>]) -> io::Result<(u64, Vec<Sizes>)> {
+        let mut usable = mirror.free()?;
+        let mut of_regions = Vec::new();
+        for copies in regions {
+            let mut sizes = Vec::new();
+            for ListedCopy { log, .. } in copies {
+                sizes.extend(self.removers.entry(log.folder.clone()).or_default().sizes(&log.files)?);
+            }
+            usable = usable.saturating_add(sizes.iter().map(|(_, bytes)| bytes).sum());
+            of_regions.push(sizes);
+        }
+        Ok((usable, of_regions))
+    }
+}
+
+/// The stored bytes of pieces, oldest first.
+type Sizes = Vec<(Piece, u64)>;
+
+/// Lists the copies of each Region, oldest first.
+fn copies_by_region(mirror: &MirrorDirectory) -> io::Result<Vec<Vec<ListedCopy>>> {
+    let mut regions = Vec::new();
+    for logs in MirrorDirectory::logs(mirror.root())?.chunk_by(|one, next| one.files.log() == next.files.log()) {
+        let mut copies = Vec::new();
+        for (index, log) in logs.iter().enumerate() {
+            let is_newest = index + 1 == logs.len();
+            let closed = if is_newest { before_last_record(&log.files)? } else { log.files.pieces() };
+            copies.push(ListedCopy { log: log.clone(), closed: closed.to_vec() });
+        }
+        regions.push(copies);
+    }
+    Ok(regions)
+}
+
+/// Returns the pieces before the one with the last record. That one stays, because the mirror resumes at its record.
+fn before_last_record(files: &LogFiles) -> io::Result<&[Piece]> {
+    let Some((last, earlier)) = files.pieces().split_last() else { return Ok(&[]) };
+    let has_record = files.lines(*last, last.start)?.next_line()?.is_some_and(|line| line.kind == LineKind::Whole);
+    Ok(if has_record { earlier } else { earlier.split_last().map_or(&[], |(_, earlier)| earlier) })
+}
+
+/// Creates the folder of a copy in an archive, which has the layout of a mirror and is read like one.
+fn archive_folder(mirror: &MirrorDirectory, archive: &Path, folder: &Path) -> io::Result<PathBuf> {
+    mirror.mark_archive(archive)?;
+    let mut created = archive.to_owned();
+    for name in folder.strip_prefix(mirror.root()).map_err(io::Error::other)? {
+        created.push(name);
+        create_folder(&created)?;
+    }
+    Ok(created)
+}

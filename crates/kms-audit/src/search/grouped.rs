@@ -1,0 +1,87 @@
+//! Joins the groups of calls of consecutive pieces, so that a reader gets each kind of call once instead of once a piece.
+
+use super::{Cursor, Page};
+use crate::CallGroup;
+use crate::log_files::{LogFiles, Piece, unless_missing};
+use crate::summary::{Question, Summary};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+
+/// Most pieces that are joined at once, which bounds the time between two pages.
+const PIECES_MAX: usize = 128;
+/// Bytes of different groups after which no further piece is joined.
+const BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The groups that a search has yet to return.
+#[derive(Debug)]
+pub(super) struct Grouped {
+    /// The names in the encryption context whose values must be exact.
+    tested: BTreeSet<String>,
+    /// Ordered by their last times.
+    waiting: VecDeque<CallGroup>,
+    /// The emptied names that no page has listed yet.
+    emptied: BTreeSet<String>,
+}
+
+impl Grouped {
+    pub(super) const fn new(tested: BTreeSet<String>) -> Self {
+        Self { tested, waiting: VecDeque::new(), emptied: BTreeSet::new() }
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Takes the first pieces, as long as their groups can replace their records. Returns the position after them.
+    pub(super) fn collect(
+        &mut self,
+        files: &LogFiles,
+        question: &Question,
+        pieces: &mut VecDeque<Piece>,
+    ) -> io::Result<Option<Cursor>> {
+        let mut joined: BTreeMap<String, CallGroup> = BTreeMap::new();
+        let mut bytes = 0;
+        let mut end = None;
+        for _ in 0..PIECES_MAX {
+            let Some(&piece) = pieces.front().filter(|_| bytes < BYTES_MAX) else { break };
+            let Some(content) = unless_missing(files.open(piece))? else { break };
+            let Some(summary) = Summary::open(files, piece, content.length()?)? else { break };
+            let Some(calls) = summary.calls_within(question)? else { break };
+            if !calls.emptied.is_disjoint(&self.tested) {
+                break;
+            }
+
+            for mut group in calls.groups {
+                let record = std::mem::take(&mut group.record);
+                if let Some(known) = joined.get_mut(&record) {
+                    known.include(&group);
+                } else {
+                    bytes += record.len();
+                    joined.insert(record, group);
+                }
+            }
+            self.emptied.extend(calls.emptied);
+            end = Some(Cursor { day: piece.day, offset: content.end()? });
+            pieces.pop_front();
+        }
+
+        let mut groups: Vec<CallGroup> =
+            joined.into_iter().map(|(record, group)| CallGroup { record, ..group }).collect();
+        groups.sort_by_key(|group| group.last);
+        self.waiting = groups.into();
+        Ok(end)
+    }
+
+    /// Moves waiting groups into a page, until it has this many bytes.
+    pub(super) fn fill(&mut self, page: &mut Page, bytes_max: usize) {
+        page.emptied = std::mem::take(&mut self.emptied);
+
+        let mut bytes = 0;
+        while bytes < bytes_max
+            && let Some(group) = self.waiting.pop_front()
+        {
+            bytes += group.record.len();
+            page.groups.push(group);
+        }
+    }
+}

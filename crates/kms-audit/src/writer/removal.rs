@@ -1,0 +1,167 @@
+//! Archives or deletes the closed pieces of an open log: at an operator's request, or because they are old.
+
+use super::{AuditLog, Message};
+use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
+use crate::compression::ClosedPiece;
+use crate::log_files::content::Codec;
+use crate::{ArchiveError, ArchiveNote, Day, Destination, LogFiles, Moved, Piece, Volume};
+use kms_types::Timestamp;
+use std::fmt;
+use std::io;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, MutexGuard, TryLockError};
+use std::time::{Duration, Instant};
+
+/// Pause between two attempts to begin while another removal runs.
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
+
+/// Lets readers fetch the records up to a sequence number before these are removed. It may block while its second
+/// argument returns `true`.
+pub type BeforeRemoval = Box<dyn Fn(u64, &dyn Fn() -> bool) + Send + Sync>;
+
+/// The days that an operator archives, and their destination.
+#[derive(Clone, Copy)]
+pub struct Archive<'a> {
+    /// The directory that gets the days.
+    pub to: &'a dyn Volume,
+    /// The directory as the operator wrote it.
+    pub place: &'a str,
+    /// The day before which records are moved.
+    pub before: Day,
+    /// Called repeatedly; the move stops soon after it returns `false`.
+    pub continues: &'a dyn Fn() -> bool,
+    /// Called after each day that was copied.
+    pub copied: &'a dyn Fn(Day),
+}
+
+impl fmt::Debug for Archive<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Archive").field("place", &self.place).field("before", &self.before).finish_non_exhaustive()
+    }
+}
+
+impl AuditLog {
+    /// Moves the records before a day to another directory, and writes a signed note with their hashes beside the log.
+    /// The open piece is closed for that, once pieces are allowed. Returns `None` when there are no such records. Copies
+    /// whole files, so it may take minutes.
+    ///
+    /// # Errors
+    /// [`ArchiveError`]; no record is lost then, and the next call completes the move.
+    pub fn archive(&self, archive: Archive<'_>) -> Result<Option<Moved>, ArchiveError> {
+        let Archive { to, place, before, continues, copied } = archive;
+        let mut remover = self.remover()?;
+        let closing = &self.shared.closing;
+        if closing.allows_pieces() && closing.open_piece().is_none_or(|open| open.day < before) {
+            self.close_piece()?;
+        }
+
+        let Some(open) = closing.open_piece() else { return Ok(None) };
+        let files = self.list()?.only(|piece| piece < open && piece.day < before);
+        self.remove(&mut remover, files.pieces(), Destination::Archive { to, place }, continues, copied)
+    }
+
+    /// Removes some of the closed pieces that are beyond the limits of the options at the time `now`. Call it again until
+    /// it returns `None`. Does nothing until pieces are allowed.
+    ///
+    /// # Errors
+    /// [`ArchiveError`]; the next call completes the removal.
+    pub fn remove_old(
+        &self,
+        destination: Destination<'_>,
+        now: Timestamp,
+        continues: &dyn Fn() -> bool,
+    ) -> Result<Option<Moved>, ArchiveError> {
+        let closing = &self.shared.closing;
+        if !closing.allows_pieces() {
+            return Ok(None);
+        }
+        let mut remover = self.remover()?;
+        let Some(open) = closing.open_piece() else { return Ok(None) };
+
+        let old = remover.old_pieces(&self.list()?, open, self.retention, now);
+        let old = old.map_err(ArchiveError::failed("measure the audit log"))?;
+        if old.is_empty() {
+            return Ok(None);
+        }
+        self.remove(&mut remover, &old, destination, continues, &|_| ())
+    }
+
+    /// Sets what every removal waits for. Only the first call has an effect.
+    pub fn set_before_removal(&self, wait: BeforeRemoval) {
+        self.before_removal.get_or_init(|| wait);
+    }
+
+    /// Returns the piece that is being written; `None` before the first record.
+    #[must_use]
+    pub fn open_piece(&self) -> Option<Piece> {
+        self.shared.closing.open_piece()
+    }
+
+    /// Allocates the space that the note of the next removal needs, so that a removal works on a full disk.
+    ///
+    /// # Errors
+    /// Any error of the file system.
+    pub fn keep_space_for_notes(&self) -> Result<(), ArchiveError> {
+        let _remover = self.remover()?;
+        let kept = keep_space_for_notes(&*self.ports.volume, &self.log, Keeper::Region);
+        kept.map_err(ArchiveError::failed("allocate space for the notes of removed pieces"))
+    }
+
+    fn remove(
+        &self,
+        remover: &mut Remover,
+        pieces: &[Piece],
+        destination: Destination<'_>,
+        continues: &dyn Fn() -> bool,
+        copied: &dyn Fn(Day),
+    ) -> Result<Option<Moved>, ArchiveError> {
+        let closing = &self.shared.closing;
+        let claim = |last: &Piece| closing.claim(*last, self.deadline).ok_or(ArchiveError::Busy);
+        let _claim = pieces.last().map(claim).transpose()?;
+        let files = self.list()?;
+
+        if self.compresses && closing.allows_pieces() && matches!(destination, Destination::Archive { .. }) {
+            for &piece in pieces.iter().filter(|piece| files.is_plain(**piece)) {
+                if let Err(error) = (ClosedPiece { files: &files, piece, continues }).compress(Codec::Zstandard) {
+                    tracing::info!(%piece, %error, "a piece of the audit log is archived without compression");
+                }
+            }
+        }
+
+        let sign = |note: ArchiveNote| {
+            if let Some((wait, last)) = self.before_removal.get().zip(note.days.last()) {
+                wait(last.last.sequence, continues);
+            }
+            Ok(ArchiveNote { time: (self.ports.clock)(), ..note }.sign(&*self.ports.signer)?)
+        };
+        remover.remove(Move { files: &files, destination, sign: &sign, continues, copied }, pieces)
+    }
+
+    /// Waits for another removal to end, at most for the deadline.
+    fn remover(&self) -> Result<MutexGuard<'_, Remover>, ArchiveError> {
+        let deadline = Instant::now() + self.deadline;
+        loop {
+            match self.remover.try_lock() {
+                Ok(remover) => return Ok(remover),
+                Err(TryLockError::Poisoned(poisoned)) => return Ok(poisoned.into_inner()),
+                Err(TryLockError::WouldBlock) if Instant::now() >= deadline => return Err(ArchiveError::Busy),
+                Err(TryLockError::WouldBlock) => std::thread::sleep(BUSY_PAUSE),
+            }
+        }
+    }
+
+    /// Has the writer close the open piece, and waits for that.
+    fn close_piece(&self) -> Result<(), ArchiveError> {
+        let (done, outcome) = sync_channel(1);
+        self.queue.try_send(Message::ClosePiece(done)).map_err(|_full| ArchiveError::Busy)?;
+        self.writer.unpark();
+
+        let closed = outcome.recv_timeout(self.deadline).unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into()));
+        closed.map_err(ArchiveError::failed("close the open piece of the audit log"))
+    }
+
+    fn list(&self) -> Result<LogFiles, ArchiveError> {
+        LogFiles::of(Arc::clone(&self.ports.volume), self.log.clone())
+            .map_err(ArchiveError::failed("list the audit log"))
+    }
+}

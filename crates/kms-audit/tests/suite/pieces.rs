@@ -1,0 +1,224 @@
+//! Pieces within a day: how they are closed, and that readers and a start after a power cut see one log.
+
+use crate::fixture::{DAY, DAY_ONE, Node, append, decrypt, number, wait_until};
+use kms_audit::{
+    AuditLog, Filter, Follower, Found, Head, LogCopy, MemoryVolume, OpenError, PageBounds, PowerCut, Priority, Receipt,
+    Search, Volume as _, tail,
+};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+/// Holds three records.
+const PIECE_BYTES: u64 = 2_500;
+
+/// Returns a node that closes a piece after a few records, and compresses it.
+pub(crate) fn node() -> Node {
+    let mut node = Node::new();
+    node.options.piece_bytes = Some(PIECE_BYTES);
+    node.options.compress_closed_days = true;
+    node
+}
+
+/// Opens the log at format level 10.
+pub(crate) fn open(node: &Node) -> AuditLog {
+    let log = AuditLog::open(node.ports(), node.log.clone(), &node.options).unwrap();
+    log.allow_pieces();
+    log
+}
+
+/// Waits until every closed piece is compressed and has its summary.
+pub(crate) fn wait_until_closed(node: &Node) {
+    wait_until("closed pieces are compressed", || {
+        let names = node.volume.names().unwrap();
+        let count = |suffix: &str| names.iter().filter(|name| name.ends_with(suffix)).count();
+        count(".jsonl") == 1 && count(".summary") == count(".zst") + count(".gz")
+    });
+}
+
+/// Appends a record for each number. A day has twelve of them.
+pub(crate) fn append_all(node: &Node, log: &AuditLog, numbers: std::ops::Range<u64>) {
+    for number in numbers {
+        let time = DAY_ONE + number / 12 * DAY + number;
+        node.clock.store(time, Ordering::SeqCst);
+        append(log, decrypt(number, time));
+    }
+}
+
+pub(crate) fn found(node: &Node) -> Vec<Found> {
+    Search::new(node.files(), Filter::default()).map(Result::unwrap).collect()
+}
+
+fn written(node: &Node) -> Vec<Found> {
+    let log = open(node);
+    append_all(node, &log, 0..30);
+    drop(log);
+    found(node)
+}
+
+#[test]
+fn readers_see_the_same_records_at_the_same_positions_as_in_whole_days() {
+    let mut in_days = Node::new();
+    in_days.options.piece_bytes = Some(u64::MAX);
+    let expected = written(&in_days);
+    let node = node();
+    assert_eq!(written(&node), expected);
+
+    let log = open(&node);
+    wait_until_closed(&node);
+    let files = node.files();
+    assert_eq!((in_days.files().pieces().len(), files.days().len()), (3, 3));
+    assert!(files.pieces().len() > 9, "{:?}", files.pieces());
+
+    let all = found(&node);
+    assert_eq!(all[..expected.len()], expected);
+    for (index, record) in all.iter().enumerate() {
+        let head = record.event.head;
+        assert_eq!(files.record(head.sequence).unwrap(), Some(head));
+        assert_eq!(files.position_after(head.sequence).unwrap(), Some(record.end()));
+        assert_eq!(tail(&files, &Filter::default(), all.len() - index).unwrap(), all[index..]);
+
+        let rest = Search::resume(files.clone(), Filter::default(), record.end()).unwrap();
+        assert_eq!(rest.map(Result::unwrap).collect::<Vec<_>>(), all[index + 1..]);
+        let everything = PageBounds { records: usize::MAX, bytes: usize::MAX, lines: usize::MAX };
+        let followed = Follower::after(&files, None, &[head]).unwrap().read(&files, u64::MAX, everything).unwrap();
+        assert!(followed.lines.iter().eq(all[index + 1..].iter().map(|later| &later.text)));
+    }
+    drop(log);
+    assert!(node.verify().is_clean());
+}
+
+#[test]
+fn a_day_stays_one_file_until_pieces_are_allowed_and_older_days_then_get_summaries() {
+    let node = node();
+    let log = node.open();
+    append_all(&node, &log, 0..30);
+    wait_until("two days are compressed", || node.volume.read("audit-eu-west-1-2026-11-23.jsonl").is_none());
+    let names = ["-2026-11-22.jsonl.gz", "-2026-11-23.jsonl.gz", "-2026-11-24.jsonl", ".head"];
+    assert_eq!(node.volume.names().unwrap(), names.map(|name| format!("audit-eu-west-1{name}")));
+
+    log.allow_pieces();
+    append_all(&node, &log, 30..31);
+    wait_until_closed(&node);
+    drop(log);
+    for name in ["22.summary", "23.summary", "24.summary", "24.jsonl.zst"] {
+        assert!(node.volume.read(&format!("audit-eu-west-1-2026-11-{name}")).is_some(), "{name}");
+    }
+    assert!(node.verify().is_clean());
+}
+
+#[test]
+fn a_missing_piece_and_an_edited_one_are_findings_that_name_the_place() {
+    let mut node = node();
+    node.options.compress_closed_days = false;
+    written(&node);
+    let piece = node.files().pieces()[2];
+    let name = node.files().name(piece);
+    let text = String::from_utf8(node.volume.read(&name).unwrap()).unwrap();
+
+    node.volume.put(&name, text.replacen("alice", "alike", 1).as_bytes());
+    let findings: Vec<String> = node.verify().findings.iter().map(ToString::to_string).collect();
+    assert_eq!(findings, [format!("2026-11-22.offset-{:015} line 1: record 7 was edited", piece.start)]);
+
+    node.volume.remove(&name).unwrap();
+    assert!(node.verify().findings[0].to_string().ends_with("record 7 is missing, up to record 9"));
+}
+
+/// Appends across several pieces and midnight until a step fails. Returns the acknowledged records.
+fn run(node: &Node) -> Vec<(u64, Head)> {
+    let log = match AuditLog::open(node.ports(), node.log.clone(), &node.options) {
+        Ok(log) => log,
+        Err(OpenError::Io { .. }) => return Vec::new(),
+        Err(other) => panic!("{other}"),
+    };
+    log.allow_journal();
+    log.allow_pieces();
+
+    let mut acknowledged = Vec::new();
+    for number in 0..9 {
+        let time = DAY_ONE + number / 7 * DAY + number;
+        node.clock.store(time, Ordering::SeqCst);
+        if let Ok(Receipt::Recorded(head)) = log.append(decrypt(number, time), Priority::Request) {
+            acknowledged.push((number, head));
+        }
+        // Waiting keeps the steps of the two threads apart, so that each of them gets its power cut.
+        wait_until("the closed piece is compressed", || {
+            node.volume
+                .names()
+                .ok()
+                .is_none_or(|names| names.iter().filter(|name| name.ends_with(".jsonl")).count() <= 1)
+        });
+    }
+    acknowledged
+}
+
+#[test]
+fn a_power_cut_at_any_step_of_closing_a_piece_loses_no_acknowledged_record() {
+    for journal_bytes in [0, 4 * 1024] {
+        let node = || {
+            let mut node = node();
+            node.options.journal_bytes = journal_bytes;
+            node
+        };
+        let whole = node();
+        assert_eq!(run(&whole).len(), 9);
+        assert!(whole.files().pieces().len() >= 4 && whole.volume.steps() > 90, "{}", whole.volume.steps());
+
+        for step in 0..whole.volume.steps() {
+            let node = node();
+            node.volume.cut_power_at_step(step);
+            let acknowledged = run(&node);
+
+            for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced, PowerCut::Tears(step), PowerCut::Tears(!step)]
+            {
+                let what = format!("step {step}, {cut:?}, journal of {journal_bytes} bytes");
+                check(&node.on(node.volume.after(cut)), &acknowledged, &what);
+            }
+        }
+    }
+}
+
+/// Starts again. Every acknowledged record must exist once, and the closing of every piece must be completed.
+fn check(node: &Node, acknowledged: &[(u64, Head)], what: &str) {
+    let mut node = node.clone();
+    node.options.known_heads = acknowledged.iter().map(|(_, head)| *head).collect();
+    let log = open(&node);
+    append(&log, decrypt(1000, DAY_ONE + 2 * DAY));
+    wait_until_closed(&node);
+    drop(log);
+
+    let decrypts = found(&node).into_iter().filter(|found| found.event.name == "Decrypt");
+    let numbers: Vec<u64> = decrypts.map(|found| number(&found.event)).collect();
+    assert!(numbers.is_sorted_by(|one, next| one < next), "{what}: {numbers:?}");
+    assert!(acknowledged.iter().all(|(number, _)| numbers.contains(number)), "{what}: {numbers:?}");
+    let report = node.verify_with(&node.options.known_heads, &[]);
+    assert!(report.is_clean(), "{what}: {:?}", report.findings);
+}
+
+#[test]
+fn a_mirrors_copy_in_pieces_continues_after_a_power_cut_at_any_step() {
+    let source = Node::written("eu-west-1", 10);
+    let all: Vec<String> = found(&source).into_iter().map(|found| found.text).collect();
+    // Returns how many records are stored.
+    let run = |volume: &MemoryVolume, known: usize| {
+        let Ok(mut copy) = LogCopy::open(Arc::new(volume.clone()), source.log.clone()) else { return known };
+        copy.close_pieces_at(1_500);
+        let stored = |copy: &LogCopy| copy.head().map_or(0, |head| usize::try_from(head.sequence).unwrap());
+        assert!(stored(&copy) >= known, "{} of {known} records are left", stored(&copy));
+        all[stored(&copy)..].chunks(2).try_for_each(|page| copy.append(page)).unwrap_or_default();
+        stored(&copy)
+    };
+    let whole = MemoryVolume::new();
+    assert_eq!(run(&whole, 0), all.len());
+    assert!(source.on(whole.clone()).files().pieces().len() > 4);
+
+    for step in 0..whole.steps() {
+        for cut in [PowerCut::LosesUnsynced, PowerCut::KeepsUnsynced].into_iter().chain((0..6).map(PowerCut::Tears)) {
+            let volume = MemoryVolume::new();
+            volume.cut_power_at_step(step);
+            let stored = run(&volume, 0);
+            let after = volume.after(cut);
+            assert_eq!(run(&after, stored), all.len(), "step {step}, {cut:?}");
+            assert_eq!(found(&source.on(after)), found(&source), "step {step}, {cut:?}");
+        }
+    }
+}
