@@ -69,6 +69,7 @@ SCRIPTS = {
     "readiness": ["MERIDIAN"],
     "readiness_trust": ["MERIDIAN"],
     "readiness_seeds": ["MERIDIAN"],
+    "readiness_summaries": ["MERIDIAN"],
     # Compares, copies and replicates the properties of keys.
     "key_sets": ["MERIDIAN"],
     # Disables a key while Regions are dead, frozen or restored.
