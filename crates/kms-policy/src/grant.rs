@@ -32,6 +32,39 @@ pub struct GrantConstraints<'a> {
     pub source_arn: Option<&'a str>,
 }
 
+/// One thing that a grant's constraints demand of a request, in a form that an index can compare.
+///
+/// A grant covers a request only if all its [demands](GrantConstraints::demands) are among those that the request
+/// [meets](RequestContext::met_demands). The reverse does not hold, so a decision must still check the grant.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Demand<'a> {
+    /// A pair of the encryption context, with its key in lower case.
+    Pair(String, &'a str),
+    /// The ARN of the resource on whose behalf the request is made.
+    Source(&'a str),
+}
+
+impl<'a> RequestContext<'a> {
+    /// Returns the demands of grants that this request meets; `None` if its action ignores some constraints. The
+    /// cases are those of `GrantTerms::covers`.
+    #[must_use]
+    pub fn met_demands(&self) -> Option<Vec<Demand<'a>>> {
+        let mut met: Vec<Demand<'a>> = match self.action() {
+            Action::RetireGrant | Action::DescribeKey => return None,
+            Action::CreateGrant => {
+                self.grant_to_make().into_iter().flat_map(|child| child.constraints.pairs()).map(demand_of).collect()
+            }
+            _ => self.context_of_encryption().into_iter().flat_map(EncryptionContext::iter).map(demand_of).collect(),
+        };
+        met.extend(self.arn_of_source().map(Demand::Source));
+        Some(met)
+    }
+}
+
+fn demand_of<'a>((key, value): (&'a str, &'a str)) -> Demand<'a> {
+    Demand::Pair(lowercase(key), value)
+}
+
 impl<'a> GrantTerms<'a> {
     /// Returns how the grant names the caller if it permits the request. CreateGrant needs
     /// [`RequestContext::new_grant`], which must be no wider than this one.
@@ -88,6 +121,12 @@ impl<'a> GrantTerms<'a> {
 }
 
 impl<'a> GrantConstraints<'a> {
+    /// Returns what the constraints demand of a request.
+    #[must_use]
+    pub fn demands(&self) -> Vec<Demand<'a>> {
+        self.pairs().map(demand_of).chain(self.source_arn.map(Demand::Source)).collect()
+    }
+
     /// Returns the values of `kms:GrantConstraintType`.
     pub(crate) fn types(&self) -> impl Iterator<Item = &'static str> {
         let equals = self.encryption_context_equals.map(|_| "EncryptionContextEquals");

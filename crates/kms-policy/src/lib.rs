@@ -38,7 +38,7 @@ pub use decision::{
 pub use default_policy::default_key_policy;
 pub use document::{DOCUMENT_BYTES_MAX, DocumentKind, PolicyDocument};
 pub use error::PolicyError;
-pub use grant::{GrantConstraints, GrantTerms};
+pub use grant::{Demand, GrantConstraints, GrantTerms};
 pub use lockout::may_put_next_policy;
 pub use permission::{Permission, permissions_on_key};
 pub use principal::{FormerName, Principal, PrincipalKind};

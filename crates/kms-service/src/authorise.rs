@@ -211,7 +211,7 @@ impl<'a> Access<'a> {
             decide_with_grants(&self.request(context), &key.resource(), |see| {
                 let Some(grants) = key.grants.filter(|_| action.grant_operation().is_some()) else { return };
                 let mut see = |grant: &GrantRecord| see(grant.grant_id, &terms_of(grant));
-                let _stopped = self.grantee_names().try_for_each(|name| grants.walk(&name, &mut see));
+                let _stopped = self.grantee_names().try_for_each(|name| grants.walk_for(&name, context, &mut see));
             })
         })
     }
@@ -285,7 +285,8 @@ impl<'a> Access<'a> {
 }
 
 /// Converts the terms of a grant for decisions.
-fn terms_of(grant: &GrantRecord) -> GrantTerms<'_> {
+/// Converts a grant for decisions.
+pub(crate) fn terms_of(grant: &GrantRecord) -> GrantTerms<'_> {
     let (GrantPrincipal::Arn(grantee) | GrantPrincipal::Service(grantee)) = &grant.grantee;
     GrantTerms {
         grantee,

@@ -1,6 +1,10 @@
-//! The grants on one key, indexed by grantee for decisions and by ID for grant tokens.
+//! The grants on one key, indexed by grantee and constraints for decisions, and by ID for grant tokens.
 
+mod by_demands;
+
+use by_demands::ByDemands;
 use kms_core::regional::{GrantPrincipal, GrantRecord};
+use kms_policy::RequestContext;
 use kms_types::GrantId;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
@@ -17,6 +21,8 @@ struct Maps {
     by_id: ById,
     /// Without grants to services, because no request comes from one.
     by_grantee: papaya::HashMap<String, Arc<ById>>,
+    /// The same grants as `by_grantee`.
+    by_demands: ByDemands,
 }
 
 impl std::fmt::Debug for KeyGrants {
@@ -28,6 +34,12 @@ impl std::fmt::Debug for KeyGrants {
 impl KeyGrants {
     pub(crate) fn insert(&self, grant: &Arc<GrantRecord>) {
         let maps = self.0.get_or_init(Box::default);
+        let former = maps.by_id.pin().get(&grant.grant_id).cloned();
+        if former.is_some_and(|former| maps.by_demands.path(&former) != maps.by_demands.path(grant)) {
+            self.remove(&grant.grant_id);
+        }
+
+        maps.by_demands.insert(grant);
         if let GrantPrincipal::Arn(grantee) = &grant.grantee {
             let by_grantee = maps.by_grantee.pin();
             let of_grantee = match by_grantee.get(grantee) {
@@ -43,6 +55,8 @@ impl KeyGrants {
         let Some(maps) = self.0.get() else { return };
         let by_id = maps.by_id.pin();
         let Some(grant) = by_id.remove(grant_id) else { return };
+        maps.by_demands.remove(grant);
+
         let GrantPrincipal::Arn(grantee) = &grant.grantee else { return };
         let by_grantee = maps.by_grantee.pin();
         let Some(of_grantee) = by_grantee.get(grantee) else { return };
@@ -64,4 +78,25 @@ impl KeyGrants {
         let Some(of_grantee) = by_grantee.get(grantee) else { return ControlFlow::Continue(()) };
         of_grantee.pin().values().try_for_each(|grant| see(grant))
     }
+
+    /// Walks like [`Self::walk`], but skips grants whose constraints the request cannot meet.
+    pub(crate) fn walk_for(
+        &self,
+        grantee: &str,
+        request: &RequestContext<'_>,
+        see: &mut dyn FnMut(&GrantRecord) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        let Some(maps) = self.0.get() else { return ControlFlow::Continue(()) };
+        if !maps.by_grantee.pin().contains_key(grantee) {
+            return ControlFlow::Continue(());
+        }
+
+        match request.met_demands() {
+            Some(met) => maps.by_demands.walk(grantee, &met, see),
+            None => self.walk(grantee, see),
+        }
+    }
 }
+
+#[cfg(test)]
+mod tests;
