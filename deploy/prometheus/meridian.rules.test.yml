@@ -152,6 +152,44 @@ tests:
               summary: "a rotation has been in progress for more than an hour"
               description: "A Region that holds the key is down. Wait for it, or exclude it with `meridian rotation activate KEY --without REGION`."
               runbook: "docs/alerts.md#a-rotation-waits"
+  - name: volumes that fill up, and others that do not
+    interval: 30s
+    input_series:
+      - {series: 'meridian_volume_full_in_seconds{job="meridian", instance="us", volume="data"}', values: "-1x40"}
+      - {series: 'meridian_volume_full_in_seconds{job="meridian", instance="us", volume="mirror"}', values: "172800x40"}
+      - {series: 'meridian_volume_full_in_seconds{job="meridian", instance="eu", volume="data"}', values: "3600x40"}
+      - {series: 'meridian_volume_full_in_seconds{job="meridian", instance="ap", volume="data"}', values: "864000x40"}
+      - {series: 'meridian_volume_size_bytes{job="meridian", instance="us", volume="data"}', values: "10737418240x40"}
+      - {series: 'meridian_volume_free_bytes{job="meridian", instance="us", volume="data"}', values: "536870912x40"}
+      - {series: 'meridian_volume_size_bytes{job="meridian", instance="eu", volume="data"}', values: "10737418240x40"}
+      - {series: 'meridian_volume_free_bytes{job="meridian", instance="eu", volume="data"}', values: "2147483648x40"}
+      - {series: 'meridian_volume_size_bytes{job="meridian", instance="ap", volume="data"}', values: "1073741824000x40"}
+      - {series: 'meridian_volume_free_bytes{job="meridian", instance="ap", volume="data"}', values: "53687091200x40"}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: MeridianVolumeFillsUp
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us, volume: mirror}
+            exp_annotations:
+              summary: "the mirror volume of us will be full in 2d 0h 0m 0s"
+              description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+              runbook: "docs/health.md#a-volume-is-filling-up"
+      - eval_time: 3m
+        alertname: MeridianVolumeFullSoon
+        exp_alerts:
+          - exp_labels: {severity: critical, job: meridian, instance: eu, volume: data}
+            exp_annotations:
+              summary: "the data volume of eu will be full in 1h 0m 0s"
+              description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+              runbook: "docs/health.md#a-volume-is-filling-up"
+      - eval_time: 3m
+        alertname: MeridianVolumeNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: meridian, instance: us, volume: data}
+            exp_annotations:
+              summary: "the data volume of us has only 512MiB left"
+              description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+              runbook: "docs/health.md#a-volume-is-filling-up"
   - name: a store or an audit log in trouble
     interval: 30s
     input_series:

@@ -86,6 +86,13 @@ async fn records_from_before_a_lost_disk_are_found_and_checked_and_the_gap_is_na
         status["regions"].as_array().unwrap().iter().all(|it| it["audit"]["mirror_lag_ms"].is_u64()).then_some(())
     })
     .await;
+    eventually("status has the space of the nodes and the mirror", || async {
+        let status = cluster.cli(&["status", "--output", "json"]).await.json();
+        let volumes = &status["regions"][0]["volumes"];
+        let is_measured = volumes[0]["free_bytes"].as_u64()? > 0 && volumes[1]["free_bytes"].as_u64()? > 0;
+        (is_measured && volumes[0]["name"] == "data" && volumes[1]["name"] == "mirror").then_some(())
+    })
+    .await;
     let second = cluster.cli(&["audit", "mirror", "--to", mirror]).await;
     assert!(second.code == 64 && second.stderr.contains("another mirror"), "{second:?}");
 

@@ -81,4 +81,5 @@ mod successor;
 mod terminal;
 mod traces;
 mod unknown_command;
+mod volumes;
 mod web_identity;

@@ -40,6 +40,7 @@ mod recorded_call;
 mod search;
 mod service_event;
 mod signing;
+mod space;
 mod verify;
 mod volume;
 mod writer;
@@ -75,6 +76,7 @@ pub use service_event::{
     APPLY_CONTROL_CHANGE, Acknowledgement, LogEvent, MembershipChange, ServiceEvent, ServiceRecord, Started,
 };
 pub use signing::{SIGNATURE_BYTES_MAX, Signature, Signer, SignerError, SigningKeyId, Verifier};
+pub use space::{Space, SpaceForecast, SpaceHistory};
 pub use uuid::Uuid;
 pub use verify::{
     BreakReason, DeclaredBreak, Evidence, Finding, Flaw, Loss, Report, Start, UnreadDays, ended_by, verify,

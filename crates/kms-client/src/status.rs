@@ -15,6 +15,7 @@ mod settings;
 mod slow_links;
 mod starting;
 mod verdict;
+mod volumes;
 mod witness_secrets;
 
 pub use files::FileDifference;
@@ -22,6 +23,7 @@ pub use region::{AuditHead, AuditStatus, BackupFolder, FolderMerge, PeerStatus, 
 pub use root_key::{RootKeyChange, RootKeyStage};
 pub use settings::Differences;
 pub use verdict::Finding;
+pub use volumes::VolumeSpace;
 
 use crate::copies::Copies;
 use crate::{Answer, Client, ClientError, Result, serialise};

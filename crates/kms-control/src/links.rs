@@ -7,7 +7,7 @@ use crate::ports::{OpenTunnel, PeerDialer};
 use crate::tunnel;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_client::PeerClient;
-use kms_types::{KeyId, RegionName};
+use kms_types::{AccountId, KeyId, RegionName};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -232,10 +232,12 @@ impl Link {
     pub(crate) async fn replica_report(
         &self,
         key_id: &KeyId,
+        reserve_for: Option<AccountId>,
         deadline: Duration,
     ) -> Result<pb::ReplicaReportResponse, CallError> {
         let mut client = self.client();
-        let request = pb::ReplicaReportRequest { key_id: key_id.as_str().to_owned() };
+        let reserve_for_account = reserve_for.map(|account| account.to_string());
+        let request = pb::ReplicaReportRequest { key_id: key_id.as_str().to_owned(), reserve_for_account };
         within(deadline, client.replica_report(request)).await
     }
 }

@@ -3,8 +3,8 @@
 use futures::future::BoxFuture;
 use kms_core::control::{ControlChange, ControlEffect, ControlState, RestoreMaterial};
 use kms_core::recovery::copies::StoredKey;
-use kms_service::ReplicaReport;
-use kms_types::{KeyId, RegionName};
+use kms_service::{KeyRoom, ReplicaReport};
+use kms_types::{AccountId, KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -68,6 +68,9 @@ pub type OpenTunnel = Arc<dyn Fn() -> Connecting + Send + Sync>;
 pub trait LocalReplicas: Send + Sync + std::fmt::Debug + 'static {
     /// Describes the replica of a key in this Region.
     fn report(&self, key_id: &KeyId) -> ReplicaReport;
+
+    /// Holds a place for a replica if the account's quota of keys has one. Returns the room without that replica.
+    fn reserve(&self, key_id: KeyId, account: AccountId) -> KeyRoom;
 
     /// Returns the multi-Region keys held here without their newest material. Called for every probe, so it must be
     /// quick.

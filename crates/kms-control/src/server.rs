@@ -17,7 +17,7 @@ use kms_proto::control_codec::{decode_command, encode_outcome};
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::peer_server::{self, Peer};
 use kms_proto::rpc::{self, Messages};
-use kms_types::{KeyId, RegionName};
+use kms_types::{AccountId, KeyId, RegionName};
 use openraft::errors::{Fatal, RaftError};
 use std::future::Future;
 use std::sync::Arc;
@@ -227,10 +227,16 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::ReplicaReportRequest>,
     ) -> Result<Response<pb::ReplicaReportResponse>, Status> {
-        self.caller(&request)?;
+        let caller = self.caller(&request)?;
         let key_id =
             KeyId::parse(&request.get_ref().key_id).map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
-        let report = self.inner.own_report(&key_id);
+        let reserve_for = request.get_ref().reserve_for_account.as_deref().map(AccountId::parse).transpose();
+        let reserve_for = reserve_for.map_err(|invalid| Status::invalid_argument(invalid.to_string()))?;
+        if reserve_for.is_some() && caller.role == RegionRole::Witness {
+            return Err(Status::permission_denied("a witness has no key to replicate"));
+        }
+
+        let report = self.inner.own_report(&key_id, reserve_for);
         Ok(Response::new(pb::ReplicaReportResponse {
             state: report.state.map(|state| state.as_str().to_owned()),
             material_ids: report.materials.iter().map(ToString::to_string).collect(),

@@ -32,6 +32,7 @@ mod routes;
 mod sealing_keys;
 mod status;
 mod upgrade;
+mod volumes;
 
 use crate::config::{BackupRecipients, Limits, NodeConfig};
 use crate::node::api::Front;

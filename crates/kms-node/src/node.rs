@@ -300,7 +300,8 @@ async fn build(
         folder: backup_folder.clone(),
         tls: Arc::clone(&tls),
     };
-    let local = local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, backup_folder.clone());
+    let local =
+        local_replicas::LocalReplicas::new(config, &published, &missing, &keyring, &clock, backup_folder.clone());
     let fence = Arc::clone(&local.fence);
     OwnLog::mark_new(store.as_ref())?;
     let dialer = peer_dialer::TlsDialer::new(config, &tls, Arc::clone(&addresses));

@@ -26,6 +26,7 @@ mod identities;
 mod identity_admin;
 mod key_generation;
 mod key_grants;
+mod key_places;
 mod key_properties;
 mod key_regions;
 mod key_uses;

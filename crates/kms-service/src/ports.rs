@@ -3,7 +3,7 @@
 use crate::KmsError;
 use kms_core::control::{ControlBody, ControlOutcome, ProposalId, RestoreMaterial};
 use kms_core::regional::{RegionalBody, RegionalOutcome, Removal, Stamp};
-use kms_types::{AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
+use kms_types::{AccountId, AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
@@ -143,6 +143,18 @@ pub trait Peers: Send + Sync + std::fmt::Debug {
         deadline: Duration,
     ) -> PortFuture<'a, Result<ReplicaReport, PeerError>>;
 
+    /// Asks another Region to hold a place for a replica in the account's quota of keys. Returns the room without that
+    /// replica; `None` if the Region does not report it. The default is for a Region without peers.
+    fn reserve_replica<'a>(
+        &'a self,
+        region: &'a RegionName,
+        _key_id: &'a KeyId,
+        _account: AccountId,
+        _deadline: Duration,
+    ) -> PortFuture<'a, Result<Option<KeyRoom>, PeerError>> {
+        Box::pin(std::future::ready(Err(PeerError::Unknown(region.clone()))))
+    }
+
     /// Waits until a Region has the key resource of its replica. Ends at the deadline, and immediately if the Region
     /// does not respond.
     fn await_replica<'a>(&'a self, region: &'a RegionName, key_id: &'a KeyId, deadline: Duration)
@@ -196,6 +208,13 @@ pub struct KeyRoom {
     pub count: u64,
     /// The Region's quota.
     pub quota: u64,
+}
+
+impl KeyRoom {
+    /// Returns whether the quota allows no further key.
+    pub(crate) const fn is_full(&self) -> bool {
+        self.count >= self.quota
+    }
 }
 
 /// Why there is no report of a Region.

@@ -5,6 +5,7 @@
 
 use crate::compiled_policies::CompiledPolicies;
 use crate::entry::{Home, Live};
+use crate::key_places::KeyPlaces;
 use crate::names::FileNames;
 use crate::{Identity, KeyEntry, KmsError};
 use kms_core::control::{ControlChange, ControlState};
@@ -29,6 +30,7 @@ pub struct PublishedState {
     refused_residency: papaya::HashMap<KeyId, String>,
     /// Keys that the reconciler has found set aside, until [`Self::take_set_aside`].
     set_aside: parking_lot::Mutex<BTreeSet<KeyId>>,
+    key_places: KeyPlaces,
     /// Names of the principals of the principals file.
     file_names: FileNames,
     may_be_behind: AtomicBool,
@@ -68,6 +70,7 @@ impl PublishedState {
             unsaved_uses: papaya::HashMap::new(),
             refused_residency: papaya::HashMap::new(),
             set_aside: Default::default(),
+            key_places: KeyPlaces::default(),
             file_names: FileNames::default(),
             may_be_behind: AtomicBool::new(false),
             has_diverged: AtomicBool::new(false),
@@ -82,6 +85,10 @@ impl PublishedState {
     #[must_use]
     pub fn region(&self) -> &RegionName {
         &self.home.region
+    }
+
+    pub(crate) const fn key_places(&self) -> &KeyPlaces {
+        &self.key_places
     }
 
     /// Returns a key of this Region. Takes no lock.

@@ -19,6 +19,8 @@ pub(super) struct Outlook {
     is_founding_in_doubt: bool,
     /// Regions that take no part in elections yet.
     pub(super) joining: Vec<String>,
+    /// Sentences about volumes that are filling up.
+    volumes: Vec<String>,
     /// Sentences about clocks that differ.
     clocks: Vec<String>,
     /// Sentences about files that Regions could not read again.
@@ -59,6 +61,7 @@ impl Outlook {
             unhealthy: verdict::problem(answers),
             is_founding_in_doubt: verdict::is_founding_in_doubt(answers),
             joining: of_regions(&|status| status.joining),
+            volumes: super::volumes::sentences(answers),
             clocks: clock_differences::sentences(answered.iter().copied()),
             reload_faults: answered.iter().flat_map(|status| reload_faults(status)).collect(),
             held_dates: answered.iter().filter_map(|status| held_dates(status)).collect(),
@@ -106,6 +109,7 @@ impl Outlook {
         let mut sentences = if is_explained { Vec::new() } else { self.group.details() };
         let shown = self.findings.iter().filter(|it| !(self.is_founding_in_doubt && it.is_part_of_start));
         sentences.extend(shown.map(Finding::text));
+        sentences.extend(self.volumes.iter().cloned());
         sentences.extend(self.set_aside.iter().chain(&self.files).cloned());
         sentences.extend(self.receiving.iter().cloned());
         sentences.extend(self.clocks.iter().cloned());

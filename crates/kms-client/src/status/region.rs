@@ -1,6 +1,6 @@
 //! What one Region reports about itself. Points in time are milliseconds since 1970.
 
-use super::{FileDifference, Finding, RootKeyChange};
+use super::{FileDifference, Finding, RootKeyChange, VolumeSpace};
 use crate::text::non_empty;
 use crate::{Doubt, FolderState, RaftRole, Role};
 use kms_proto::cluster::v1 as pb;
@@ -116,6 +116,8 @@ pub struct RegionStatus {
     pub readable_format_level: Option<u32>,
     /// The state of its audit log.
     pub audit: AuditStatus,
+    /// The space on its volumes, and on its mirror's.
+    pub volumes: Vec<VolumeSpace>,
     /// The version of its program.
     pub version: String,
     /// The commit from which its program was built, if it reports one.
@@ -283,6 +285,7 @@ impl From<pb::StatusResponse> for RegionStatus {
             format_level: status.format_level,
             readable_format_level: status.readable_format_level,
             audit,
+            volumes: status.volumes.into_iter().map(VolumeSpace::from).collect(),
             version: status.version,
             commit: non_empty(status.commit),
             uptime_ms: status.uptime_ms,

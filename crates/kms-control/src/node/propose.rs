@@ -14,7 +14,7 @@ use kms_proto::peer::v1 as pb;
 use kms_service::{
     Committed, ControlLog, ControlLogError, KeyRoom, PeerError, Peers, PortFuture, ReplicaAccess, ReplicaReport,
 };
-use kms_types::{AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName};
+use kms_types::{AccountId, AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName};
 use openraft::async_runtime::WatchReceiver;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -67,7 +67,17 @@ impl Peers for ControlNode {
         key_id: &'a KeyId,
         deadline: Duration,
     ) -> PortFuture<'a, Result<ReplicaReport, PeerError>> {
-        Box::pin(self.inner.replica_report(region, key_id, deadline))
+        Box::pin(self.inner.replica_report(region, key_id, None, deadline))
+    }
+
+    fn reserve_replica<'a>(
+        &'a self,
+        region: &'a RegionName,
+        key_id: &'a KeyId,
+        account: AccountId,
+        deadline: Duration,
+    ) -> PortFuture<'a, Result<Option<KeyRoom>, PeerError>> {
+        Box::pin(async move { Ok(self.inner.replica_report(region, key_id, Some(account), deadline).await?.room) })
     }
 
     fn await_replica<'a>(
@@ -330,14 +340,15 @@ impl Inner {
         &self,
         region: &RegionName,
         key_id: &KeyId,
+        reserve_for: Option<AccountId>,
         deadline: Duration,
     ) -> Result<ReplicaReport, PeerError> {
         if *region == self.config.region {
-            return Ok(self.own_report(key_id));
+            return Ok(self.own_report(key_id, reserve_for));
         }
         let link = self.links.by_region(region).ok_or_else(|| PeerError::Unknown(region.clone()))?;
         let unreachable = || PeerError::Unreachable(region.clone());
-        let answer = link.replica_report(key_id, deadline).await.map_err(|error| {
+        let answer = link.replica_report(key_id, reserve_for, deadline).await.map_err(|error| {
             tracing::debug!(%region, %error, "no replica report");
             unreachable()
         })?;
@@ -348,7 +359,7 @@ impl Inner {
         let until = Instant::now() + deadline;
         loop {
             let left = until.saturating_duration_since(Instant::now());
-            match self.replica_report(region, key_id, left).await {
+            match self.replica_report(region, key_id, None, left).await {
                 Ok(report) if report.state.is_none() && left > REPLICA_PAUSE => {
                     tokio::time::sleep(REPLICA_PAUSE).await;
                 }
@@ -360,10 +371,14 @@ impl Inner {
 
 impl Inner {
     /// Describes this Region's replica, with the index up to which it has applied the log. The index is read first, so
-    /// that the report includes it.
-    pub(crate) fn own_report(&self, key_id: &KeyId) -> ReplicaReport {
+    /// that the report includes it. With an account, the Region also holds a place for the replica in its quota.
+    pub(crate) fn own_report(&self, key_id: &KeyId, reserve_for: Option<AccountId>) -> ReplicaReport {
         let applied_index = self.shared.applied_index().borrow().unwrap_or_default();
-        ReplicaReport { applied_index, ..self.ports.local.report(key_id) }
+        let mut report = ReplicaReport { applied_index, ..self.ports.local.report(key_id) };
+        if let Some(account) = reserve_for {
+            report.room = Some(self.ports.local.reserve(*key_id, account));
+        }
+        report
     }
 }
 

@@ -523,6 +523,15 @@ async fn replica_reports_come_from_the_region_asked() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_place_for_a_replica_is_reserved_in_the_region_asked() {
+    let cluster = Cluster::start().await;
+    let key_id = KeyId::multi_region([1; 16]);
+    let account = kms_types::AccountId::parse("111122223333").unwrap();
+    let room = cluster.node(0).reserve_replica(&region(1), &key_id, account, TIMEOUT).await;
+    assert_eq!(room, Ok(Some(kms_service::KeyRoom { count: 111_122_223_333, quota: 7 })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_replica_is_awaited_until_its_region_has_it_and_not_where_the_region_is_away() {
     let mut cluster = Cluster::start().await;
     let node = cluster.node(0);

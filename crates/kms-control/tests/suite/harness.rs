@@ -445,6 +445,11 @@ impl LocalReplicas for Replicas {
         }
     }
 
+    /// Answers with the account as the count, so that a test sees what has arrived.
+    fn reserve(&self, _: KeyId, account: kms_types::AccountId) -> kms_service::KeyRoom {
+        kms_service::KeyRoom { count: account.to_string().parse().unwrap(), quota: 7 }
+    }
+
     fn inventory(&self, _: Option<KeyId>, _: bool) -> kms_control::InventoryPage {
         kms_control::InventoryPage::default()
     }

@@ -127,6 +127,9 @@ impl Audit for AuditService {
     ) -> Result<Response<pb::ReportMirrorResponse>, Status> {
         let (Handles { audit, control, member, .. }, report) = (&*self.handles, request.into_inner());
         audit.mirror.report(report.sequence, audit.status().head.sequence).await;
+        if let Some(volume) = &report.volume {
+            audit.volumes.report_mirror(super::volumes::from_message(volume), std::time::Instant::now());
+        }
         let evidence = report.wants_evidence.then(|| without_journal(&control.state(), &member.cluster_id).to_text());
         let evidence = evidence.transpose().map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(pb::ReportMirrorResponse { evidence: evidence.unwrap_or_default() }))

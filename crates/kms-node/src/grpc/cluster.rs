@@ -8,7 +8,7 @@ mod set_aside;
 pub(super) use key_counts::KeyCounts;
 
 use super::recording::Call;
-use super::{pages, status};
+use super::{pages, status, volumes};
 use crate::node::audit;
 use crate::node::handles::Handles;
 use crate::node::key_hierarchy::root_key_change;
@@ -135,6 +135,7 @@ impl ClusterService {
             audit_mirror_lag_ms: handles.audit.mirror.lag().map(millis),
             audit_file_taken_at_ms: audit.taken.map(|taken| taken.last.millis()),
             audit_file_lost_records: audit.taken.is_some_and(|taken| taken.has_lost_records),
+            volumes: handles.audit.volumes.forecasts().into_iter().map(volumes::to_message).collect(),
             doubt: control.doubt.map(|doubt| doubt.as_str().to_owned()).unwrap_or_default(),
             doubt_reason: control.doubt.map(|doubt| doubt.to_string()).unwrap_or_default(),
             identity_lease_ms: lease.map(|lease| millis(lease.length())),

@@ -8,6 +8,7 @@ pub(super) mod faults;
 pub(super) mod history;
 mod mirror_lag;
 pub(super) mod store_trouble;
+mod volumes;
 mod watched_store;
 
 use crate::config::NodeConfig;
@@ -28,6 +29,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
+use volumes::Volumes;
 
 /// Longest wait for a record to be durable. The writer also refuses records when the device does not answer for this
 /// long.
@@ -51,6 +53,8 @@ pub(crate) fn directory(data_dir: &Path) -> PathBuf {
 pub(crate) struct RegionAudit {
     /// How far the mirrors have stored this log.
     pub(crate) mirror: MirrorLag,
+    /// The space that is left for this log.
+    pub(crate) volumes: Arc<Volumes>,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
     directory: PathBuf,
@@ -109,6 +113,7 @@ impl RegionAudit {
         tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
             mirror: MirrorLag::new(&directory),
+            volumes: Arc::new(Volumes::new(config)),
             log,
             answers,
             directory,

@@ -128,6 +128,7 @@ pub(super) fn start_for_audit(
     let checkpoints =
         Checkpoints::new(parts, directory, config.audit.checkpoint_interval, recorded_to.clone(), own_log);
     tasks.spawn("checkpoints", checkpoints.run(stop.clone()));
+    tasks.spawn("volumes", Arc::clone(&audit.volumes).run(stop.clone()));
     let parts = EventParts {
         cluster_id: member.cluster_id.clone(),
         service: Arc::clone(service),

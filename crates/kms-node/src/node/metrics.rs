@@ -8,6 +8,7 @@ mod material;
 mod process;
 mod replication;
 mod uses;
+mod volumes;
 
 pub(crate) use calls::CallMetrics;
 use exposition::{Exposition, Kind};
@@ -80,6 +81,7 @@ fn observe(node: &super::handles::Handles) -> String {
     );
     backup_folder::observe(node);
     material::observe(node);
+    volumes::observe(&node.audit.volumes.forecasts());
     let mut series = Exposition::default();
     observe_findings(node, &mut series);
     observe_damaged_days(&node.audit.damaged_days(), &mut series);

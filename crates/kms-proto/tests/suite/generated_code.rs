@@ -27,6 +27,7 @@ const FILES: &[&str] = &[
     "cluster/v1/operators",
     "cluster/v1/failover",
     "cluster/v1/inspection",
+    "cluster/v1/volumes",
     "peer/v1/peer",
     "peer/v1/forwarding",
     "state/v1/state",

@@ -75,10 +75,7 @@ impl Service {
         };
         let initial = initial.check(self, &about_key, &arn)?;
         self.check_new_key(&caller.account(), &initial.tags).await?;
-        // The quota may already count the key of an earlier attempt.
-        if self.published().key(&key_id).is_none() {
-            self.check_key_quota(&caller.account())?;
-        }
+        let _place = self.reserve_key(key_id, caller.account())?;
         if let Some(attempt) = earlier {
             self.finish_key_set(self.propose_attempt(attempt).await?, &key_id).await?;
         } else if request.multi_region {

@@ -74,7 +74,7 @@ impl Service {
         };
         let initial = initial.check(self, &create, &arn)?;
         let (replica, key_id) = (&request.replica_region, &entry.record.key_id);
-        let is_reachable = is_done || self.check_replica_quota(replica, key_id).await?;
+        let is_reachable = is_done || self.reserve_replica(replica, key_id, entry.record.account).await?;
         if !is_done {
             self.add_replica(&caller, &asked, &entry, replica, &initial).await?;
         }

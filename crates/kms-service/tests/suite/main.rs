@@ -18,6 +18,7 @@ mod grants;
 mod identifiers;
 mod imports;
 mod key_kinds;
+mod key_quota;
 mod key_states;
 mod key_uses;
 mod last_usage;

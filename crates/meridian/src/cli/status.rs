@@ -89,6 +89,18 @@ fn audit(status: &RegionStatus) -> String {
     }
 }
 
+/// Formats the free share of the volume with the audit log, and the time until it is full.
+fn space(status: &RegionStatus) -> String {
+    let named = |name: &str| status.volumes.iter().find(|volume| volume.name == name);
+    let Some(volume) = named("audit").or_else(|| named("data")) else { return "-".to_owned() };
+
+    let percent = volume.free_bytes.saturating_mul(100).checked_div(volume.size_bytes).unwrap_or_default();
+    match volume.full_in_ms {
+        Some(left) => format!("{percent} % left, for {}", uptime(left)),
+        None => format!("{percent} % left"),
+    }
+}
+
 /// Formats the age of the last confirmation of the directory of principals, and the length of the lease.
 fn lease(status: &RegionStatus) -> String {
     if let Some(left) = status.identity_extension_left_ms {
@@ -122,6 +134,7 @@ fn print_table(answers: &[StatusAnswer]) {
                 status.pending_steps.to_string(),
                 format!("{reached} of {others}"),
                 audit(status),
+                space(status),
                 uptime(status.uptime_ms),
                 version(&status.version, status.commit.as_deref()),
             ]
@@ -129,7 +142,7 @@ fn print_table(answers: &[StatusAnswer]) {
         Err(error) => {
             let mut row =
                 vec![region.to_string(), if error.is_refusal() { "refuses" } else { "unreachable" }.to_owned()];
-            row.resize(15, "-".to_owned());
+            row.resize(16, "-".to_owned());
             row
         }
     });
@@ -147,11 +160,12 @@ fn print_table(answers: &[StatusAnswer]) {
         "PENDING STEPS",
         "REACHES",
         "AUDIT",
+        "SPACE",
         "UPTIME",
         "VERSION",
     ];
     let optional =
-        &["VERSION", "UPTIME", "MULTI-REGION", "TERM", "APPLIED", "PENDING STEPS", "LEADER", "KEYS", "BEHIND"];
+        &["SPACE", "VERSION", "UPTIME", "MULTI-REGION", "TERM", "APPLIED", "PENDING STEPS", "LEADER", "KEYS", "BEHIND"];
     output::line(Fit { optional, ..Fit::default() }.table(&header, rows));
     for (_, answer) in answers {
         if let Err(failure) = answer {

@@ -132,6 +132,32 @@ groups:
           summary: "{{ $labels.instance }} refuses requests because they cannot be recorded"
           description: "The disk of the audit log is full or has failed. Operators' commands still work, in reserved space. Free space in the data directory's audit/."
           runbook: "docs/health.md#audit-log"
+      - alert: MeridianVolumeFillsUp
+        expr: meridian_volume_full_in_seconds{job="meridian"} >= 4 * 3600 < 7 * 86400
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.volume }} volume of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}"
+          description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+          runbook: "docs/health.md#a-volume-is-filling-up"
+      - alert: MeridianVolumeFullSoon
+        expr: meridian_volume_full_in_seconds{job="meridian"} >= 0 < 4 * 3600
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "the {{ $labels.volume }} volume of {{ $labels.instance }} will be full in {{ $value | humanizeDuration }}"
+          description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+          runbook: "docs/health.md#a-volume-is-filling-up"
+      - alert: MeridianVolumeNearlyFull
+        expr: |
+          meridian_volume_free_bytes{job="meridian"} < 10 * 2^30
+            < 0.1 * meridian_volume_size_bytes{job="meridian"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the {{ $labels.volume }} volume of {{ $labels.instance }} has only {{ $value | humanize1024 }}B left"
+          description: "Enlarge the volume, or archive or expire old audit records. A Region with a full volume refuses every request, and a full mirror stores no more records."
+          runbook: "docs/health.md#a-volume-is-filling-up"
       - alert: MeridianAuditGap
         expr: meridian_audit_unrecorded_requests{job="meridian"} > 0
         labels: {severity: critical}

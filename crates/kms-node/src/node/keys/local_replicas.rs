@@ -8,8 +8,8 @@ use futures::future::BoxFuture;
 use kms_control::InventoryPage;
 use kms_core::control::RestoreMaterial;
 use kms_core::recovery::copies::StoredKey;
-use kms_service::{KeyRoom, Keyring, PublishedState, ReplicaReport};
-use kms_types::{KeyId, RegionName};
+use kms_service::{Clock, KeyRoom, Keyring, PublishedState, ReplicaReport};
+use kms_types::{AccountId, KeyId, RegionName};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ pub(crate) struct LocalReplicas {
     pub(crate) missing: Arc<MissingMaterial>,
     pub(crate) fence: Arc<WriteFence>,
     keyring: Arc<Keyring>,
+    clock: Arc<dyn Clock>,
     folder: Option<Arc<BackupFolder>>,
     /// Most keys of one account in this Region.
     pub(crate) keys_per_account: usize,
@@ -37,11 +38,13 @@ impl LocalReplicas {
         published: &Arc<PublishedState>,
         missing: &Arc<MissingMaterial>,
         keyring: &Arc<Keyring>,
+        clock: &Arc<dyn Clock>,
         folder: Option<Arc<BackupFolder>>,
     ) -> Self {
         Self {
             folder,
             keyring: Arc::clone(keyring),
+            clock: Arc::clone(clock),
             published: Arc::clone(published),
             missing: Arc::clone(missing),
             fence: Arc::new(WriteFence::open(&config.data_dir)),
@@ -73,6 +76,10 @@ impl kms_control::LocalReplicas for LocalReplicas {
             room: self.room(key_id),
             access: entry.map(|e| e.replica_access()),
         }
+    }
+
+    fn reserve(&self, key_id: KeyId, account: AccountId) -> KeyRoom {
+        self.published.reserve_replica(key_id, account, self.keys_per_account, self.clock.now())
     }
 
     fn inventory(&self, after: Option<KeyId>, with_single_region: bool) -> InventoryPage {

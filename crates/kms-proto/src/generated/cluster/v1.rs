@@ -179,6 +179,20 @@ pub mod backup_folder_server {
         })
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VolumeSpace {
+    /// What the volume holds: "data", "audit", "archive" or "mirror".
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Used and free bytes together.
+    #[prost(uint64, tag = "2")]
+    pub size_bytes: u64,
+    #[prost(uint64, tag = "3")]
+    pub free_bytes: u64,
+    /// Time until the volume is full at its present rate; absent if its free space does not shrink steadily.
+    #[prost(uint64, optional, tag = "4")]
+    pub full_in_ms: ::core::option::Option<u64>,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -298,6 +312,9 @@ pub struct StatusResponse {
     /// Whether such a file has taken records with it that the Region could not write again.
     #[prost(bool, tag = "77")]
     pub audit_file_lost_records: bool,
+    /// The volumes of the node, and that of its mirror if one has reported since the start.
+    #[prost(message, repeated, tag = "78")]
+    pub volumes: ::prost::alloc::vec::Vec<VolumeSpace>,
     /// The Region does not take part in elections yet: it has just started, or for the reason in `doubt`.
     #[prost(bool, tag = "60")]
     pub joining: bool,
@@ -3104,13 +3121,16 @@ pub struct AuditPosition {
     #[prost(string, tag = "2")]
     pub hash: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportMirrorRequest {
     /// The last record on the mirror's stable storage.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     #[prost(bool, tag = "2")]
     pub wants_evidence: bool,
+    /// The mirror's volume. Mirrors before version 0.5 do not report it.
+    #[prost(message, optional, tag = "78")]
+    pub volume: ::core::option::Option<VolumeSpace>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportMirrorResponse {

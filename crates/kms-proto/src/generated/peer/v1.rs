@@ -328,6 +328,10 @@ pub struct SetClosedResponse {}
 pub struct ReplicaReportRequest {
     #[prost(string, tag = "1")]
     pub key_id: ::prost::alloc::string::String,
+    /// The key's account, if the caller is about to add a replica there. The Region then holds a place in that account's
+    /// quota, and its `room` counts the places of other keys too. Regions before version 0.5 ignore it.
+    #[prost(string, optional, tag = "2")]
+    pub reserve_for_account: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicaReportResponse {

@@ -9,7 +9,7 @@ use kms_service::{
     Clock, Committed, ControlLog, ControlLogError, KeyRoom, Keyring, PeerError, Peers, PortFuture, PublishedState,
     ReplicaReport,
 };
-use kms_types::{KeyId, RegionName};
+use kms_types::{AccountId, KeyId, RegionName};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -213,6 +213,21 @@ impl Peers for Seat {
                 room: place.room(key_id),
                 access: entry.map(|entry| entry.replica_access()),
             })
+        })
+    }
+
+    fn reserve_replica<'a>(
+        &'a self,
+        region: &'a RegionName,
+        key_id: &'a KeyId,
+        account: AccountId,
+        deadline: Duration,
+    ) -> PortFuture<'a, Result<Option<KeyRoom>, PeerError>> {
+        Box::pin(async move {
+            // Fails in the same cases.
+            self.replica_report(region, key_id, deadline).await?;
+            let place = &self.log.inner.lock().unwrap().places[region];
+            Ok(Some(place.published.reserve_replica(*key_id, account, place.keys_per_account, self.log.clock.now())))
         })
     }
 

@@ -16,6 +16,7 @@ pub(crate) struct TestRegionalLog {
     published: Arc<PublishedState>,
     inner: Mutex<Inner>,
     full: AtomicBool,
+    is_slow: AtomicBool,
     /// How many more checks find the store open.
     open_checks: AtomicUsize,
     /// Set after the creation of the service, which needs the log.
@@ -42,6 +43,7 @@ impl TestRegionalLog {
             published,
             inner: Mutex::default(),
             full: AtomicBool::new(false),
+            is_slow: AtomicBool::new(false),
             open_checks: AtomicUsize::new(usize::MAX),
             users: OnceLock::new(),
         }
@@ -54,6 +56,11 @@ impl TestRegionalLog {
     /// Sets whether the queue is full.
     pub(crate) fn set_full(&self, full: bool) {
         self.full.store(full, Ordering::SeqCst);
+    }
+
+    /// Lets other requests run before each change, as a disk does.
+    pub(crate) fn slow_down(&self) {
+        self.is_slow.store(true, Ordering::SeqCst);
     }
 
     /// Closes the store after it was found open this many times.
@@ -113,6 +120,9 @@ impl TestRegionalLog {
 impl RegionalLog for TestRegionalLog {
     fn submit(&self, body: RegionalBody) -> PortFuture<'_, Result<RegionalOutcome, RegionalLogError>> {
         Box::pin(async move {
+            if self.is_slow.load(Ordering::SeqCst) {
+                tokio::task::yield_now().await;
+            }
             if self.full.load(Ordering::SeqCst) { Err(RegionalLogError::Busy) } else { Ok(self.apply(body)) }
         })
     }

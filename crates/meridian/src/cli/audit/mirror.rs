@@ -1,6 +1,7 @@
 //! `meridian audit mirror`: keeps a verified copy of every Region's log.
 
 mod evidence;
+mod space;
 
 use super::follow::{Extent, Followers, Sink, position_of, resume_after};
 use crate::cli::cluster::{ClusterArgs, length_of_time};
@@ -15,6 +16,7 @@ use kms_audit::{Mirror, MirrorDirectory, MirrorError};
 use kms_client::Client;
 use kms_proto::cluster::v1::{AuditPage, ReportMirrorRequest, TailAuditRequest};
 use kms_types::RegionName;
+use space::MirrorSpace;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -52,6 +54,7 @@ struct Shared {
     args: MirrorArgs,
     directory: MirrorDirectory,
     reports: Reports,
+    space: MirrorSpace,
     note: fn(String),
 }
 
@@ -84,7 +87,7 @@ async fn mirror(
     let directory = MirrorDirectory::open(&args.to, client.cluster_id());
     let directory = directory.map_err(|error| Failure::configuration(format!("{}: {error}", args.to.display())))?;
     note(format!("Mirroring the audit logs of {} to {}.", client.cluster_id(), args.to.display()));
-    let shared = Arc::new(Shared { args, directory, reports: Reports::default(), note });
+    let shared = Arc::new(Shared { args, directory, reports: Reports::default(), space: MirrorSpace::default(), note });
     let copier = |region: &RegionName| Copier {
         shared: Arc::clone(&shared),
         region: region.clone(),
@@ -163,8 +166,10 @@ impl Copier {
         self.reported = Some(Instant::now());
         let client = client.with_timeout(REPORT_TIMEOUT);
         let Ok(mut audit) = client.audit(region) else { return };
+        let volume = block_in_place(|| self.shared.space.report(&self.shared.args.to, region));
+        let request = ReportMirrorRequest { sequence, wants_evidence, volume };
         // The Region shows a missing report as a mirror that is behind.
-        let answer = client.ask(region, audit.report_mirror(ReportMirrorRequest { sequence, wants_evidence })).await;
+        let answer = client.ask(region, audit.report_mirror(request)).await;
         let Some(answer) = answer.ok().filter(|_| wants_evidence) else { return };
         self.saved_evidence = self.reported;
         if let Err(error) = block_in_place(|| self.shared.reports.save(&client, region, &answer.evidence, mirror)) {
