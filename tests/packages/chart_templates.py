@@ -121,6 +121,76 @@ def additions_reach_the_pod_and_the_services() -> None:
     holds(service.items() <= peer.items() and peer["ports"][0]["nodePort"] == 30720, peer)
 
 
+def pod_and_container(resources: list[dict], name: str) -> tuple[dict, dict]:
+    pod = find(resources, "StatefulSet", name)["template"]["spec"]
+    return pod, pod["containers"][0]
+
+
+def claims_of(pod: dict) -> list[str]:
+    return [it["persistentVolumeClaim"]["claimName"] for it in pod["volumes"] if "persistentVolumeClaim" in it]
+
+
+def audit_settings(node: dict) -> dict[str, str]:
+    prefix = "MERIDIAN__AUDIT__"
+    return {it["name"].removeprefix(prefix): it["value"] for it in node["env"] if it["name"].startswith(prefix)}
+
+
+def notes(values: dict) -> str:
+    command = ["install", "kms", chart, "--dry-run=client", "--values=-"]
+    return call(PROGRAMS / "helm", *command, input=json.dumps(values), **options).partition("\nNOTES:")[2]
+
+
+@claim
+def without_a_choice_nothing_expires_and_the_notes_warn() -> None:
+    values = REQUIRED | {"auditMirror": {"existingSecret": "mirror"}}
+    resources = render("kms", chart, values=values)
+    equal(audit_settings(pod_and_container(resources, "kms")[1]), {})
+    equal(pod_and_container(resources, "kms-mirror")[1]["args"][4:], [])
+    equal([it for it in resources if it["kind"] in ("PersistentVolumeClaim", "CronJob")], [])
+    equal(re.findall(r"no retention is chosen for the audit (\w+)", notes(values)), ["log", "mirror"])
+
+    for wrong in ({"keepDays": 30}, {"retention": "delete"}):
+        values = json.dumps(REQUIRED | {"audit": wrong})
+        holds("schema" in attempt(PROGRAMS / "helm", "template", chart, "-f-", input=values, **options).stderr, wrong)
+
+
+@claim
+def expiry_reaches_the_node_and_the_mirror() -> None:
+    choice = {"retention": "expire", "keepBytes": 5_000_000_000, "keepDays": 30}
+    values = REQUIRED | {"audit": choice, "auditMirror": choice | {"existingSecret": "mirror"}}
+    resources = render("kms", chart, values=values)
+
+    expected = {"EXPIRE": "true", "KEEP_BYTES": "5000000000", "KEEP_DAYS": "30"}
+    equal(audit_settings(pod_and_container(resources, "kms")[1]), expected)
+    arguments = pod_and_container(resources, "kms-mirror")[1]["args"]
+    equal(arguments[4:], ["--expire", "--keep-bytes=5000000000", "--keep-days=30"])
+    holds("retention" not in notes(values), "the notes do not warn")
+
+
+@claim
+def archives_get_volumes_and_a_job_beside_each_pod_copies_them_as_the_timer_does() -> None:
+    mirror = {"existingSecret": "mirror", "retention": "archive", "archive": {"existingClaim": "own"}}
+    values = {"audit": {"retention": "archive"}, "auditMirror": mirror, "bucket": {"existingSecret": "rclone"}}
+    resources = render("kms", chart, values=REQUIRED | values)
+
+    [made] = [it["metadata"] for it in resources if it["kind"] == "PersistentVolumeClaim"]
+    equal((made["name"], made["annotations"]), ("archive-kms", {"helm.sh/resource-policy": "keep"}))
+    mount = {"name": "archive", "mountPath": "/var/archive/meridian"}
+    pod, node = pod_and_container(resources, "kms")
+    equal((claims_of(pod), audit_settings(node)), (["archive-kms"], {"ARCHIVE_TO": mount["mountPath"]}))
+    pod, copier = pod_and_container(resources, "kms-mirror")
+    equal((claims_of(pod), copier["args"][4:]), (["own"], [f"--archive-to={mount['mountPath']}"]))
+    holds(mount in node["volumeMounts"] and mount in copier["volumeMounts"], "both pods mount their archive")
+
+    [timer] = re.findall(r"rclone.conf (--.*)", (ROOT / "deploy/meridian-bucket@.service").read_text())
+    for owner, claims in {"kms": ["archive-kms", "backups-kms-0"], "kms-mirror": ["own"]}.items():
+        job = find(resources, "CronJob", f"{owner}-bucket")["jobTemplate"]["spec"]["template"]["spec"]
+        [term] = job["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        equal(term["labelSelector"], find(resources, "StatefulSet", owner)["selector"])
+        equal(claims_of(job), claims)
+        equal([it["args"][5:] for it in job["containers"]], [timer.split()] * len(claims))
+
+
 @claim
 def the_recipe_exposes_every_endpoint_that_it_writes() -> None:
     section = (ROOT / "docs/containers.md").read_text().split("\n## Kubernetes\n")[1].replace("\\\n", "")

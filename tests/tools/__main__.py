@@ -29,6 +29,7 @@ PACKAGES = (
     "kubernetes-server=1.34.3",
     "kubernetes-client=1.34.3",
     "etcd=3.4.16",
+    "rclone=1.73.3",
 )
 PREFIX = "MERIDIAN_TOOLS_PREFIX"
 # Set for the process that runs a single part.

@@ -79,6 +79,21 @@ data:
   # Default: that of the Kubernetes cluster. "-" binds a volume without a class.
   storageClass: ""
 
+# What happens to old audit records. Choose before production: by default nothing is removed, and a Region with a full
+# data volume refuses every request. At 1,000 requests a second the log grows by 12 GB a day; see docs/sizing.md.
+audit:
+  # "archive" moves old records to the archive volume, and "expire" deletes them. Empty: node.toml in existingSecret decides.
+  retention: ""
+  # What is old: more than this many bytes, or older than this many days. With both 0, the log keeps half of its volume.
+  keepBytes: 0
+  keepDays: 0
+  # The volume for "archive". `helm uninstall` keeps its claim.
+  archive:
+    size: 100Gi
+    storageClass: ""
+    # A claim of your own instead.
+    existingClaim: ""
+
 # The backup folder. It needs backup.recipient, which `meridian init --backup-recipient` sets.
 backups:
   enabled: true
@@ -93,6 +108,22 @@ auditMirror:
   size: 50Gi
   # Choose storage that does not fail together with the data.
   storageClass: ""
+  # As under `audit`, with keepBytes for each Region. By default nothing is removed, and a full mirror stores no more records.
+  retention: ""
+  keepBytes: 0
+  keepDays: 0
+  archive:
+    size: 500Gi
+    storageClass: ""
+    existingClaim: ""
+
+# A CronJob that copies the backup folder and the archives to a bucket (docs/sizing.md). The bucket must not be encrypted
+# with this cluster's keys.
+bucket:
+  # The Secret with an rclone.conf that has a remote named `bucket`. Without it no job runs.
+  existingSecret: ""
+  schedule: "17 * * * *"
+  image: docker.io/rclone/rclone:1.73.3
 
 # A Region is one pod, so an eviction stops the Region. With 0, a drain waits until you delete the pod.
 disruptionBudget:

@@ -65,6 +65,12 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- if .Values.backups.enabled }}
 {{- $_ := set $keys "backup.directory" "/var/backups/meridian" }}
 {{- end }}
+{{- with .Values.audit }}
+{{- if eq .retention "archive" }}{{ $_ := set $keys "audit.archive_to" "/var/archive/meridian" }}{{ end }}
+{{- if eq .retention "expire" }}{{ $_ := set $keys "audit.expire" true }}{{ end }}
+{{- with .keepBytes }}{{ $_ := set $keys "audit.keep_bytes" (int64 .) }}{{ end }}
+{{- with .keepDays }}{{ $_ := set $keys "audit.keep_days" (int64 .) }}{{ end }}
+{{- end }}
 {{- if .Values.api.existingSecret }}
 {{- $keys = merge $keys (dict "api.cert" "/run/meridian/api/tls.crt" "api.key" "/run/meridian/api/tls.key") }}
 {{- end }}
@@ -91,7 +97,28 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* The spec of a claim, from .Values.data or .Values.backups. */}}
+{{- define "meridian.mirrorName" -}}
+{{ include "meridian.name" . | trunc 45 | trimSuffix "-" }}-mirror
+{{- end }}
+
+{{/* The values of the logs that have an archive, by the name of their StatefulSet, as JSON. */}}
+{{- define "meridian.archivedLogs" -}}
+{{- $logs := dict }}
+{{- if eq (.Values.audit).retention "archive" }}
+{{- $_ := set $logs (include "meridian.name" .) .Values.audit }}
+{{- end }}
+{{- if and .Values.auditMirror.existingSecret (eq .Values.auditMirror.retention "archive") }}
+{{- $_ := set $logs (include "meridian.mirrorName" .) .Values.auditMirror }}
+{{- end }}
+{{- toJson $logs }}
+{{- end }}
+
+{{/* The name of an archive's claim, from a list of a StatefulSet's name and the values of its log. */}}
+{{- define "meridian.archiveClaim" -}}
+{{ (last .).archive.existingClaim | default (printf "archive-%s" (first .)) }}
+{{- end }}
+
+{{/* The spec of a claim, from values with a size and a storageClass. */}}
 {{- define "meridian.claim" -}}
 accessModes: [ReadWriteOnce]
 resources:

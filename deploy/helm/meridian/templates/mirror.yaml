@@ -1,5 +1,6 @@
 {{- if .Values.auditMirror.existingSecret }}
-{{- $name := printf "%s-mirror" (include "meridian.name" . | trunc 45 | trimSuffix "-") }}
+{{- $name := include "meridian.mirrorName" . }}
+{{- $hasArchive := eq .Values.auditMirror.retention "archive" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -41,7 +42,22 @@ spec:
         - name: mirror
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          args: [audit, mirror, --cluster, /etc/meridian, --to, /var/lib/meridian/mirror]
+          args:
+            - audit
+            - mirror
+            - --cluster=/etc/meridian
+            - --to=/var/lib/meridian/mirror
+            {{- if $hasArchive }}
+            - --archive-to=/var/archive/meridian
+            {{- else if eq .Values.auditMirror.retention "expire" }}
+            - --expire
+            {{- end }}
+            {{- with .Values.auditMirror.keepBytes }}
+            - --keep-bytes={{ int64 . }}
+            {{- end }}
+            {{- with .Values.auditMirror.keepDays }}
+            - --keep-days={{ int64 . }}
+            {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             requests: {cpu: 50m, memory: 64Mi}
@@ -52,10 +68,17 @@ spec:
           volumeMounts:
             - {name: operator, mountPath: /etc/meridian, readOnly: true}
             - {name: mirror, mountPath: /var/lib/meridian}
+            {{- if $hasArchive }}
+            - {name: archive, mountPath: /var/archive/meridian}
+            {{- end }}
       volumes:
         - name: operator
           # 0440, as for the node.
           secret: {secretName: {{ quote .Values.auditMirror.existingSecret }}, defaultMode: 288}
+        {{- if $hasArchive }}
+        - name: archive
+          persistentVolumeClaim: {claimName: {{ include "meridian.archiveClaim" (list $name .Values.auditMirror) | quote }}}
+        {{- end }}
   volumeClaimTemplates:
     - metadata: {name: mirror}
       spec: {{- include "meridian.claim" .Values.auditMirror | nindent 8 }}

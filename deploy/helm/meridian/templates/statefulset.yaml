@@ -1,5 +1,6 @@
 {{- include "meridian.keepName" . }}
 {{- $tlsSecret := include "meridian.tlsSecret" . }}
+{{- $hasArchive := eq (.Values.audit).retention "archive" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -97,6 +98,9 @@ spec:
             {{- if .Values.backups.enabled }}
             - {name: backups, mountPath: /var/backups/meridian}
             {{- end }}
+            {{- if $hasArchive }}
+            - {name: archive, mountPath: /var/archive/meridian}
+            {{- end }}
             {{- if $tlsSecret }}
             - {name: tls, mountPath: /run/meridian/tls, readOnly: true}
             {{- end }}
@@ -117,6 +121,10 @@ spec:
             # 0440: the node refuses a private file that others can read.
             defaultMode: 288
         {{- end }}
+        {{- end }}
+        {{- if $hasArchive }}
+        - name: archive
+          persistentVolumeClaim: {claimName: {{ include "meridian.archiveClaim" (list (include "meridian.name" .) .Values.audit) | quote }}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   volumeClaimTemplates:

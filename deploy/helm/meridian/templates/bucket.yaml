@@ -1,0 +1,85 @@
+{{- if (.Values.bucket).existingSecret }}
+{{- $node := include "meridian.name" . }}
+{{- /* For each StatefulSet, its claims by the name of their folder in the bucket. */}}
+{{- $owners := dict }}
+{{- if .Values.backups.enabled }}
+{{- $_ := set $owners $node (dict "backups" (printf "backups-%s-0" $node)) }}
+{{- end }}
+{{- range $name, $log := include "meridian.archivedLogs" . | fromJson }}
+{{- $claims := dict (eq $name $node | ternary "archive" "mirror-archive") (include "meridian.archiveClaim" (list $name $log)) }}
+{{- $_ := set $owners $name (merge $claims (get $owners $name | default dict)) }}
+{{- end }}
+{{- if not $owners }}{{ fail "bucket has nothing to copy: enable backups, or set a retention to archive" }}{{ end }}
+{{- range $owner, $claims := $owners }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ printf "%s-%s" ($node | trunc 38 | trimSuffix "-") (eq $owner $node | ternary "bucket" "mirror-bucket") | quote }}
+  namespace: {{ quote $.Release.Namespace }}
+  labels: {{- include "meridian.labels" $ | nindent 4 }}
+spec:
+  schedule: {{ quote $.Values.bucket.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 1
+      # A copy that hangs must not block the following ones. The next run continues with the files that are missing.
+      activeDeadlineSeconds: 21600
+      template:
+        metadata:
+          labels: {app.kubernetes.io/name: meridian-bucket, app.kubernetes.io/instance: {{ quote $owner }}}
+        spec:
+          restartPolicy: Never
+          automountServiceAccountToken: false
+          enableServiceLinks: false
+          securityContext:
+            runAsNonRoot: true
+            seccompProfile: {type: RuntimeDefault}
+            fsGroupChangePolicy: OnRootMismatch
+            {{- with $.Values.podSecurityContext }}{{ toYaml . | nindent 12 }}{{ end }}
+          {{- with $.Values.image.pullSecrets }}
+          imagePullSecrets:
+            {{- range . }}
+            - name: {{ quote . }}
+            {{- end }}
+          {{- end }}
+          {{- with $.Values.tolerations }}
+          tolerations: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          # Only pods on one Kubernetes node can share a claim with ReadWriteOnce.
+          affinity:
+            podAffinity:
+              requiredDuringSchedulingIgnoredDuringExecution:
+                - topologyKey: kubernetes.io/hostname
+                  labelSelector:
+                    matchLabels:
+                      app.kubernetes.io/name: {{ eq $owner $node | ternary "meridian" "meridian-mirror" }}
+                      app.kubernetes.io/instance: {{ quote $owner }}
+          containers:
+            {{- range $folder, $_ := $claims }}
+            - name: {{ $folder }}
+              image: {{ quote $.Values.bucket.image }}
+              # `copy` deletes nothing, so a volume that was emptied does not empty the bucket.
+              args: [copy, /source, "bucket:{{ $folder }}", --config, /etc/rclone/rclone.conf, --retries, "10", --exclude, "*.part*", --exclude, "lost+found/**"]
+              terminationMessagePolicy: FallbackToLogsOnError
+              resources:
+                requests: {cpu: 50m, memory: 64Mi}
+              securityContext:
+                allowPrivilegeEscalation: false
+                readOnlyRootFilesystem: true
+                capabilities: {drop: [ALL]}
+              volumeMounts:
+                - {name: rclone, mountPath: /etc/rclone, readOnly: true}
+                - {name: {{ $folder }}, mountPath: /source, readOnly: true}
+            {{- end }}
+          volumes:
+            - name: rclone
+              # 0440, as for the node.
+              secret: {secretName: {{ quote $.Values.bucket.existingSecret }}, defaultMode: 288}
+            {{- range $folder, $claim := $claims }}
+            - name: {{ $folder }}
+              persistentVolumeClaim: {claimName: {{ quote $claim }}, readOnly: true}
+            {{- end }}
+{{- end }}
+{{- end }}
