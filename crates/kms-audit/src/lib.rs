@@ -40,6 +40,7 @@ mod recorded_call;
 mod search;
 mod service_event;
 mod signing;
+mod space;
 mod summary;
 mod verify;
 mod volume;
@@ -82,6 +83,7 @@ pub use service_event::{
     APPLY_CONTROL_CHANGE, Acknowledgement, LogEvent, MembershipChange, ServiceEvent, ServiceRecord, Started,
 };
 pub use signing::{SIGNATURE_BYTES_MAX, Signature, Signer, SignerError, SigningKeyId, Verifier};
+pub use space::{Space, SpaceForecast, SpaceHistory};
 pub use summary::CallGroup;
 pub use uuid::Uuid;
 pub use verify::{

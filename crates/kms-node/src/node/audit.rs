@@ -9,6 +9,7 @@ pub(super) mod history;
 mod mirror_lag;
 pub(super) mod retention;
 pub(super) mod store_trouble;
+mod volumes;
 mod watched_store;
 
 use crate::config::NodeConfig;
@@ -30,6 +31,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
+use volumes::Volumes;
 
 /// Longest wait for a record to be durable. The writer also refuses records when the device does not answer for this
 /// long.
@@ -56,6 +58,8 @@ pub(crate) fn directory(data_dir: &Path) -> PathBuf {
 pub(crate) struct RegionAudit {
     /// How far the mirrors have stored this log.
     pub(crate) mirror: Arc<MirrorLag>,
+    /// The space that is left for this log.
+    pub(crate) volumes: Arc<Volumes>,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
     directory: PathBuf,
@@ -122,6 +126,7 @@ impl RegionAudit {
         tokio::spawn(hand_over(to_hand_over).boxed());
         Ok(Self {
             mirror,
+            volumes: Arc::new(Volumes::new(config)),
             log,
             answers,
             directory,

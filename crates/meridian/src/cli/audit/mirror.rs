@@ -1,6 +1,7 @@
 //! `meridian audit mirror`: keeps a verified copy of every Region's log.
 
 mod evidence;
+mod space;
 mod upkeep;
 
 use super::follow::{Extent, Followers, Sink, position_of, resume_after};
@@ -18,6 +19,7 @@ use kms_node::config::{KEEP_BYTES, KEEP_DAYS};
 use kms_proto::cluster::v1::{AuditPage, ReportMirrorRequest, TailAuditRequest};
 use kms_types::{RegionName, Timestamp};
 use parking_lot::Mutex;
+use space::MirrorSpace;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,6 +89,7 @@ struct Shared {
     directory: MirrorDirectory,
     reports: Reports,
     progress: Mutex<Progress>,
+    space: MirrorSpace,
     note: fn(String),
 }
 
@@ -127,7 +130,14 @@ async fn mirror(
     let directory = MirrorDirectory::open(&args.to, client.cluster_id());
     let directory = directory.map_err(|error| Failure::configuration(format!("{}: {error}", args.to.display())))?;
     note(format!("Mirroring the audit logs of {} to {}.", client.cluster_id(), args.to.display()));
-    let shared = Arc::new(Shared { args, directory, reports: Reports::default(), progress: Mutex::default(), note });
+    let shared = Arc::new(Shared {
+        args,
+        directory,
+        reports: Reports::default(),
+        progress: Mutex::default(),
+        space: MirrorSpace::default(),
+        note,
+    });
     let copier = |region: &RegionName| Copier {
         shared: Arc::clone(&shared),
         region: region.clone(),
@@ -210,8 +220,10 @@ impl Copier {
         self.reported = Some(Instant::now());
         let client = client.with_timeout(REPORT_TIMEOUT);
         let Ok(mut audit) = client.audit(region) else { return };
+        let volume = block_in_place(|| self.shared.space.report(&self.shared.args.to, region));
+        let request = ReportMirrorRequest { sequence, wants_evidence, volume };
         // The Region shows a missing report as a mirror that is behind.
-        let answer = client.ask(region, audit.report_mirror(ReportMirrorRequest { sequence, wants_evidence })).await;
+        let answer = client.ask(region, audit.report_mirror(request)).await;
         let Some(answer) = answer.ok().filter(|_| wants_evidence) else { return };
         self.saved_evidence = self.reported;
         if let Err(error) = block_in_place(|| self.shared.reports.save(&client, region, &answer.evidence, mirror)) {
