@@ -1,9 +1,10 @@
 //! The quota of keys under concurrent calls.
 
-use super::support::{Cluster, admin};
+use super::support::{ACCOUNT, Cluster, admin};
 use futures::future::{join, join_all};
 use kms_service::KmsError;
 use kms_service::operations::create_key::CreateKeyRequest;
+use kms_types::{AccountId, KeyId};
 use std::time::Duration;
 
 const A: &str = "us-east-1";
@@ -68,9 +69,8 @@ async fn a_creation_that_fails_frees_its_place() {
 #[tokio::test]
 async fn a_replica_that_never_arrives_loses_its_place() {
     let cluster = cluster(1);
-    let key_id = cluster.multi_region_key(A).await;
-    cluster.regional(A).set_full(true);
-    assert_eq!(cluster.replicate(A, &key_id, B).await.unwrap_err(), KmsError::Throttled);
+    let account = AccountId::parse(ACCOUNT).unwrap();
+    cluster.at(B).published().reserve_replica(KeyId::multi_region([9; 16]), account, 1, cluster.now());
     assert!(matches!(create(&cluster, false).await, Err(KmsError::LimitExceeded(_))));
 
     cluster.advance(Duration::from_secs(16));
