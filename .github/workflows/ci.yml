@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [advisories, chaos, seeds, disasters, upgrades, tools, distance, xks, agent, readiness, etcd, standby, size, fuzz, packages]
+        step: [advisories, chaos, seeds, disasters, upgrades, tools, distance, xks, floods, agent, readiness, etcd, standby, size, fuzz, packages]
     uses: ./.github/workflows/step.yml
     with:
       step: ${{ matrix.step }}

@@ -21,6 +21,20 @@ tests:
       - {eval_time: 15m, alertname: MeridianAuditRefusesRequests}
       - {eval_time: 15m, alertname: MeridianImportedMaterialExpires}
       - {eval_time: 15m, alertname: MeridianServerErrors}
+  - name: a caller is throttled all the time, and another one briefly
+    interval: 30s
+    input_series:
+      - {series: 'meridian_throttled_requests_total{job="meridian", instance="us", account="444455556666", principal="job", cause="workers"}', values: "0+300x40"}
+      - {series: 'meridian_throttled_requests_total{job="meridian", instance="us", account="777788889999", principal="shop", cause="quota"}', values: "0x20 5000x20"}
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: MeridianCallerThrottled
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: us, principal: job, cause: workers}
+            exp_annotations:
+              summary: "us throttles job (workers)"
+              description: "The caller sends more than its turns or its account's rate quota allow."
+              runbook: "docs/alerts.md#a-caller-is-throttled"
   - name: a backup folder that fails, and one that waits for a restore
     interval: 30s
     input_series:

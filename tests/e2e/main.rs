@@ -53,6 +53,7 @@ mod node_log;
 mod older_copy;
 mod operator_view;
 mod operators;
+mod overload;
 mod partitions;
 mod people_files;
 mod present_secrets;

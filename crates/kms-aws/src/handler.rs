@@ -22,13 +22,13 @@ use http::request::Parts;
 use http::{Request, Response};
 use kms_audit::{AuditError, Priority};
 use kms_service::{
-    AuditSink, CallLog, CallRecord, Caller, Clock, Identity, KmsError, Origin, PortFuture, RequestId, Service,
+    AuditSink, CallLog, CallRecord, Caller, Clock, Identity, KmsError, Lane, Origin, PortFuture, RequestId, Service,
 };
 use kms_types::KmsOperation;
 use protocol::AwsService;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Largest request body, in bytes. The listener reads no more. The largest request of the API model is a policy of 128
 /// KiB with 50 tags.
@@ -56,12 +56,21 @@ pub struct Outcome {
     pub code: Option<&'static str>,
     /// Whether the request was a background check of the agent.
     pub is_failover_check: bool,
+    /// How long the listener must hold the response back, because it is one of a flood of refusals.
+    pub delay: Duration,
 }
 
 impl Outcome {
     /// Returns the outcome of a request before anything about it is known.
     const fn of(request_id: RequestId) -> Self {
-        Self { request_id, operation: None, principal: None, code: None, is_failover_check: false }
+        Self {
+            request_id,
+            operation: None,
+            principal: None,
+            code: None,
+            is_failover_check: false,
+            delay: Duration::ZERO,
+        }
     }
 }
 
@@ -103,6 +112,12 @@ impl Api {
         let calls = Arc::new(CallLog::new(audit, Arc::clone(&clock), service.region().clone()));
         let gate = Gate { principals, clock, verifiers };
         Self { service, gate, request_ids, calls, history, figures }
+    }
+
+    /// Returns the log of this Region's calls. All protocols share it, so that they share its limits on refusals.
+    #[must_use]
+    pub const fn calls(&self) -> &Arc<CallLog> {
+        &self.calls
     }
 
     /// Returns the external key store of the same Region.
@@ -155,13 +170,13 @@ impl Api {
         let started = Instant::now();
         let outcome = Outcome::of(request_id);
         let (parts, body) = request.into_parts();
-        let RequestKind { service, protocol, .. } = kind;
+        let RequestKind { service, protocol, lane, .. } = kind;
         // This comes before the work, so that nothing is done that cannot be recorded.
         if let Err(error) = self.calls.check(Priority::Request) {
             return unrecorded(error, protocol, request_id, outcome, started);
         }
         let record = self.record(request_id, kind, &parts, origin);
-        let mut request = InProgress { request_id, protocol, started, outcome, record };
+        let mut request = InProgress { request_id, protocol, lane, started, outcome, record };
         let lacking = kind.operation.is_none().then(|| AwsService::lacking(&parts)).flatten();
         // The boxes keep the state of the other services out of requests to KMS.
         let answered = match service {
@@ -186,7 +201,8 @@ impl Api {
                 answered.map_err(|fault| Failure::of_query(&fault, protocol.encoding(), request_id))
             }
             AwsService::Tagging => {
-                self.answer_tagging(&parts, &body, &mut request).map_err(|fault| Failure::of_json(&fault))
+                let answered = Box::pin(self.answer_tagging(&parts, &body, &mut request)).await;
+                answered.map_err(|fault| Failure::of_json(&fault))
             }
             AwsService::Iam => {
                 let answered = Box::pin(self.answer_iam(&parts, &body, &mut request)).await;
@@ -220,12 +236,12 @@ impl Api {
         error: WireError,
     ) -> (Response<Bytes>, Outcome) {
         let started = Instant::now();
-        let kind @ RequestKind { protocol, .. } = RequestKind::of(parts);
+        let kind @ RequestKind { protocol, lane, .. } = RequestKind::of(parts);
         let mut record = self.record(request_id, kind, parts, origin);
         record.claimed_access_key = claims::access_key(parts);
         let answered = Err(Failure::of_wire(error, protocol, request_id));
         let outcome = Outcome::of(request_id);
-        conclude(answered, &mut InProgress { request_id, protocol, started, outcome, record }).await
+        conclude(answered, &mut InProgress { request_id, protocol, lane, started, outcome, record }).await
     }
 
     /// Returns the response to a request whose [`Api::handle`] was dropped because the server took too long. Its record
@@ -242,14 +258,6 @@ impl Api {
         let answer = respond(Err(failure), protocol, Outcome::of(request_id));
         log(&answer, Instant::now());
         answer
-    }
-
-    /// Returns the response to a request that is refused before any work, because too many are in work. The caller counts
-    /// it in the audit log.
-    #[must_use]
-    pub fn throttled(&self, protocol: Protocol) -> (Response<Bytes>, Outcome) {
-        let request_id = self.request_id();
-        respond(Err(Failure::of_wire(WireError::Throttled, protocol, request_id)), protocol, Outcome::of(request_id))
     }
 
     /// Creates a request ID.
@@ -274,7 +282,7 @@ impl Api {
         body: Bytes,
         request: &mut InProgress,
     ) -> Result<Bytes, Fault> {
-        let caller = self.admit(AwsService::Kms, parts, &body, request)?;
+        let caller = self.admit(AwsService::Kms, parts, &body, request).await?;
         let Some(operation) = operation else {
             AwsService::Kms.requested(parts)?;
             return Err(WireError::UnknownOperation.into());
@@ -287,7 +295,7 @@ impl Api {
     }
 
     async fn answer_cloud_trail(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, Fault> {
-        let caller = self.admit(AwsService::CloudTrail, parts, body, request)?;
+        let caller = self.admit(AwsService::CloudTrail, parts, body, request).await?;
         let name = AwsService::CloudTrail.requested(parts)?;
         let operation = CloudTrailOperation::parse(name).ok_or(WireError::UnknownOperation)?;
         request.outcome.operation = Some(ApiOperation::CloudTrail(operation));
@@ -295,8 +303,8 @@ impl Api {
         Ok(operation.run(service, history, now, &caller, body, &mut request.record.parameters).await?.into())
     }
 
-    fn answer_tagging(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, Fault> {
-        let caller = self.admit(AwsService::Tagging, parts, body, request)?;
+    async fn answer_tagging(&self, parts: &Parts, body: &Bytes, request: &mut InProgress) -> Result<Bytes, Fault> {
+        let caller = self.admit(AwsService::Tagging, parts, body, request).await?;
         if AwsService::Tagging.requested(parts)? != tagging::GET_RESOURCES {
             return Err(WireError::UnknownOperation.into());
         }
@@ -311,7 +319,7 @@ impl Api {
         body: &Bytes,
         request: &mut InProgress,
     ) -> Result<Bytes, CloudWatchFault> {
-        let caller = self.admit(AwsService::CloudWatch, parts, body, request)?;
+        let caller = self.admit(AwsService::CloudWatch, parts, body, request).await?;
         let operation = CloudWatchOperation::of(protocol, parts, body);
         if let Err(CloudWatchFault::UnknownOperation(name)) = &operation {
             claims::note_action(&mut request.record, AwsService::CloudWatch, name);
@@ -336,7 +344,7 @@ impl Api {
             self.admit_token(form, request).await?
         } else {
             request.record.origin.is_global = self.gate.verifier(AwsService::Sts).is_signed_globally(parts);
-            match self.admit(AwsService::Sts, parts, body, request) {
+            match self.admit(AwsService::Sts, parts, body, request).await {
                 // AWS determines the operation first, because some operations need no signature.
                 Err(WireError::Signature(SignatureFault::MissingToken)) => {
                     return Err(operation.err().unwrap_or(StsFault::MissingToken));
@@ -358,7 +366,7 @@ impl Api {
         let form = Form::read(parts, body);
         let named = form.as_ref().ok().and_then(|form| form.only("Action").ok().flatten());
         claims::note_action(&mut request.record, AwsService::Iam, named.unwrap_or_default());
-        let caller = self.admit(AwsService::Iam, parts, body, request).map_err(StsFault::from)?;
+        let caller = self.admit(AwsService::Iam, parts, body, request).await.map_err(StsFault::from)?;
         let form = form?;
         let operation = IamOperation::of(&form)?;
         request.outcome.operation = Some(ApiOperation::Iam(operation));
@@ -367,8 +375,8 @@ impl Api {
         operation.run(&self.service, &caller, &again, &form, &mut request.record).await
     }
 
-    /// Authenticates a request to an address of a service, and stores the caller in the record.
-    fn admit(
+    /// Authenticates a request to an address of a service, stores the caller in the record, and waits for its turn.
+    async fn admit(
         &self,
         service: AwsService,
         parts: &Parts,
@@ -383,16 +391,24 @@ impl Api {
         }
         let Gate { principals, clock, .. } = &self.gate;
         let identity = self.gate.verifier(service).verify(principals, parts, body, clock.now())?;
-        Ok(request.authenticated(identity))
+        self.take_turn(identity, request).await
     }
 
-    /// Authenticates a request by the token of an identity provider and stores the caller in the record.
+    /// Authenticates a request by the token of an identity provider, stores the caller in the record, and waits for its turn.
     async fn admit_token(&self, form: &Form, request: &mut InProgress) -> Result<Caller, StsFault> {
         request.outcome.operation = Some(ApiOperation::Sts(StsOperation::AssumeRoleWithWebIdentity));
         let token = WebIdentityRequest::read(form)?;
         request.record.parameters = token.shown();
         let identity = token.authenticate(&self.gate.principals, self.gate.clock.now()).await?;
-        Ok(request.authenticated(Arc::new(identity)))
+        Ok(self.take_turn(Arc::new(identity), request).await?)
+    }
+
+    /// Stores the authenticated principal, and returns it as the caller of this request once it has its turn.
+    async fn take_turn(&self, identity: Arc<Identity>, request: &mut InProgress) -> Result<Caller, WireError> {
+        request.outcome.principal = Some(Arc::clone(&identity.arn));
+        let caller = request.record.authenticated(identity);
+        self.service.take_turn(&caller, request.lane).await.map_err(|_throttled| WireError::Throttled)?;
+        Ok(caller)
     }
 }
 
@@ -400,23 +416,16 @@ impl Api {
 struct InProgress {
     request_id: RequestId,
     protocol: Protocol,
+    lane: Lane,
     started: Instant,
     outcome: Outcome,
     record: CallRecord,
 }
 
-impl InProgress {
-    /// Stores the authenticated principal and returns it as the caller of this request.
-    fn authenticated(&mut self, identity: Arc<Identity>) -> Caller {
-        self.outcome.principal = Some(Arc::clone(&identity.arn));
-        self.record.authenticated(identity)
-    }
-}
-
 /// Returns the response once the audit record is on stable storage.
 async fn conclude(answered: Answered, request: &mut InProgress) -> (Response<Bytes>, Outcome) {
     let InProgress { request_id, protocol, started, .. } = *request;
-    let outcome = request.outcome.clone();
+    let mut outcome = request.outcome.clone();
     let ended = match &answered {
         Ok(_) => kms_audit::Outcome::Success,
         Err(failure) => kms_audit::Outcome::Failure { code: failure.code, message: &failure.recorded },
@@ -424,6 +433,7 @@ async fn conclude(answered: Answered, request: &mut InProgress) -> (Response<Byt
     if let Err(error) = request.record.finish(ended).await {
         return unrecorded(error, protocol, request_id, outcome, started);
     }
+    outcome.delay = request.record.delay();
     let answer = respond(answered, protocol, outcome);
     log(&answer, started);
     answer

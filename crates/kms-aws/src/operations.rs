@@ -69,7 +69,7 @@ use crate::Fault;
 use crate::json::Members;
 use bytes::Bytes;
 use kms_audit::Elements;
-use kms_service::{Authenticated, Caller, KmsError, PortFuture, Service};
+use kms_service::{Authenticated, Caller, KmsError, PortFuture, RateClass, Service};
 use kms_types::KmsOperation;
 use std::future::Future;
 
@@ -84,6 +84,11 @@ trait WireOperation: 'static {
     /// Parses the members of a request. Errors are collected in `members`.
     fn decode(members: &mut Members<'_>) -> Self::Request;
 
+    /// Returns the rate quota that the content of a request selects; `None` for that of the operation.
+    fn rate_class(_: &Self::Request) -> Option<RateClass> {
+        None
+    }
+
     fn call(
         service: &Service,
         request: Authenticated<Self::Request>,
@@ -96,6 +101,7 @@ trait WireOperation: 'static {
 /// Returns the future of one operation. It is boxed, because every request would otherwise allocate and move the state
 /// of the largest operation.
 fn answer<'a, O: WireOperation>(
+    operation: KmsOperation,
     service: &'a Service,
     caller: Caller,
     body: Bytes,
@@ -106,7 +112,9 @@ fn answer<'a, O: WireOperation>(
         if O::SECRET_BODY {
             wipe(body);
         }
-        let response = O::call(service, Authenticated { caller, request: decoded? }).await?;
+        let request = decoded?;
+        service.check_rate(&caller, O::rate_class(&request).unwrap_or(RateClass::of(operation)))?;
+        let response = O::call(service, Authenticated { caller, request }).await?;
         Ok(O::encode(&response))
     })
 }
@@ -202,5 +210,5 @@ pub(crate) fn run<'a>(
         O::Verify => answer::<verify::Wire>,
         O::VerifyMac => answer::<verify_mac::Wire>,
     };
-    answer(service, caller, body, noted)
+    answer(operation, service, caller, body, noted)
 }

@@ -18,11 +18,13 @@ use http::request::Parts;
 use http::{Response, StatusCode};
 use kms_audit::{Elements, EventSource, Member, Operation, Priority};
 use kms_service::{
-    CallLog, CallRecord, Caller, Clock, ExternalCall, ExternalKey, Origin, PortFuture, RequestId, Service,
+    CallLog, CallRecord, Caller, Clock, ExternalCall, ExternalKey, Lane, Origin, PortFuture, RateClass, RequestId,
+    Service,
 };
 use kms_types::{KeyId, KeySpec, KeyUsage, KmsOperation};
 use request::Arguments;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Largest body, in bytes. A call with the largest plaintext, associated data and ARNs has about 22 KiB.
 pub const XKS_BODY_BYTES_MAX: usize = 64 * 1024;
@@ -50,12 +52,14 @@ pub struct XksOutcome {
     pub code: Option<&'static str>,
     /// Whether the signature was valid.
     pub is_authenticated: bool,
+    /// How long the listener must hold the response back, because it is one of a flood of refusals.
+    pub delay: Duration,
 }
 
 impl From<XksFault> for XksOutcome {
     fn from(fault: XksFault) -> Self {
         let response = respond(fault.status, fault.body());
-        Self { response, code: Some(fault.name), is_authenticated: false }
+        Self { response, code: Some(fault.name), is_authenticated: false, delay: Duration::ZERO }
     }
 }
 
@@ -113,9 +117,11 @@ impl Xks {
                 Ok(_) => kms_audit::Outcome::Success,
                 Err(fault) => kms_audit::Outcome::Failure { code: fault.name, message: &fault.message },
             };
-            match record.finish(ended).await.map_err(XksFault::unrecorded).and(answered) {
-                Ok(body) => XksOutcome { response: respond(StatusCode::OK, body), code: None, is_authenticated },
-                Err(fault) => XksOutcome { is_authenticated, ..fault.into() },
+            let recorded = record.finish(ended).await;
+            let delay = record.delay();
+            match recorded.map_err(XksFault::unrecorded).and(answered) {
+                Ok(body) => XksOutcome { response: respond(StatusCode::OK, body), code: None, is_authenticated, delay },
+                Err(fault) => XksOutcome { is_authenticated, delay, ..fault.into() },
             }
         })
     }
@@ -131,6 +137,9 @@ impl Xks {
             let identity = self.verifier.verify(&self.principals, parts, &body, self.clock.now())?;
             Ok((record.authenticated(identity), body))
         });
+        if let Ok((caller, _)) = &admitted {
+            self.service.take_turn(caller, Lane::Immediate).await?;
+        }
         // The record of a wrong path names the signer too.
         let (call, (caller, body)) = (call?, admitted?);
         let request = XksRequest::parse(call.operation, &body);
@@ -141,6 +150,9 @@ impl Xks {
         }
         let metadata = request.metadata.iter().map(|(name, value)| ((*name).to_owned(), value.clone()));
         record.parameters = std::mem::take(&mut record.parameters).pairs(Member::REQUEST_METADATA, metadata);
+        if let Some(operation) = authorised_as(call.operation) {
+            self.service.check_rate(&caller, RateClass::of(operation))?;
+        }
         self.run(&caller, &call.key_id, request).await
     }
 
@@ -202,17 +214,23 @@ fn key_metadata(key: ExternalKey) -> Bytes {
     body.into()
 }
 
+/// Returns the operation of KMS as which a call is authorised and counted.
+const fn authorised_as(operation: XksOperation) -> Option<KmsOperation> {
+    match operation {
+        XksOperation::GetKeyMetadata => Some(KmsOperation::DescribeKey),
+        XksOperation::Encrypt => Some(KmsOperation::Encrypt),
+        XksOperation::Decrypt => Some(KmsOperation::Decrypt),
+        XksOperation::GetHealthStatus => None,
+    }
+}
+
 /// Returns the operation for the audit record. It is the one that is authorised, so that searches and figures count the call.
 fn audited(operation: Option<XksOperation>) -> Operation<'static> {
-    match operation {
-        Some(XksOperation::GetKeyMetadata) => KmsOperation::DescribeKey.into(),
-        Some(XksOperation::Encrypt) => KmsOperation::Encrypt.into(),
-        Some(XksOperation::Decrypt) => KmsOperation::Decrypt.into(),
-        Some(XksOperation::GetHealthStatus) | None => {
-            let name = operation.map_or(XKS_INVALID_CALL, XksOperation::name);
-            Operation { source: EventSource::Meridian, name: name.into(), read_only: true }
-        }
+    if let Some(authorised) = operation.and_then(authorised_as) {
+        return authorised.into();
     }
+    let name = operation.map_or(XKS_INVALID_CALL, XksOperation::name);
+    Operation { source: EventSource::Meridian, name: name.into(), read_only: true }
 }
 
 fn respond(status: StatusCode, body: Bytes) -> Response<Bytes> {

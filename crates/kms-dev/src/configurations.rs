@@ -89,6 +89,7 @@ impl Configurations {
             day_length: self.options.day_length.as_deref(),
             identity_lease: self.options.identity_lease.as_deref(),
             quotas: &self.options.quotas,
+            aws_request_rates: self.options.aws_request_rates,
             checkpoint_interval: Some("2s"),
             backups: Some(BackupTemplate { directory, recipient, allowed: "any".to_owned() }),
             otlp_endpoint: self.options.otlp_endpoint.as_deref(),

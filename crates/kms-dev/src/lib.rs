@@ -87,6 +87,8 @@ pub struct DevOptions {
     pub identity_lease: Option<String>,
     /// Quotas that differ from AWS's defaults, by name.
     pub quotas: Vec<(&'static str, u64)>,
+    /// Whether every Region throttles at AWS's default rate quotas.
+    pub aws_request_rates: bool,
     /// Where traces go, already checked.
     pub otlp_endpoint: Option<String>,
     /// Principals file instead of the development credentials.

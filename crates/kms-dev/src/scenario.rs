@@ -53,6 +53,8 @@ pub struct Scenario {
     /// How long the program is watched after the last step has ended.
     after: Duration,
     expect: Expect,
+    /// Whether its cluster throttles at AWS's default rate quotas.
+    pub aws_request_rates: bool,
 }
 
 /// A fault with its time, which counts from the beginning of the scenario.

@@ -22,8 +22,8 @@ pub use backup_recipient::read_recipient;
 pub use environment::{runtime_directory, system_authorities};
 pub use node_toml::{
     ApiTls, AuditConfig, BackupFolderConfig, BackupRecipients, Forward, IDENTITY_LEASE_MIN, Limits, LogConfig,
-    LogFormat, NodeConfig, Peer, RaftConfig, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig, is_otlp_endpoint,
-    parse_duration, parse_quota,
+    LogFormat, NodeConfig, Peer, RaftConfig, RateQuotas, RootKeyProvider, TelemetryConfig, TokenKey, XksConfig,
+    is_otlp_endpoint, parse_duration, parse_quota,
 };
 pub use principals::{NO_PRINCIPALS, Principal, load_principals, parse_principals, principals_fingerprint};
 pub use private_file::read_private_text;

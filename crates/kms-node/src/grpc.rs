@@ -36,7 +36,8 @@ mod upgrade;
 use crate::config::{BackupRecipients, Limits, NodeConfig};
 use crate::node::api::Front;
 use crate::node::handles::Handles;
-use crate::tls::{self, IncomingSettings, Peer};
+use crate::tls::{self, IncomingSettings, Peer, PortRuntimes};
+use futures::FutureExt as _;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::kms::v1::kms_server;
 use kms_tls::PeerIdentity;
@@ -44,6 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Server as TonicServer;
 use tonic_health::ServingStatus;
@@ -74,22 +76,30 @@ pub(crate) struct Server {
     settings: IncomingSettings,
     limits: Limits,
     backup_recipients: BackupRecipients,
+    runtimes: PortRuntimes,
 }
 
 impl Server {
-    pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>) -> Self {
-        let forwarding = forwarding::ForwardingService::new(config, Arc::clone(&handles), Arc::clone(&api));
+    pub(crate) fn new(config: &NodeConfig, handles: Arc<Handles>, api: Arc<Front>, runtimes: PortRuntimes) -> Self {
+        let forwarding = forwarding::ForwardingService::new(
+            config,
+            Arc::clone(&handles),
+            Arc::clone(&api),
+            runtimes.callers.clone(),
+        );
         let (revocations, clients) = (handles.tls.revocations().clone(), Arc::clone(handles.tls.clients()));
         let settings = IncomingSettings { revocations, clients, ..incoming_settings(config) };
         let callers = Arc::new(CallerLookup::new(config.cluster_id.clone(), Arc::clone(&handles.identity.known)));
         let backup_recipients = config.backup_recipients.clone();
-        Self { handles, api, callers, forwarding, settings, limits: config.limits, backup_recipients }
+        Self { handles, api, callers, forwarding, settings, limits: config.limits, backup_recipients, runtimes }
     }
 
     /// Serves until shutdown, then lets calls in progress finish within the grace period.
     pub(crate) async fn serve(self, listener: TcpListener, shutdown: CancellationToken) {
         let operator_services = self.operator_services(&shutdown);
-        let incoming = tls::incoming(listener, Arc::clone(self.handles.tls.server()), self.settings, shutdown.clone());
+        let certificates = Arc::clone(self.handles.tls.server());
+        let (of_cluster, of_callers) =
+            tls::incoming_apart(listener, certificates, self.settings, &self.runtimes, shutdown.clone());
         let health = health_service().await;
         let described = || {
             tonic_reflection::server::Builder::configure()
@@ -123,7 +133,14 @@ impl Server {
             .finished_before(&self.handles.requests.stopping)
             .with(peers.name(), InterceptedService::new(peers, admit_regions))
             .behind_gate(&self.handles);
-        let serving = serve_routes(routes, incoming, shutdown.clone());
+
+        // A server runs its connections on the runtime that polls it.
+        let for_callers = serve_routes(routes.clone(), of_callers, shutdown.clone()).boxed();
+        let for_callers = AbortOnDropHandle::new(self.runtimes.callers.spawn(for_callers));
+        let serving = futures::future::try_join(
+            async { anyhow::Ok(serve_routes(routes, of_cluster, shutdown.clone()).await?) },
+            async { anyhow::Ok(for_callers.await??) },
+        );
         let deadline = async {
             shutdown.cancelled().await;
             tokio::time::sleep(self.limits.shutdown_grace).await;

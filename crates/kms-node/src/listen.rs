@@ -1,9 +1,8 @@
-//! Shared code of all listeners: limits on connections and requests, and a deadline for connections without a request.
+//! Shared code of all listeners: limits on connections, and a deadline for connections without a request.
 //!
 //! A client that sends nothing, or sends slowly, can only lose its own connection. When the limit is reached, a new
 //! connection replaces the one that has been without a request for longest.
 
-mod admission;
 mod connections;
 mod descriptors;
 mod guarded;
@@ -11,7 +10,6 @@ mod proxies;
 mod stopping;
 mod usage;
 
-pub(crate) use admission::Admission;
 pub(crate) use connections::turn_away;
 pub use connections::{Connections, ListenerLimits, accept};
 pub(crate) use descriptors::OPERATIONS_CONNECTIONS_MAX;

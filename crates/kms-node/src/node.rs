@@ -28,6 +28,7 @@ use crate::error::{FaultKind, NodeError};
 use crate::grpc;
 use crate::listen::{Proxies, turn_away};
 use crate::signatures::RegionSigner;
+use crate::tls::PortRuntimes;
 use audit::RegionAudit;
 use audit::checkpoints::OwnLog;
 use audit::history::RecordedEvents;
@@ -53,7 +54,7 @@ use keys::workers::WorkerThreads;
 use keys::{Keys, last_uses, local_replicas, missing_material};
 use kms_control::{ControlConfig, ControlNode, Member};
 use kms_core::control::{FormatLevel, ProposalId, RegionRole};
-use kms_service::{AttestationVerifier, CallLog, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
+use kms_service::{AttestationVerifier, Keyring, Ports, PublishedState, Service, ServiceConfig, TrustRoots};
 use kms_store::Store;
 use kms_types::Partition;
 use membership::registration::Registration;
@@ -64,6 +65,7 @@ use peers::peer_addresses::PeerAddresses;
 use peers::peer_partitions::PeerPartitions;
 use peers::{Peers, forwarding, peer_dialer};
 use process::disk_watch::DiskWatch;
+use process::runtimes::SideRuntime;
 use process::stop::Running;
 pub use process::system;
 use process::tasks::{Deaths, Tasks};
@@ -76,9 +78,14 @@ use storage::regional_writer::RegionalWriter;
 use storage::unstamped_store;
 use system::{SystemClock, SystemEntropy};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use traces::{TracedLog, Traces};
+
+/// Connections that the kernel keeps until a listener accepts them, such as all clients of a Region that has failed.
+/// `net.core.somaxconn` can lower it.
+const LISTEN_QUEUE: i32 = 4_096;
 
 /// Runs a node until `shutdown` is cancelled or a part fails permanently. The node reports `commit` as that of its
 /// program; it is empty if unknown. `end_at_once` must end the process: it is called when the disk hangs.
@@ -128,7 +135,13 @@ async fn serve(
     let handles = Arc::new(parts.handles);
     parts.api.attach(&handles);
 
-    let (mut tasks, mut api, mut grpc) = (Tasks::new(&deaths), Tasks::new(&deaths), Tasks::new(&deaths));
+    let callers = SideRuntime::for_callers()?;
+    let handshakes = SideRuntime::for_handshakes()?;
+    handles.audit.wake_callers_on(callers.handle());
+
+    let mut tasks = Tasks::new(&deaths);
+    let mut api = Tasks::on(callers.handle().clone(), &deaths);
+    let mut grpc = Tasks::new(&deaths);
     let stop = tasks.stop_token();
     background::start_for_keys(&mut tasks, &handles);
     background::start_registrar(&mut tasks, &handles, &parts.store, parts.entropy);
@@ -150,7 +163,12 @@ async fn serve(
         }
     }
     tasks.spawn("reload", reload::run(reload, config.clone(), Arc::clone(&handles), stop.clone()));
-    let server = grpc::Server::new(config, Arc::clone(&handles), parts.api);
+    let runtimes = PortRuntimes {
+        handshakes: handshakes.handle().clone(),
+        cluster: Handle::current(),
+        callers: callers.handle().clone(),
+    };
+    let server = grpc::Server::new(config, Arc::clone(&handles), parts.api, runtimes);
     grpc.spawn("gRPC server", server.serve(grpc_listener, grpc.stop_token()));
     tracing::info!(region = %config.region, commit, elapsed_ms = millis(started.elapsed()), "node started");
     kept_socket::report_start();
@@ -177,6 +195,8 @@ async fn serve(
     Running { folder: handles.backups.folder.clone(), api, background: tasks, grpc }
         .stop(&handles.control, &handles.requests.stopping, &config.limits, outcome.is_err())
         .await;
+    handshakes.stop().await;
+    callers.stop().await;
     // After the last request.
     last_uses::save(&handles.service).await;
     if parts.role == RegionRole::Full {
@@ -316,9 +336,10 @@ async fn build(
     let regional: Arc<dyn kms_service::RegionalLog> = regional;
     let proposed = RecordedLog::around(proposals(&control, traces.as_ref()), backup_folder.is_some(), &regional);
     let fenced = FencedLog { log: Arc::clone(&regional), fence, control: control.clone(), node_id: config.node_id };
-    let ports = ports(config, proposed, fenced, &clock, &entropy);
+    let ports = ports(config, proposed, fenced, &clock, &entropy)?;
     let settings = settings(config, store.as_ref(), clock.as_ref(), attestation_roots)?;
     let service = Arc::new(Service::new(settings, published, keyring, ports));
+    service.set_request_rates(config.request_rates.in_region(&config.region));
     let counted = CountedRequests::open(config, Arc::clone(&audit), Arc::clone(&service), Arc::clone(&clock));
     let api = make_api(config, &service, &identity, &clock, &audit, counted.clone());
     let forwarder = forwarding::Forwarder::new(config, control.clone(), dialer);
@@ -341,9 +362,8 @@ async fn build(
             reload_faults: reload_faults.into(),
         },
         requests: Requests {
-            admission: Arc::clone(&api.admission),
             stopping: Arc::clone(&api.stopping),
-            call_log: Arc::new(CallLog::new(Arc::clone(&audit) as _, Arc::clone(&clock), config.region.clone())),
+            call_log: Arc::clone(api.api.calls()),
             calls: metrics::CallMetrics::of_grpc(),
             traces,
         },
@@ -364,15 +384,15 @@ fn ports(
     regional: FencedLog,
     clock: &Arc<dyn kms_service::Clock>,
     entropy: &Arc<dyn kms_crypto::Entropy>,
-) -> Ports {
-    Ports {
+) -> std::io::Result<Ports> {
+    Ok(Ports {
         control,
         peers: Arc::new(regional.control.clone()),
         regional: Arc::new(regional),
         clock: Arc::clone(clock),
         entropy: Arc::clone(entropy),
-        workers: Arc::new(WorkerThreads::new(config.limits.api_request_timeout / 2)),
-    }
+        workers: Arc::new(WorkerThreads::new(config.limits.api_request_timeout / 2)?),
+    })
 }
 
 fn own_role(config: &NodeConfig) -> RegionRole {
@@ -427,6 +447,8 @@ fn settings(
     settings.partition = config.partition;
     settings.day_length = config.day_length;
     settings.quotas = config.quotas;
+    settings.requests_max = config.limits.requests_max;
+    settings.turn_deadline = config.limits.api_request_timeout / 2;
     settings.chosen_key_ids = config.is_development;
     settings.key_series = config.key_series;
     settings.unknown_principals = config.unknown_principals;
@@ -566,7 +588,12 @@ async fn bind_xks(
 }
 
 async fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.map_err(|error| {
+    let bound = TcpListener::bind(address).await.and_then(|listener| {
+        // Listening again only changes the length of the queue.
+        rustix::net::listen(&listener, LISTEN_QUEUE)?;
+        Ok(listener)
+    });
+    bound.map_err(|error| {
         let message = format!("{setting} {address} cannot be listened on: {error}");
         NodeError::new(FaultKind::Unavailable, message).into()
     })

@@ -14,3 +14,4 @@ pub use handshake::ServerTls;
 pub(crate) use handshake::TlsListener;
 pub(crate) use in_force::NodeTls;
 pub use incoming::{Incoming, IncomingSettings, Peer, TlsConnection, incoming};
+pub(crate) use incoming::{PortRuntimes, incoming_apart};

@@ -1,10 +1,12 @@
 //! The audit record of one call, filled in from its arrival to its answer. The AWS protocols and gRPC both use it.
 
 use crate::audit::{AuditDecision, audit_uuid};
-use crate::{AuditDetails, AuditSink, Caller, Clock, Collected, Identity, Origin, RequestId};
+use crate::overload::{Refusal, Verdict};
+use crate::{AuditDetails, AuditSink, Caller, CallerName, Clock, Collected, Identity, Origin, Refusals, RequestId};
 use kms_audit::{ApiCall, AuditError, Elements, Operation, Outcome, Priority, Record, RequestOrigin, Resource, Tls};
 use kms_types::{OperatorName, RegionName, SerialNumber};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Records the calls of one Region in its audit log.
 #[derive(Debug)]
@@ -12,6 +14,7 @@ pub struct CallLog {
     sink: Arc<dyn AuditSink>,
     clock: Arc<dyn Clock>,
     region: RegionName,
+    refusals: Refusals,
 }
 
 /// The record of one call. Unknown values are recorded as unknown. A call that is dropped before [`CallRecord::finish`],
@@ -24,6 +27,7 @@ pub struct CallRecord {
     identity: Option<Arc<Identity>>,
     details: Arc<AuditDetails>,
     is_finished: bool,
+    delay: Duration,
     unanswered: Outcome<'static>,
     /// The called operation; until it is known, the one that the caller claims.
     pub operation: Operation<'static>,
@@ -45,7 +49,13 @@ impl CallLog {
     /// Records calls of a Region in `sink`.
     #[must_use]
     pub fn new(sink: Arc<dyn AuditSink>, clock: Arc<dyn Clock>, region: RegionName) -> Self {
-        Self { sink, clock, region }
+        Self { sink, clock, region, refusals: Refusals::default() }
+    }
+
+    /// Returns the counts of unauthenticated and throttled calls. Their times are those of [`Clock::running`].
+    #[must_use]
+    pub const fn refusals(&self) -> &Refusals {
+        &self.refusals
     }
 
     /// Checks whether a call could be recorded now. To be called before the work, so that nothing is done that cannot be
@@ -74,6 +84,7 @@ impl CallLog {
             identity: None,
             details: Arc::default(),
             is_finished: false,
+            delay: Duration::ZERO,
             unanswered,
             operation,
             origin: Origin::default(),
@@ -113,13 +124,43 @@ impl CallRecord {
         &self.details
     }
 
-    /// Records the outcome and returns once the record is on stable storage.
+    /// Returns how long the answer of a finished call must be held back, because it is one of a flood of refusals.
+    #[must_use]
+    pub const fn delay(&self) -> Duration {
+        self.delay
+    }
+
+    /// Records the outcome and returns once the record is on stable storage. In a flood of unauthenticated or throttled
+    /// calls, most of them are only counted.
     ///
     /// # Errors
     /// [`AuditError`] when the call is not recorded. Then the caller must not get its answer.
     pub async fn finish(&mut self, outcome: Outcome<'_>) -> Result<(), AuditError> {
         self.is_finished = true;
+        if let Some(verdict) = self.judge_refusal(outcome) {
+            self.delay = verdict.delay;
+            if !verdict.is_recorded {
+                return Ok(());
+            }
+        }
         self.log.sink.record(self.to_record(outcome), self.priority).await
+    }
+
+    /// Decides about a call that was refused before it had any effect. Returns `None` for every other call.
+    fn judge_refusal(&self, outcome: Outcome<'_>) -> Option<Verdict> {
+        let Outcome::Failure { code, .. } = outcome else { return None };
+        if self.operator.is_some() {
+            return None;
+        }
+
+        let refusal = match &self.identity {
+            Some(identity) => {
+                let cause = self.details.read(|collected| collected.throttled)?;
+                Refusal::Throttled(CallerName::of(identity), cause)
+            }
+            None => Refusal::Unauthenticated { address: self.origin.source_ip, code },
+        };
+        Some(self.log.refusals.judge(refusal, self.log.clock.running()))
     }
 
     fn to_record(&self, outcome: Outcome<'_>) -> Record {
@@ -166,7 +207,7 @@ impl CallRecord {
 
 impl Drop for CallRecord {
     fn drop(&mut self) {
-        if !self.is_finished {
+        if !self.is_finished && self.judge_refusal(self.unanswered).is_none_or(|verdict| verdict.is_recorded) {
             // The call itself queues the record, and no caller is left to wait for it.
             drop(self.log.sink.record(self.to_record(self.unanswered), self.priority));
         }

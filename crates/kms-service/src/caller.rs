@@ -1,7 +1,7 @@
 //! The caller of a request, its origin, and data for the audit record that is collected during the request. Only
 //! authentication creates a [`Caller`].
 
-use crate::{Committed, RequestId};
+use crate::{Committed, RequestId, ThrottleCause, Turn};
 use kms_attestation::Attestation;
 use kms_audit::Member;
 use kms_core::control::{ControlOutcome, Refusal};
@@ -111,10 +111,14 @@ pub struct TlsConnection {
     pub cipher_suite: Box<str>,
 }
 
-/// Data about one request, collected for its audit record only. Only the request itself writes, so the lock is never
+/// Data about one request, collected for its audit record. Only the request itself writes, so the locks are never
 /// contended.
 #[derive(Debug, Default)]
-pub struct AuditDetails(Mutex<Collected>);
+pub struct AuditDetails {
+    collected: Mutex<Collected>,
+    /// The request's turn. It is kept here so that it lasts until the record is durable.
+    turn: Mutex<Option<Turn>>,
+}
 
 /// What [`AuditDetails`] have collected.
 #[derive(Clone, Debug, Default)]
@@ -135,6 +139,8 @@ pub struct Collected {
     pub failover_from: Option<RegionName>,
     /// The Region whose loss the caller only rehearses with this request.
     pub failover_check: Option<RegionName>,
+    /// Why the request was throttled, if that happened before it had any effect.
+    pub throttled: Option<ThrottleCause>,
 }
 
 impl Caller {
@@ -300,7 +306,7 @@ fn administrator_access() -> NamedPolicy {
 impl AuditDetails {
     /// Records a decision.
     pub fn decided(&self, decision: &Decision) {
-        let mut collected = self.0.lock();
+        let mut collected = self.collected.lock();
         if !matches!(collected.decision, Some(Decision::Denied(_))) {
             collected.decision = Some(decision.clone());
         }
@@ -308,7 +314,7 @@ impl AuditDetails {
 
     /// Records a key or an alias of a decision.
     pub fn touched(&self, arn: &Arc<str>, owner: AccountId) {
-        let mut collected = self.0.lock();
+        let mut collected = self.collected.lock();
         if !collected.resources.iter().any(|(known, _)| known == arn) {
             collected.resources.push((Arc::clone(arn), owner));
         }
@@ -316,32 +322,48 @@ impl AuditDetails {
 
     /// Records the index of a change in the control log.
     pub fn committed_at(&self, index: u64) {
-        self.0.lock().control_log_index = Some(index);
+        self.collected.lock().control_log_index = Some(index);
     }
 
     /// Records the Region that the caller says it has failed over from. No decision depends on it.
     pub fn failed_over_from(&self, region: RegionName) {
-        self.0.lock().failover_from = Some(region);
+        self.collected.lock().failover_from = Some(region);
     }
 
     /// Records that the request only checks whether calls could fail over from a Region.
     pub fn checked_failover_from(&self, region: RegionName) {
-        self.0.lock().failover_check = Some(region);
+        self.collected.lock().failover_check = Some(region);
+    }
+
+    /// Keeps the request's turn.
+    pub(crate) fn hold(&self, turn: Turn) {
+        *self.turn.lock() = Some(turn);
+    }
+
+    /// Passes the request's turn on, if it has one.
+    pub(crate) fn release_turn(&self) {
+        let turn = self.turn.lock().take();
+        drop(turn);
+    }
+
+    /// Records that the request was throttled before it had any effect.
+    pub(crate) fn throttled(&self, cause: ThrottleCause) {
+        self.collected.lock().throttled = Some(cause);
     }
 
     /// Records a verified attestation document.
     pub(crate) fn attested(&self, attestation: Attestation) {
-        self.0.lock().attestation = Some(Arc::new(attestation));
+        self.collected.lock().attestation = Some(Arc::new(attestation));
     }
 
     /// Records the key material that the request used, if materials of its key have IDs.
     pub(crate) fn used(&self, member: Member, material: Option<KeyMaterialId>) {
-        self.0.lock().materials.extend(material.map(|material| (member, material)));
+        self.collected.lock().materials.extend(material.map(|material| (member, material)));
     }
 
     /// Records the grant that the request retired.
     pub(crate) fn retired(&self, grant: GrantId) {
-        self.0.lock().retired_grant = Some(grant);
+        self.collected.lock().retired_grant = Some(grant);
     }
 
     /// Records the index of a proposal that took effect. Returns the refusal of one that did not.
@@ -357,17 +379,17 @@ impl AuditDetails {
 
     /// Records the key of an operator's call, about which no policy decides.
     pub(crate) fn add_key(&self, arn: &kms_types::KeyArn) {
-        self.0.lock().resources.push((arn.to_string().into(), arn.account));
+        self.collected.lock().resources.push((arn.to_string().into(), arn.account));
     }
 
     /// Returns the data so far.
     #[must_use]
     pub fn collected(&self) -> Collected {
-        self.0.lock().clone()
+        self.collected.lock().clone()
     }
 
     /// Reads the data so far. `read` must not collect any.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Collected) -> T) -> T {
-        read(&self.0.lock())
+        read(&self.collected.lock())
     }
 }

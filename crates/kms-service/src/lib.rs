@@ -35,6 +35,7 @@ mod last_use;
 mod lease;
 mod names;
 mod operator;
+mod overload;
 mod policy_warnings;
 mod ports;
 mod promote;
@@ -48,6 +49,7 @@ mod restore;
 mod rounds;
 mod service;
 mod sessions;
+mod slow_keys;
 mod unopened;
 mod unresolved;
 
@@ -86,6 +88,10 @@ pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, T
 pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};
 pub use operator::{FoundKey, HolderReports};
+pub use overload::{
+    CallerName, FairQueue, Lane, QueueLimits, RateClass, Refusals, RequestRates, ThrottleCause, ThrottledCaller, Turn,
+    Unrecorded,
+};
 pub use ports::{
     Clock, Committed, ControlLog, ControlLogError, KeyRoom, NotBegun, PeerError, Peers, PortFuture, RegionalLog,
     RegionalLogError, ReplicaAccess, ReplicaReport, Work, WorkKind, Workers,

@@ -1,6 +1,6 @@
 //! The interfaces that the service needs and the binary implements.
 
-use crate::KmsError;
+use crate::{CallerName, KmsError};
 use kms_core::control::{ControlBody, ControlOutcome, ProposalId, RestoreMaterial};
 use kms_core::regional::{RegionalBody, RegionalOutcome, Removal, Stamp};
 use kms_types::{AliasName, KeyId, KeyMaterialId, KeyState, NameEpoch, RegionName, Timestamp};
@@ -248,31 +248,24 @@ pub enum WorkKind {
     RsaKey,
     /// Verifies an attestation document, which takes several milliseconds.
     Attestation,
+    /// Uses a key pair whose operations take a millisecond or more, such as an RSA private key.
+    KeyPair,
 }
 
 /// The worker threads.
 pub trait Workers: Send + Sync + std::fmt::Debug {
-    /// Executes the work on a thread for its kind and returns after its end. Work that has not begun when the future is
-    /// dropped is never executed.
-    fn run(&self, kind: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>>;
+    /// Executes the work on a thread for its kind and returns after its end. Callers take turns. Work that has not begun
+    /// when the future is dropped is never executed.
+    fn run(&self, caller: CallerName, kind: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>>;
 }
 
 /// Why work was not begun. The caller can retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotBegun {
-    /// The queue is full.
+    /// The queue is full, and this caller has most of it.
     #[error("too much work is waiting for a worker thread")]
     QueueFull,
     /// No thread was free before the deadline.
     #[error("no worker thread was free in time")]
     Late,
-}
-
-impl From<NotBegun> for KmsError {
-    fn from(reason: NotBegun) -> Self {
-        match reason {
-            NotBegun::QueueFull => Self::Throttled,
-            NotBegun::Late => Self::DependencyTimeout,
-        }
-    }
 }

@@ -65,7 +65,7 @@ impl Service {
         let Some(Recipient { attestation_document }) = recipient else { return Ok(None) };
         let (verifier, now) = (Arc::clone(&self.config().attestation), self.now());
         let verified =
-            self.on_worker(WorkKind::Attestation, move || verifier.verify(&attestation_document, now)).await?;
+            self.on_worker(caller, WorkKind::Attestation, move || verifier.verify(&attestation_document, now)).await?;
         let attestation = verified.map_err(invalid_document)?;
         let key = RecipientKey::from_der(attestation.public_key())
             .map_err(|_not_rsa| invalid_document("its public_key is not an RSA public key"))?;

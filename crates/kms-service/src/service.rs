@@ -3,12 +3,13 @@
 use crate::acknowledgements::Acknowledgements;
 use crate::iam::Turns;
 use crate::key_uses::UseBoard;
+use crate::overload::Admission;
 use crate::rounds::Rounds;
 use crate::unopened::UnopenedBoxes;
 use crate::unresolved::Unresolved;
 use crate::{
-    AuditDetails, Clock, Committed, ControlLog, ControlLogError, Keyring, KmsError, Peers, PublishedState, RegionalLog,
-    RegionalLogError, UnknownPrincipals, WorkKind, Workers,
+    AuditDetails, Caller, CallerName, Clock, Committed, ControlLog, ControlLogError, Keyring, KmsError, NotBegun,
+    Peers, PublishedState, RegionalLog, RegionalLogError, ThrottleCause, UnknownPrincipals, WorkKind, Workers,
 };
 use kms_attestation::{AttestationVerifier, TrustRoots};
 use kms_core::control::{ControlBody, ControlChange, ControlState, KEYS_PER_COMMAND_MAX, Refusal, SharedChange};
@@ -29,6 +30,10 @@ pub struct ServiceConfig {
     pub day_length: DayLength,
     /// Resource quotas.
     pub quotas: Quotas,
+    /// Most requests for cryptography and other reads that are in work or wait for their turn. Default 1,024.
+    pub requests_max: usize,
+    /// A request that has waited longer for its turn is throttled. Default 5 s.
+    pub turn_deadline: Duration,
     /// Since when this Region has recorded the use of keys.
     pub uses_tracked_since: Timestamp,
     /// Most keys with their own metrics. The others are counted together. Default 100.
@@ -54,6 +59,8 @@ impl ServiceConfig {
             partition: Partition::default(),
             day_length: DayLength::default(),
             quotas: Quotas::default(),
+            requests_max: 1_024,
+            turn_deadline: Duration::from_secs(5),
             uses_tracked_since: Timestamp::from_millis(0),
             key_series: 100,
             catch_up_deadline: Duration::from_secs(1),
@@ -119,6 +126,7 @@ pub struct Service {
     published: Arc<PublishedState>,
     keyring: Arc<Keyring>,
     ports: Ports,
+    admission: Admission,
     acknowledgements: Acknowledgements,
     uses: UseBoard,
     unopened: UnopenedBoxes,
@@ -134,6 +142,7 @@ impl Service {
     pub fn new(config: ServiceConfig, published: Arc<PublishedState>, keyring: Arc<Keyring>, ports: Ports) -> Self {
         let uses = UseBoard::new(config.key_series);
         Self {
+            admission: Admission::new(&config),
             config,
             published,
             keyring,
@@ -204,6 +213,10 @@ impl Service {
         self.published.replace_control(control);
     }
 
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
     pub(crate) fn acknowledgements(&self) -> &Acknowledgements {
         &self.acknowledgements
     }
@@ -256,6 +269,11 @@ impl Service {
         self.ports.entropy.as_ref()
     }
 
+    /// Returns the random source for work on another thread.
+    pub(crate) fn shared_entropy(&self) -> Arc<dyn Entropy> {
+        Arc::clone(&self.ports.entropy)
+    }
+
     /// Returns the time of the wall clock. Code that destroys something must use [`Service::clock`] and its `earliest`
     /// instead.
     pub(crate) fn now(&self) -> Timestamp {
@@ -266,12 +284,13 @@ impl Service {
         self.ports.clock.as_ref()
     }
 
-    /// Runs work that takes long on a worker thread and waits for its result.
+    /// Runs work that takes long on a worker thread and waits for its result. The request must have had no effect yet.
     ///
     /// # Errors
     /// [`KmsError::Throttled`] if the queue is full, [`KmsError::DependencyTimeout`] if no thread was free in time.
     pub(crate) async fn on_worker<T: Send + 'static>(
         &self,
+        caller: &Caller,
         kind: WorkKind,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, KmsError> {
@@ -280,7 +299,14 @@ impl Service {
             // The request may have been cancelled meanwhile.
             let _result = reply.send(work());
         };
-        self.ports.workers.run(kind, Box::new(work)).await?;
+
+        // The workers' queue bounds these requests from here on. With their turns they would delay quick requests.
+        caller.details.release_turn();
+        match self.ports.workers.run(CallerName::of(&caller.identity), kind, Box::new(work)).await {
+            Ok(()) => {}
+            Err(NotBegun::QueueFull) => return Err(caller.throttle(ThrottleCause::Workers)),
+            Err(NotBegun::Late) => return Err(KmsError::DependencyTimeout),
+        }
         result.await.map_err(|_panicked| KmsError::Internal)
     }
 

@@ -22,7 +22,8 @@ from harness.checks import about, claim, equal, eventually, holds, refused, run
 from harness.cluster import COMMAND_SECONDS, Cluster, output_of
 from harness.importing import import_material
 from harness.installed import Installed
-from harness.regions import AP, EU, REGIONS, US, clients, create, material, primary, replicate
+from harness.load import connect
+from harness.regions import ACCOUNT, AP, EU, REGIONS, US, clients, create, material, primary, replicate
 
 from . import scene
 from .browser import ENTER, TAB, Browser
@@ -475,6 +476,26 @@ def a_read_only_console_changes_nothing() -> None:
         every_page()
         browser.open("about:blank")
     equal(primary(it.kms[US], it.orders), US)
+
+
+@claim
+def a_regions_page_names_the_caller_that_it_throttles() -> None:
+    file = it.installed.directory / US / "node.toml"
+    unlimited = file.read_text()
+    file.write_text(f"{unlimited}\n[quotas]\nrequests_per_second = {{ ListKeys = 1 }}\n")
+    it.installed.nodes[US].send_signal(signal.SIGHUP)
+    connection = connect(it.installed, US)
+    eventually("ListKeys is throttled", lambda: connection.send("ListKeys", {}).code == "ThrottlingException")
+
+    with scene.started(BINARY, "--cluster", it.file, "--listen", f"127.0.0.1:{scene.BASE_PORT}") as it.console:
+        it.console.sign_in(browser)
+        visit(f"region?name={US}", "#throttled", "a rate quota of its account")
+        browser.shows("#throttled", f"arn:aws:iam::{ACCOUNT}:")
+        browser.open("about:blank")
+
+    file.write_text(unlimited)
+    it.installed.nodes[US].send_signal(signal.SIGHUP)
+    eventually("the quota is gone", lambda: all(connection.send("ListKeys", {}).status == 200 for _ in range(10)))
 
 
 def operator(right: str) -> str:

@@ -12,8 +12,8 @@ use kms_core::regional::{
 use kms_crypto::{Entropy, EntropyError, KekEpoch, RegionKek, SealingKey};
 use kms_figures::{Metric, Points, Window};
 use kms_service::{
-    AuditSink, Clock, Committed, ControlLog, ControlLogError, Identity, Keyring, NotBegun, PeerError, Peers,
-    PortFuture, Ports, PublishedState, RegionalLog, RegionalLogError, ReplicaReport, SecretAccessKey, Service,
+    AuditSink, CallerName, Clock, Committed, ControlLog, ControlLogError, Identity, Keyring, NotBegun, PeerError,
+    Peers, PortFuture, Ports, PublishedState, RegionalLog, RegionalLogError, ReplicaReport, SecretAccessKey, Service,
     ServiceConfig, Work, WorkKind, Workers,
 };
 use kms_types::{AccountId, ClusterId, KeyId, KeyMaterialId, Partition, RegionName, Timestamp};
@@ -248,7 +248,7 @@ impl KeyFigures for Absent {
 struct AtOnce;
 
 impl Workers for AtOnce {
-    fn run(&self, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
+    fn run(&self, _: CallerName, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
         Box::pin(async move {
             work();
             Ok(())

@@ -10,6 +10,7 @@ use http::Method;
 use http::header::HeaderName;
 use http::request::Parts;
 use kms_audit::{EventSource, Operation};
+use kms_service::Lane;
 use kms_types::KmsOperation;
 use std::borrow::Cow;
 
@@ -184,8 +185,8 @@ impl Protocol {
 pub struct RequestKind {
     /// The protocol.
     pub protocol: Protocol,
-    /// Whether the answer needs only processors and the audit log of this Region, like cryptography and other reads.
-    pub is_immediate: bool,
+    /// The turns that the request takes.
+    pub(super) lane: Lane,
     pub(super) service: AwsService,
     /// The operation of KMS, if the request names exactly one.
     pub(super) operation: Option<KmsOperation>,
@@ -206,7 +207,8 @@ impl RequestKind {
             // The operation is in the body, and may be a change.
             AwsService::Iam => false,
         };
-        Self { protocol: service.protocol(parts), is_immediate, service, operation }
+        let lane = if is_immediate { Lane::Immediate } else { Lane::Slow };
+        Self { protocol: service.protocol(parts), lane, service, operation }
     }
 }
 

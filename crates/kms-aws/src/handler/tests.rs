@@ -8,6 +8,7 @@ mod condition_keys;
 mod kinds;
 mod management;
 mod mutations;
+mod overload;
 mod recipient;
 mod region;
 mod roles;
@@ -80,6 +81,7 @@ async fn a_success_has_the_headers_of_aws() {
     }
     let expected = Outcome {
         is_failover_check: false,
+        delay: std::time::Duration::ZERO,
         request_id: RequestId::from_random([7; 16]),
         operation: Some(ApiOperation::Kms(KmsOperation::GenerateRandom)),
         principal: Some("arn:aws:iam::111122223333:user/alice".into()),

@@ -5,7 +5,7 @@ use super::choices;
 use crate::json::{KEY_ID, Members, delivered_len, secret_object};
 use bytes::Bytes;
 use kms_service::operations::decrypt::{DecryptRequest, DecryptResponse};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 use kms_types::limits::CIPHERTEXT_BYTES_MAX;
 
 pub(super) struct Wire;
@@ -25,6 +25,10 @@ impl WireOperation for Wire {
             dry_run: members.boolean("DryRun").unwrap_or_default(),
             ignore_ciphertext: choices::ignore_ciphertext(members),
         }
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        RateClass::of_encryption(request.encryption_algorithm)
     }
 
     async fn call(service: &Service, request: Authenticated<DecryptRequest>) -> Result<DecryptResponse, KmsError> {

@@ -5,7 +5,7 @@ use super::choices;
 use crate::json::{KEY_ID, Members, base64_len, object};
 use bytes::Bytes;
 use kms_service::operations::encrypt::{EncryptRequest, EncryptResponse, Secret};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 use kms_types::limits::PLAINTEXT_BYTES_MAX;
 
 pub(super) struct Wire;
@@ -25,6 +25,10 @@ impl WireOperation for Wire {
             encryption_algorithm: choices::encryption_algorithm(members, "EncryptionAlgorithm"),
             dry_run: members.boolean("DryRun").unwrap_or_default(),
         }
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        RateClass::of_encryption(request.encryption_algorithm)
     }
 
     async fn call(service: &Service, request: Authenticated<EncryptRequest>) -> Result<EncryptResponse, KmsError> {

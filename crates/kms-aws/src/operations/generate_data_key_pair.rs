@@ -4,7 +4,7 @@ use super::{WireOperation, choices, whole};
 use crate::json::{KEY_ID, Members, base64_len, delivered_len, secret_object};
 use bytes::Bytes;
 use kms_service::operations::generate_data_key_pair::{GenerateDataKeyPairRequest, GenerateDataKeyPairResponse};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 
 pub(super) struct Wire;
 
@@ -27,6 +27,10 @@ impl WireOperation for Wire {
     fn decode(members: &mut Members<'_>) -> Option<GenerateDataKeyPairRequest> {
         let recipient = members.recipient();
         Some(GenerateDataKeyPairRequest { recipient, ..decode(members)? })
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        request.as_ref().map(|request| RateClass::KeyPair(request.key_pair_spec))
     }
 
     async fn call(

@@ -5,7 +5,7 @@ use crate::json::{Members, base64_len, object};
 use bytes::Bytes;
 use kms_service::operations::generate_data_key_pair::GenerateDataKeyPairRequest;
 use kms_service::operations::generate_data_key_pair_without_plaintext::GenerateDataKeyPairWithoutPlaintextResponse;
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 
 pub(super) struct Wire;
 
@@ -15,6 +15,10 @@ impl WireOperation for Wire {
 
     fn decode(members: &mut Members<'_>) -> Option<GenerateDataKeyPairRequest> {
         generate_data_key_pair::decode(members)
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        request.as_ref().map(|request| RateClass::KeyPair(request.key_pair_spec))
     }
 
     async fn call(

@@ -4,7 +4,7 @@ use super::{WireOperation, choices};
 use crate::json::{KEY_ID, Members, base64_len, object};
 use bytes::Bytes;
 use kms_service::operations::re_encrypt::{ReEncryptRequest, ReEncryptResponse};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 use kms_types::limits::CIPHERTEXT_BYTES_MAX;
 
 pub(super) struct Wire;
@@ -26,6 +26,11 @@ impl WireOperation for Wire {
             dry_run: members.boolean("DryRun").unwrap_or_default(),
             ignore_ciphertext: choices::ignore_ciphertext(members),
         }
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        RateClass::of_encryption(request.source_encryption_algorithm)
+            .or(RateClass::of_encryption(request.destination_encryption_algorithm))
     }
 
     async fn call(service: &Service, request: Authenticated<ReEncryptRequest>) -> Result<ReEncryptResponse, KmsError> {

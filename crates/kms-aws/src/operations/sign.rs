@@ -5,7 +5,7 @@ use crate::json::{KEY_ID, Members, base64_len, object};
 use bytes::Bytes;
 use kms_service::operations::encrypt::Secret;
 use kms_service::operations::sign::{SignRequest, SignResponse};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 use kms_types::limits::PLAINTEXT_BYTES_MAX;
 
 pub(super) struct Wire;
@@ -25,6 +25,10 @@ impl WireOperation for Wire {
         let dry_run = members.boolean("DryRun").unwrap_or_default();
         let signing_algorithm = signing_algorithm?;
         Some(SignRequest { key_id, message, message_type, grant_tokens, signing_algorithm, dry_run })
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        request.as_ref().map(|request| RateClass::of_signing(request.signing_algorithm))
     }
 
     async fn call(service: &Service, request: Authenticated<Option<SignRequest>>) -> Result<SignResponse, KmsError> {

@@ -5,7 +5,7 @@ use crate::json::{KEY_ID, Members, object};
 use bytes::Bytes;
 use kms_service::operations::encrypt::Secret;
 use kms_service::operations::verify::{VerifyRequest, VerifyResponse};
-use kms_service::{Authenticated, KmsError, Service};
+use kms_service::{Authenticated, KmsError, RateClass, Service};
 use kms_types::limits::{CIPHERTEXT_BYTES_MAX, PLAINTEXT_BYTES_MAX};
 
 pub(super) struct Wire;
@@ -26,6 +26,10 @@ impl WireOperation for Wire {
         let dry_run = members.boolean("DryRun").unwrap_or_default();
         let signing_algorithm = signing_algorithm?;
         Some(VerifyRequest { key_id, message, message_type, signature, signing_algorithm, grant_tokens, dry_run })
+    }
+
+    fn rate_class(request: &Self::Request) -> Option<RateClass> {
+        request.as_ref().map(|request| RateClass::of_signing(request.signing_algorithm))
     }
 
     async fn call(

@@ -11,7 +11,7 @@ use axum::response::Response;
 use kms_client::impact::{self, Impact};
 use kms_client::status::{PeerStatus, RegionStatus};
 use kms_client::watch::{Watched, now_ms};
-use kms_proto::cluster::v1::DescribeKeksRequest;
+use kms_proto::cluster::v1::{DescribeKeksRequest, ThrottledCaller};
 
 #[derive(Template)]
 #[template(path = "region.html")]
@@ -27,11 +27,37 @@ struct Page {
     /// How old the figures are; empty if they are current.
     age: String,
     charts: Vec<Chart>,
+    throttled: Vec<Throttled>,
     node: Facts,
     protection: Facts,
     links: Vec<(String, Badge, [String; 3])>,
     faults: Option<Faults>,
     commands: [Command; 3],
+}
+
+/// A caller that the Region has throttled lately.
+struct Throttled {
+    principal: String,
+    cause: String,
+    requests: String,
+    last: String,
+}
+
+impl Throttled {
+    fn of(caller: &ThrottledCaller) -> Self {
+        let cause = match caller.cause.as_str() {
+            "overload" => "too many requests at once",
+            "workers" => "too much slow cryptography",
+            "quota" => "a rate quota of its account",
+            other => other,
+        };
+        Self {
+            principal: caller.principal.clone(),
+            cause: cause.to_owned(),
+            requests: grouped(caller.requests),
+            last: format!("{} ago", span(caller.last_age_ms)),
+        }
+    }
 }
 
 pub(crate) async fn show(visit: Visit) -> Response {
@@ -44,6 +70,8 @@ pub(crate) async fn show(visit: Visit) -> Response {
     let lone = impact::lone_aliases(snapshot, region);
     let mut node = vec![("Address", visit.connection.client.address_of(&region.name).unwrap_or_default().to_owned())];
     node.extend(status.map_or_else(|| vec![("Everything else", unknown_since(region))], node_facts));
+    // The last answer of a silent Region would show times that have stopped.
+    let current = status.and(region.detail.as_ref());
     let page = Page {
         region: RegionLink::of(snapshot, region),
         role: role(snapshot, name),
@@ -62,6 +90,7 @@ pub(crate) async fn show(visit: Visit) -> Response {
         lone_aliases: lone.unwrap_or_default().first,
         age: if region.answer.is_err() { age_of_values(region) } else { String::new() },
         charts: Chart::of(region),
+        throttled: current.iter().flat_map(|detail| &detail.throttled_callers).map(Throttled::of).collect(),
         node: Facts { lines: node },
         protection: Facts { lines: protection(&visit, region).await },
         links: status.iter().flat_map(|status| &status.peers).map(peer).collect(),

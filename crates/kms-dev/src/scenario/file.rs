@@ -50,6 +50,8 @@ struct File {
     description: String,
     after: Option<Text>,
     #[serde(default)]
+    aws_request_rates: bool,
+    #[serde(default)]
     step: Vec<Spanned<Step>>,
     #[serde(default)]
     expect: Expectations,
@@ -122,7 +124,15 @@ pub(super) fn parse(source: &Source, name: String, setting: Setting<'_>) -> Chec
     let regions = regions.map(|regions| regions.iter().map(|name| reader.region(Some(name))).collect()).transpose()?;
     let after = file.after.map_or(Ok(AFTER), |after| reader.time(&after, AFTER_MIN))?;
     let expect = Expect { longest_gap, start_within, lost_requests, failed_calls, retries, regions, returns };
-    Ok(Scenario { name, description: file.description, faults, actions, after, expect })
+    Ok(Scenario {
+        name,
+        description: file.description,
+        faults,
+        actions,
+        after,
+        expect,
+        aws_request_rates: file.aws_request_rates,
+    })
 }
 
 struct Reader<'a> {

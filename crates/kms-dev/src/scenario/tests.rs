@@ -37,6 +37,13 @@ fn built_in_scenarios_strike_the_default_region_and_are_short() {
 }
 
 #[test]
+fn a_scenario_can_ask_for_the_rate_quotas_of_aws() {
+    let asks =
+        |head: &str| parse(&format!("{head}\nstep = [{{at = '1s', action = 'restart'}}]")).unwrap().aws_request_rates;
+    assert_eq!([asks(""), asks("aws_request_rates = true")], [false, true]);
+}
+
+#[test]
 fn a_mistake_is_named_with_its_line() {
     let step = |rest: &str| format!("[[step]]\nat = '1s'\n{rest}");
     for (text, expected) in [

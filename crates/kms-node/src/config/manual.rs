@@ -74,7 +74,7 @@ fn the_page_has_every_key_and_no_other() {
 
 #[test]
 fn a_variable_sets_every_key_on_the_page() {
-    let samples = ["7", "true", "text", "['text']", "[{ url = 'text' }]"];
+    let samples = ["7", "true", "text", "['text']", "[{ url = 'text' }]", "{ text = 7 }"];
     for Row { key: (section, key), .. } in rows().into_iter().filter(|row| row.key.0 != "peer") {
         let path = if section.is_empty() { vec![key] } else { vec![section, key] };
         let name = format!("MERIDIAN__{}", path.join("__").to_uppercase());

@@ -41,7 +41,7 @@ use kms_tls::TlsFiles;
 pub use limits::Limits;
 pub use log::{LogConfig, LogFormat};
 pub use peer::Peer;
-pub use quotas::parse_quota;
+pub use quotas::{RateQuotas, parse_quota};
 pub use raft::RaftConfig;
 pub use root_key::{RootKeyProvider, TokenKey};
 pub use telemetry::{TelemetryConfig, is_otlp_endpoint};
@@ -110,6 +110,8 @@ pub struct NodeConfig {
     pub kek_rotation_days: u32,
     /// Resource quotas.
     pub quotas: kms_service::Quotas,
+    /// Rate quotas.
+    pub request_rates: RateQuotas,
     /// Most keys with metrics of their own.
     pub key_series: usize,
     /// Settings of the audit log.
@@ -275,6 +277,7 @@ impl Checker {
         let raft = self.raft(&raw.raft);
         let limits = self.limits(&raw.limits);
         let quotas = self.quotas(&raw.quotas);
+        let request_rates = self.request_rates(&raw.quotas);
         let audit = self.audit(&raw.audit);
         if audit.danger_go_on && limits.disk_watch.is_some() {
             let reason =
@@ -327,6 +330,7 @@ impl Checker {
             raft,
             limits,
             quotas,
+            request_rates,
             key_series,
             audit,
             backup_recipients,

@@ -43,7 +43,7 @@ const SHARED: [&str; 9] = [
     "raft",
 ];
 /// Those that a reload applies.
-const RELOADED: [&str; 2] = ["sts", "log.filter"];
+const RELOADED: [&str; 4] = ["sts", "log.filter", "quotas.aws_request_rates", "quotas.requests_per_second"];
 
 /// The values that a `node.toml` sets, by their names in `docs/configuration.md`.
 #[derive(Clone)]
@@ -170,6 +170,7 @@ impl NodeConfig {
             UnknownPrincipals::Accept => "accept",
             UnknownPrincipals::Refuse => "refuse",
         };
+        let rates = self.request_rates.own.iter().map(|(class, rate)| format!("{class}={rate}"));
         let folder = if self.settings.values.contains_key("backup.directory") { "set" } else { "none" };
         BTreeMap::from([
             ("day_length", length(self.day_length.days(1))),
@@ -184,6 +185,8 @@ impl NodeConfig {
             ("quotas.aliases_per_key", quotas.aliases_per_key.to_string()),
             ("quotas.grants_per_key", quotas.grants_per_key.to_string()),
             ("quotas.on_demand_rotations_per_key", quotas.on_demand_rotations_per_key.to_string()),
+            ("quotas.aws_request_rates", self.request_rates.has_aws_defaults.to_string()),
+            ("quotas.requests_per_second", listed(rates.collect())),
             ("region_kek.rotation_days", self.kek_rotation_days.to_string()),
             ("raft.heartbeat_ms", raft.heartbeat.as_millis().to_string()),
             ("raft.election_timeout_min_ms", raft.election_timeout_min.as_millis().to_string()),

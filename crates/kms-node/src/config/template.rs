@@ -48,6 +48,8 @@ pub struct NodeTemplate<'a> {
     pub identity_lease: Option<&'a str>,
     /// Quotas that differ from AWS's defaults, by name.
     pub quotas: &'a [(&'static str, u64)],
+    /// Whether AWS's default rate quotas apply.
+    pub aws_request_rates: bool,
     /// How often the audit log is signed, as written; absent for the default.
     pub checkpoint_interval: Option<&'a str>,
     /// Settings for backups; absent for none.
@@ -151,9 +153,11 @@ impl NodeTemplate<'_> {
             line("\n[telemetry]\notlp_endpoint", quote(endpoint));
         }
         line("\n[log]\nformat", quote(self.log_format));
-        for (index, (name, value)) in self.quotas.iter().enumerate() {
-            let name = if index == 0 { format!("\n[quotas]\n{name}") } else { (*name).to_owned() };
-            line(&name, value.to_string());
+        let counts = self.quotas.iter().map(|(name, value)| (*name, value.to_string()));
+        let rates = self.aws_request_rates.then(|| ("aws_request_rates", "true".to_owned()));
+        for (index, (name, value)) in counts.chain(rates).enumerate() {
+            let name = if index == 0 { format!("\n[quotas]\n{name}") } else { name.to_owned() };
+            line(&name, value);
         }
         text + &peer_sections(self.peers)
     }

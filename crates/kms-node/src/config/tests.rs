@@ -44,6 +44,7 @@ pub(super) fn template(day_length: Option<&str>, api: &str, api_tls: Option<(&st
         day_length,
         identity_lease: Some("90s"),
         quotas: &[("keys_per_account", 7), ("grants_per_key", 3)],
+        aws_request_rates: false,
         checkpoint_interval: None,
         backups: None,
         otlp_endpoint: Some("http://collector:4317"),
@@ -555,6 +556,25 @@ fn short_passphrase_is_refused() {
         read_passphrase(&private_file(&directory, "short\nlong second line", 0o600)),
         Err(RootKeyError::File { .. })
     ));
+}
+
+#[test]
+fn rate_quotas_are_off_unless_the_file_sets_them_and_own_ones_replace_those_of_aws() {
+    use kms_service::RateClass;
+    let text = |lines: &str| template(None, "127.0.0.1:8711", None).replace("[quotas]", &format!("[quotas]\n{lines}"));
+    let rates = |lines| {
+        let config = NodeConfig::parse(&text(lines), Path::new("/etc/meridian")).unwrap();
+        let rates = config.request_rates.in_region(&config.region).0;
+        ["rsa", "CreateKey"].map(|name| rates.get(&RateClass::parse(name).unwrap()).copied())
+    };
+    assert_eq!(rates(""), [None, None]);
+    assert_eq!(rates("requests_per_second = { rsa = 7 }"), [Some(7), None]);
+    assert_eq!(rates("aws_request_rates = true\nrequests_per_second = { CreateKey = 9 }"), [Some(1_000), Some(9)]);
+
+    let problems =
+        NodeConfig::parse(&text("requests_per_second = { Encrypt = 5, rsa = 0 }"), Path::new(".")).unwrap_err();
+    let keys: Vec<String> = problems.into_iter().map(|problem| problem.key).collect();
+    assert_eq!(keys, ["quotas.requests_per_second.Encrypt", "quotas.requests_per_second.rsa"]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use toml::{Table, Value};
 
 /// The sections and keys that a reload applies. The control log decides who is a member, so `peer` only has addresses.
-const RELOADED: [&str; 9] = [
+const RELOADED: [&str; 11] = [
     "root_key",
     "previous_root_key",
     "tls",
@@ -17,6 +17,8 @@ const RELOADED: [&str; 9] = [
     "xks.client_names",
     "principals_file",
     "sts",
+    "quotas.aws_request_rates",
+    "quotas.requests_per_second",
     "peer",
     "log.filter",
 ];

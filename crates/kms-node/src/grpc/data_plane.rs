@@ -9,7 +9,9 @@ use kms_audit::{Elements, Member};
 use kms_proto::kms::v1 as pb;
 use kms_proto::kms::v1::kms_server::Kms;
 use kms_service::operations::{decrypt, encrypt, generate_data_key, generate_random, re_encrypt, rotate_key_on_demand};
-use kms_service::{Authenticated, Caller, Delivered, Identity, KmsError, PromotePlan, Promoted, Promoter};
+use kms_service::{
+    Authenticated, Caller, Delivered, Identity, KmsError, Lane, PromotePlan, Promoted, Promoter, RateClass,
+};
 use kms_tls::PeerIdentity;
 use kms_types::{EncryptionContext, KeyArn, KeyMaterialId, KeyRef, KmsOperation, RegionName, limits};
 use std::collections::BTreeMap;
@@ -82,26 +84,37 @@ impl DataPlane {
             .read(|regional, _| regional.aliases_of(&key_id).map(ToString::to_string).collect())
     }
 
-    /// Runs one operation of a principal and records it.
+    /// Runs one operation of a principal in its turn, and records it.
     async fn recorded<Q, A, W>(
         &self,
-        call: Call,
+        operation: KmsOperation,
+        shown: Elements<'static>,
         request: Request<Q>,
         work: impl FnOnce(Caller, Q) -> W,
     ) -> Result<Response<A>, Status>
     where
         W: Future<Output = Result<A, Status>>,
     {
-        let Some(_permit) = self.handles.requests.admission.admit() else { return Err(call.refused(&self.handles)) };
-        let mut recording = call.begin(&self.handles, &request)?;
-        let outcome = match self.authenticate(&request) {
-            Ok(identity) => {
-                let caller = recording.authenticated(identity);
-                recording.traced(work(caller, request.into_inner())).await
-            }
+        let mut recording = Call::kms(operation, shown).begin(&self.handles, &request)?;
+        let admitted = match self.authenticate(&request) {
+            Ok(identity) => self.admit(recording.authenticated(identity), operation).await,
+            Err(status) => Err(status),
+        };
+        let outcome = match admitted {
+            Ok(caller) => recording.traced(work(caller, request.into_inner())).await,
             Err(status) => Err(status),
         };
         recording.finish(outcome).await
+    }
+
+    /// Waits for the caller's turn and checks its account's rate quota. The data plane has only symmetric operations.
+    async fn admit(&self, caller: Caller, operation: KmsOperation) -> Result<Caller, Status> {
+        let service = &self.handles.service;
+        let lane = if operation.is_read_only() { Lane::Immediate } else { Lane::Slow };
+
+        service.take_turn(&caller, lane).await.map_err(|error| status::from_kms(&error))?;
+        service.check_rate(&caller, RateClass::of(operation)).map_err(|error| status::from_kms(&error))?;
+        Ok(caller)
     }
 
     async fn encrypt_as(&self, caller: Caller, request: pb::EncryptRequest) -> Result<pb::EncryptResponse, Status> {
@@ -243,10 +256,7 @@ impl Kms for DataPlane {
             &[(Member::KEY_ID, &request.get_ref().key_id)],
             &[(Member::ENCRYPTION_CONTEXT, &request.get_ref().encryption_context)],
         );
-        self.recorded(Call::kms(KmsOperation::Encrypt, shown), request, |caller, request| {
-            self.encrypt_as(caller, request)
-        })
-        .await
+        self.recorded(KmsOperation::Encrypt, shown, request, |caller, request| self.encrypt_as(caller, request)).await
     }
 
     async fn decrypt(&self, request: Request<pb::DecryptRequest>) -> Result<Response<pb::DecryptResponse>, Status> {
@@ -254,10 +264,7 @@ impl Kms for DataPlane {
             &[(Member::KEY_ID, &request.get_ref().key_id)],
             &[(Member::ENCRYPTION_CONTEXT, &request.get_ref().encryption_context)],
         );
-        self.recorded(Call::kms(KmsOperation::Decrypt, shown), request, |caller, request| {
-            self.decrypt_as(caller, request)
-        })
-        .await
+        self.recorded(KmsOperation::Decrypt, shown, request, |caller, request| self.decrypt_as(caller, request)).await
     }
 
     async fn re_encrypt(
@@ -274,10 +281,8 @@ impl Kms for DataPlane {
                 (Member::DESTINATION_ENCRYPTION_CONTEXT, &request.get_ref().destination_encryption_context),
             ],
         );
-        self.recorded(Call::kms(KmsOperation::ReEncrypt, shown), request, |caller, request| {
-            self.re_encrypt_as(caller, request)
-        })
-        .await
+        self.recorded(KmsOperation::ReEncrypt, shown, request, |caller, request| self.re_encrypt_as(caller, request))
+            .await
     }
 
     async fn generate_data_key(
@@ -289,7 +294,7 @@ impl Kms for DataPlane {
             &[(Member::ENCRYPTION_CONTEXT, &request.get_ref().encryption_context)],
         )
         .number(Member::NUMBER_OF_BYTES, request.get_ref().number_of_bytes.into());
-        self.recorded(Call::kms(KmsOperation::GenerateDataKey, shown), request, |caller, request| {
+        self.recorded(KmsOperation::GenerateDataKey, shown, request, |caller, request| {
             self.generate_data_key_as(caller, request)
         })
         .await
@@ -300,7 +305,7 @@ impl Kms for DataPlane {
         request: Request<pb::GenerateRandomRequest>,
     ) -> Result<Response<pb::GenerateRandomResponse>, Status> {
         let shown = Elements::new().number(Member::NUMBER_OF_BYTES, request.get_ref().number_of_bytes.into());
-        self.recorded(Call::kms(KmsOperation::GenerateRandom, shown), request, |caller, request| {
+        self.recorded(KmsOperation::GenerateRandom, shown, request, |caller, request| {
             self.generate_random_as(caller, request)
         })
         .await
@@ -311,7 +316,7 @@ impl Kms for DataPlane {
         request: Request<pb::RotateKeyOnDemandRequest>,
     ) -> Result<Response<pb::RotateKeyOnDemandResponse>, Status> {
         let shown = shown(&[(Member::KEY_ID, &request.get_ref().key_id)], &[]);
-        self.recorded(Call::kms(KmsOperation::RotateKeyOnDemand, shown), request, |caller, request| {
+        self.recorded(KmsOperation::RotateKeyOnDemand, shown, request, |caller, request| {
             self.rotate_key_on_demand_as(caller, request)
         })
         .await
@@ -327,7 +332,14 @@ impl Kms for DataPlane {
             Ok(Promotion { identity, is_operator, key_id, alias_region }) => {
                 let caller = recording.authenticated(identity);
                 let promoter = if is_operator { Promoter::Operator(&caller) } else { Promoter::Principal(&caller) };
-                let mut answer = recording.traced(self.promote_as(promoter, key_id, request.into_inner())).await;
+                let promoting = async {
+                    if !is_operator {
+                        let turn = self.handles.service.take_turn(&caller, Lane::Slow).await;
+                        turn.map_err(|error| status::from_kms(&error))?;
+                    }
+                    self.promote_as(promoter, key_id, request.into_inner()).await
+                };
+                let mut answer = recording.traced(promoting).await;
                 if let Ok(pb::PromoteResponse { plan: Some(plan), .. }) = &mut answer {
                     plan.cluster_id = self.handles.member.cluster_id.to_string();
                     plan.alias_region = alias_region.map(|region| region.to_string()).unwrap_or_default();

@@ -4,11 +4,14 @@ use crate::config::NodeConfig;
 use crate::node::api::Front;
 use crate::node::handles::Handles;
 use crate::node::peers::forwarding::wire;
+use futures::FutureExt as _;
 use kms_control::PeerRegion;
 use kms_proto::peer::v1 as pb;
 use kms_proto::peer::v1::forwarding_server::{self, Forwarding};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status};
 
 #[derive(Debug)]
@@ -16,11 +19,13 @@ pub(super) struct ForwardingService {
     node: Arc<Handles>,
     api: Arc<Front>,
     timeout: Duration,
+    /// The runtime for callers' work. The forwarding Region's connection is served on that of the cluster.
+    callers: Handle,
 }
 
 impl ForwardingService {
-    pub(super) fn new(config: &NodeConfig, node: Arc<Handles>, api: Arc<Front>) -> Self {
-        Self { node, api, timeout: config.limits.api_request_timeout }
+    pub(super) fn new(config: &NodeConfig, node: Arc<Handles>, api: Arc<Front>, callers: Handle) -> Self {
+        Self { node, api, timeout: config.limits.api_request_timeout, callers }
     }
 
     pub(super) fn server(self) -> kms_proto::rpc::Service {
@@ -51,7 +56,13 @@ impl Forwarding for ForwardingService {
         caught_up.map_err(|_elapsed| Status::unavailable("this Region catches up with the control log"))?;
         let (request, origin) =
             wire::request_from_pb(request).ok_or_else(|| Status::invalid_argument("the request is not valid HTTP"))?;
-        let (response, outcome) = self.api.answer_here(request, origin, self.timeout).await;
+
+        let api = Arc::clone(&self.api);
+        let timeout = self.timeout;
+        let answering = self.callers.spawn(async move { api.answer_here(request, origin, timeout).await }.boxed());
+        let answered = AbortOnDropHandle::new(answering).await;
+        // A refusal is not held back: it would occupy one of the places that all callers share on the link.
+        let (response, outcome) = answered.map_err(|_ended| Status::internal("the request ended without an answer"))?;
         Ok(Response::new(wire::response_to_pb(response, outcome.principal.is_some())))
     }
 

@@ -37,6 +37,24 @@ impl InspectionService {
     }
 }
 
+/// Returns the callers that were throttled lately, the latest first.
+fn throttled_callers(handles: &Handles) -> Vec<pb::ThrottledCaller> {
+    const SHOWN_FOR: std::time::Duration = std::time::Duration::from_secs(10 * 60);
+    const SHOWN_MAX: usize = 10;
+
+    let mut callers = handles.requests.call_log.refusals().throttled(handles.clock.running());
+    callers.retain(|throttled| throttled.since_last <= SHOWN_FOR);
+    callers.sort_by_key(|throttled| throttled.since_last);
+
+    let messages = callers.into_iter().take(SHOWN_MAX).map(|throttled| pb::ThrottledCaller {
+        principal: throttled.caller.principal.to_string(),
+        cause: throttled.cause.name().to_owned(),
+        requests: throttled.requests,
+        last_age_ms: u64::try_from(throttled.since_last.as_millis()).unwrap_or(u64::MAX),
+    });
+    messages.collect()
+}
+
 impl Inspection for InspectionService {
     async fn poll(&self, _: Request<pb::PollRequest>) -> Result<Response<pb::PollResponse>, Status> {
         let (handles, region) = (&self.handles, self.handles.service.region());
@@ -68,6 +86,7 @@ impl Inspection for InspectionService {
             countersigned_sequence: countersigned.map(|checkpoint| checkpoint.sequence),
             audit_breaks: breaks.collect(),
             api_url: self.api.url.clone(),
+            throttled_callers: throttled_callers(handles),
         }))
     }
 

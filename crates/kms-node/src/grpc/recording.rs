@@ -14,7 +14,7 @@ use opentelemetry::trace::FutureExt as _;
 use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tonic::{Request, Response, Status};
 
 /// Outcome of a call that could not be recorded, in metrics.
@@ -63,14 +63,6 @@ impl Call {
     pub(super) const fn own(name: &'static str, read_only: bool, shown: Elements<'static>) -> Self {
         let operation = Operation { source: EventSource::Meridian, name: Cow::Borrowed(name), read_only };
         Self { name, operation, shown }
-    }
-
-    /// Returns the status of a call that is refused because too many requests are in work. The audit log has no record of
-    /// it, only the number of such requests.
-    pub(super) fn refused(&self, handles: &Handles) -> Status {
-        let error = KmsError::Throttled;
-        handles.requests.calls.record(Some(self.name), Some(kms_aws::ErrorRow::of_kms(&error).code), Duration::ZERO);
-        status::from_kms(&error)
     }
 
     /// Begins the call, before it is authenticated.
@@ -183,6 +175,10 @@ impl Recording {
         let recorded = self.record.finish(ended).await;
         let code = if recorded.is_err() { Some(UNRECORDED) } else { code.as_deref() };
         self.handles.requests.calls.record(Some(self.name), code, self.started.elapsed());
+
+        if !self.record.delay().is_zero() {
+            Box::pin(tokio::time::sleep(self.record.delay())).await;
+        }
         recorded.map_err(|error| unrecorded(&error))
     }
 }

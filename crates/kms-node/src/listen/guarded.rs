@@ -2,10 +2,13 @@
 
 use super::Usage;
 use std::io;
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::time::Sleep;
 
 /// A socket with a deadline for requests. At the deadline reading returns the end of the stream, so that TLS and HTTP
@@ -27,6 +30,17 @@ impl<S> Guarded<S> {
 
     pub(crate) const fn get_ref(&self) -> &S {
         &self.stream
+    }
+}
+
+impl Guarded<TcpStream> {
+    /// Lets another runtime watch the socket and its deadline. To be called while no read or write is in progress.
+    pub(crate) fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
+        let _entered = runtime.enter();
+        // A socket stays registered with the runtime that has created it, so a duplicate replaces it.
+        self.stream = TcpStream::from_std(self.stream.as_fd().try_clone_to_owned()?.into())?;
+        self.timer = Box::pin(tokio::time::sleep_until(self.usage.next_check()));
+        Ok(())
     }
 }
 

@@ -29,8 +29,8 @@ pub struct Usage {
     had_request: AtomicBool,
     trusted: AtomicBool,
     permanent: AtomicBool,
-    /// Milliseconds from `opened` to the time before which no further request begins.
-    paused_until: AtomicU64,
+    /// Requests in progress that were refused, and whose answers are held back.
+    held_back: AtomicUsize,
     ended: AtomicBool,
     reader: AtomicWaker,
 }
@@ -47,7 +47,7 @@ impl Usage {
             had_request: AtomicBool::new(false),
             trusted: AtomicBool::new(false),
             permanent: AtomicBool::new(false),
-            paused_until: AtomicU64::new(0),
+            held_back: AtomicUsize::new(0),
             ended: AtomicBool::new(false),
             reader: AtomicWaker::new(),
         })
@@ -63,21 +63,19 @@ impl Usage {
     /// Counts a request in progress as one that waits for the rest of its body, until the returned value is dropped.
     pub(crate) fn wait(&self) -> Waiting<'_> {
         self.waiting.fetch_add(1, Ordering::AcqRel);
-        Waiting(self)
+        Waiting(&self.waiting)
     }
 
-    /// Delays the next request because one was refused.
-    pub(crate) fn pause(&self, until: Instant) {
-        let until = until.duration_since(self.opened);
-        self.paused_until.store(u64::try_from(until.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
-    }
-
-    /// Waits for the end of the pause after a refusal, if there was one.
-    pub(crate) async fn resumed(&self) {
-        let until = self.paused_until.load(Ordering::Relaxed);
-        if until > 0 && self.opened.elapsed().as_millis() < until.into() {
-            tokio::time::sleep_until(self.opened + Duration::from_millis(until)).await;
+    /// Holds the answer of a refused request back. A new connection can replace this one meanwhile, so that a flood does
+    /// not occupy all places. The refusal waits and not the next request, which a proxy may send for another caller.
+    pub(crate) async fn hold_back(&self, delay: Duration) {
+        if delay.is_zero() {
+            return;
         }
+        self.held_back.fetch_add(1, Ordering::AcqRel);
+        let _held_back = Waiting(&self.held_back);
+        // The box keeps the timer out of the state of requests that are served.
+        Box::pin(tokio::time::sleep(delay)).await;
     }
 
     /// Records that the client is authenticated. Its connection is closed only after those of strangers.
@@ -125,14 +123,17 @@ impl Usage {
         self.deadline().map_or(soon, |deadline| deadline.min(soon))
     }
 
-    /// Returns the position of the connection in the order of closing when the limit is reached. Strangers come before
-    /// authenticated clients, then the longest time without a request decides. `None` for a connection that must stay
+    /// Returns the position of the connection in the order of closing when the limit is reached. Strangers and clients
+    /// whose refusals are held back come first, then the longest time without a request decides. `None` for a connection that must stay
     /// open: a response is being prepared, or an authenticated client is sending a request.
     pub(super) fn rank(&self) -> Option<(bool, Instant)> {
-        let (requests, waiting) = (self.requests.load(Ordering::Acquire), self.waiting.load(Ordering::Acquire));
+        let held_back = self.held_back.load(Ordering::Acquire);
+        let requests = self.requests.load(Ordering::Acquire).saturating_sub(held_back);
+        let waiting = self.waiting.load(Ordering::Acquire);
         let trusted = self.is_trusted();
+
         let needed = requests > waiting || (trusted && requests > 0) || self.permanent.load(Ordering::Acquire);
-        (!needed).then(|| (trusted, self.quiet_since()))
+        (!needed).then(|| (trusted && held_back == 0, self.quiet_since()))
     }
 
     /// Returns whether the client has not sent its first request yet, or its latest one ended within `lately`.
@@ -163,12 +164,34 @@ impl Drop for InUse {
     }
 }
 
-/// A request that waits for the rest of its body.
+/// A request that waits for the rest of its body, or for the time of its refusal.
 #[derive(Debug)]
-pub(crate) struct Waiting<'a>(&'a Usage);
+pub(crate) struct Waiting<'a>(&'a AtomicUsize);
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::AcqRel);
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+
+    #[tokio::test]
+    async fn a_connection_whose_refusal_is_held_back_is_replaced_before_an_idle_one() {
+        let long = Duration::from_secs(3_600);
+        let [idle, flooding] = [(); 2].map(|()| Usage::new(Timeouts { first: long, idle: long }));
+        idle.trust();
+        flooding.trust();
+        let _request = flooding.begin();
+        assert_eq!(flooding.rank(), None);
+
+        let mut refusal = Box::pin(flooding.hold_back(long));
+        assert!((&mut refusal).now_or_never().is_none());
+        assert!(flooding.rank().unwrap() < idle.rank().unwrap());
+        drop(refusal);
+        assert_eq!(flooding.rank(), None);
     }
 }

@@ -9,7 +9,7 @@ use super::metrics::CallMetrics;
 use super::peers::forwarding::Forwarder;
 use super::traces::{RequestSpan, Traces};
 use crate::config::{Limits, NodeConfig};
-use crate::listen::{self, Admission, Guarded, ListenerLimits, Proxies, Stopping, Timeouts, Usage};
+use crate::listen::{self, Guarded, ListenerLimits, Proxies, Stopping, Timeouts, Usage};
 use crate::tls::{ServerTls, TlsListener};
 use bytes::Bytes;
 use futures::future::Either;
@@ -39,7 +39,6 @@ pub(crate) struct Front {
     pub(crate) xks_metrics: CallMetrics,
     /// Absent when traces are off.
     pub(crate) traces: Option<Arc<Traces>>,
-    pub(crate) admission: Arc<Admission>,
     pub(crate) stopping: Arc<Stopping>,
     pub(crate) forwarder: Forwarder,
     /// The node whose verdict the external key store shows. It is built after its API.
@@ -51,7 +50,6 @@ pub(crate) struct Front {
 impl Front {
     /// Creates the front of an API. A process can create one.
     pub(crate) fn new(config: &NodeConfig, api: Api, forwarder: Forwarder, traces: Option<Arc<Traces>>) -> Self {
-        let admission = Arc::new(Admission::new(config.limits.requests_max));
         let (xks, xks_metrics) = (api.xks(), CallMetrics::of_xks());
         Self {
             api,
@@ -59,7 +57,6 @@ impl Front {
             xks,
             xks_metrics,
             traces,
-            admission,
             stopping: Arc::default(),
             forwarder,
             node: OnceLock::new(),
@@ -181,12 +178,11 @@ fn negotiated(connection: &rustls::ServerConnection) -> TlsConnection {
     TlsConnection { version, cipher_suite }
 }
 
-/// Answers or forwards a request, or refuses it if too many are in work.
+/// Answers or forwards a request.
 async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Full<Bytes>> {
     let started = Instant::now();
     let Client { api, usage, names, .. } = &*client;
     let _in_use = usage.begin();
-    usage.resumed().await;
     let (head, body) = request.into_parts();
     let (kind, is_http_1) = (RequestKind::of(&head), head.version < Version::HTTP_2);
     let mut response = if client.serves == Serves::Xks {
@@ -194,16 +190,9 @@ async fn answer(client: Arc<Client>, request: Request<Incoming>) -> Response<Ful
     } else if let Some(link) = api.api.other_region(&head).and_then(|region| api.forwarder.link(&region)) {
         Box::pin(other_region::forward(&client, &link, kind, head, body)).await
     } else {
-        // Changes wait for disks and other Regions, in queues of their own.
-        let permit = kind.is_immediate.then(|| api.admission.admit());
-        let (response, outcome) = if matches!(permit, Some(None)) {
-            usage.pause(api.admission.resumption(tokio::time::Instant::now()));
-            kms_http::discard(body);
-            api.api.throttled(kind.protocol)
-        } else {
-            work(&client, kind, head, body).await
-        };
+        let (response, outcome) = work(&client, kind, head, body).await;
         api.metrics.record_outcome(&outcome, started.elapsed());
+        usage.hold_back(outcome.delay).await;
         response
     };
     if api.stopping.is_announced() && is_http_1 {

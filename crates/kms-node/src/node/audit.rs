@@ -23,8 +23,8 @@ use kms_files::files;
 use kms_service::{AuditSink, Clock, PortFuture};
 use mirror_lag::MirrorLag;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
@@ -53,6 +53,8 @@ pub(crate) struct RegionAudit {
     pub(crate) mirror: MirrorLag,
     log: AuditLog,
     answers: UnboundedSender<Answer>,
+    /// For the records of callers' requests, which wait on another runtime.
+    callers_answers: OnceLock<UnboundedSender<Answer>>,
     directory: PathBuf,
     name: LogName,
     clock: Arc<dyn Clock>,
@@ -111,6 +113,7 @@ impl RegionAudit {
             mirror: MirrorLag::new(&directory),
             log,
             answers,
+            callers_answers: OnceLock::new(),
             directory,
             name,
             clock: Arc::clone(clock),
@@ -120,6 +123,15 @@ impl RegionAudit {
             is_settled: AtomicBool::new(false),
             is_accounted_for: AtomicBool::new(false),
         })
+    }
+
+    /// Names the runtime on which callers' requests wait for their records. Called once, before requests are served.
+    pub(crate) fn wake_callers_on(&self, runtime: &tokio::runtime::Handle) {
+        self.callers_answers.get_or_init(|| {
+            let (answers, to_hand_over) = unbounded_channel();
+            runtime.spawn(hand_over(to_hand_over).boxed());
+            answers
+        });
     }
 
     /// Returns whether the current control log has only checkpoints of this log, or the declaration of the former one's loss.
@@ -310,7 +322,10 @@ impl AuditSink for RegionAudit {
 
     fn record(&self, record: Record, priority: Priority) -> PortFuture<'_, Result<(), AuditError>> {
         let (waiting, outcome) = oneshot::channel();
-        let answers = self.answers.clone();
+        let answers = match (priority, self.callers_answers.get()) {
+            (Priority::Request, Some(of_callers)) => of_callers.clone(),
+            _ => self.answers.clone(),
+        };
         // Fails only while the runtime ends; then no request waits either.
         let answer = move |result| answers.send(Answer { waiting, result }).unwrap_or_default();
         self.log.submit(record, priority, Box::new(answer));

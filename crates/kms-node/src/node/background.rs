@@ -137,8 +137,8 @@ pub(super) fn start_for_audit(
         pending: Arc::clone(&keys.pending),
     };
     tasks.spawn("audit events", Events::new(parts, Arc::clone(store), recorded_to)?.run(stop.clone()));
-    let admission = Arc::clone(&handles.requests.admission);
-    let faults = Faults::new(config.region.clone(), control.clone(), Arc::clone(audit), admission);
+    let calls = Arc::clone(&handles.requests.call_log);
+    let faults = Faults::new(config.region.clone(), control.clone(), Arc::clone(audit), calls);
     tasks.spawn("audit faults", faults.run(stop.clone()));
     tasks.spawn_finite("store trouble", Arc::clone(&handles.store_trouble).run(Arc::clone(audit), stop));
     Ok(())

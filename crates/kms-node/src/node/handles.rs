@@ -15,7 +15,7 @@ use super::peers::Peers;
 use super::process::Process;
 use super::settling::Settling;
 use super::traces::Traces;
-use crate::listen::{Admission, Stopping};
+use crate::listen::Stopping;
 use crate::tls::NodeTls;
 use kms_control::ControlNode;
 use kms_core::control::RegionRole;
@@ -47,11 +47,9 @@ pub(crate) struct Handles {
     pub(crate) requests: Requests,
 }
 
-/// What admits, records and counts requests.
+/// What records and counts requests.
 #[derive(Debug)]
 pub(crate) struct Requests {
-    /// The requests in work, over both APIs.
-    pub(crate) admission: Arc<Admission>,
     /// Whether the node is stopping.
     pub(crate) stopping: Arc<Stopping>,
     /// Records calls in the audit log.

@@ -7,6 +7,7 @@ mod gauge;
 mod material;
 mod process;
 mod replication;
+mod throttled;
 mod uses;
 
 pub(crate) use calls::CallMetrics;
@@ -85,6 +86,7 @@ fn observe(node: &super::handles::Handles) -> String {
     observe_damaged_days(&node.audit.damaged_days(), &mut series);
     replication::observe(node, &mut series);
     uses::observe(node, &mut series);
+    throttled::observe(node, &mut series);
     process::observe(&mut series);
     series.into_text()
 }

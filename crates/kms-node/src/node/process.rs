@@ -1,9 +1,10 @@
-//! The node as a process: its clocks, the supervision of its tasks, and the order in which it stops.
+//! The node as a process: its clocks, its runtimes, the supervision of its tasks, and the order in which it stops.
 
 pub(crate) mod beat;
 pub(crate) mod clock_watch;
 pub(crate) mod disk_watch;
 pub(crate) mod kept_socket;
+pub(crate) mod runtimes;
 pub(crate) mod stop;
 pub mod system;
 pub(crate) mod tasks;

@@ -1,5 +1,5 @@
-//! Reads certificates, principals, root keys, keys of identity providers, addresses of other Regions and the log filter
-//! again when an operator asks for it or a link to one of the files changes, while requests continue.
+//! Reads certificates, principals, root keys, keys of identity providers, addresses of other Regions, rate quotas and the
+//! log filter again when an operator asks for it or a link to one of the files changes, while requests continue.
 //!
 //! A file that cannot be used changes nothing: its former contents stay in force. The fault is logged, recorded, and
 //! shown in the Region's status until a later reload succeeds.
@@ -92,8 +92,20 @@ fn read_again(
                 Err(error) => faults.push(error),
             }
             let NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, log, peers, settings, .. } = read;
+            let request_rates = read.request_rates;
             let settings = former.settings.reloaded(settings);
-            NodeConfig { tls, api_tls, xks, principals_file, oidc_issuers, log, peers, settings, ..former }
+            NodeConfig {
+                tls,
+                api_tls,
+                xks,
+                principals_file,
+                oidc_issuers,
+                log,
+                peers,
+                settings,
+                request_rates,
+                ..former
+            }
         }
         Err(error) => {
             faults.push(error.into());
@@ -101,6 +113,7 @@ fn read_again(
         }
     };
     *node.process.config.lock() = Arc::new(config.clone());
+    node.service.set_request_rates(config.request_rates.in_region(&config.region));
     // Connections that exist stay; the next one goes to the new address.
     for region in node.peers.addresses.configure(&config.peers) {
         tracing::info!(%region, "the address of this Region in node.toml has changed");

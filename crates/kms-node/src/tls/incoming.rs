@@ -14,6 +14,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio_rustls::server::TlsStream;
@@ -69,17 +70,64 @@ pub struct TlsConnection {
     _open: oneshot::Sender<()>,
 }
 
-/// Accepts connections on `listener` until `shutdown` is cancelled.
+/// The runtimes among which a node divides the work of its gRPC port.
+#[derive(Clone, Debug)]
+pub(crate) struct PortRuntimes {
+    /// Makes the handshakes.
+    pub(crate) handshakes: Handle,
+    /// Serves Regions and operators.
+    pub(crate) cluster: Handle,
+    /// Serves principals.
+    pub(crate) callers: Handle,
+}
+
+/// A server, and the runtime on which it runs.
+#[derive(Clone)]
+struct Destination {
+    runtime: Handle,
+    ready: mpsc::Sender<TlsConnection>,
+}
+
+/// The servers for the two kinds of peer.
+struct Destinations {
+    cluster: Destination,
+    callers: Destination,
+}
+
+/// Accepts connections on `listener` until `shutdown` is cancelled. All work stays on the current runtime.
 pub fn incoming(
     listener: TcpListener,
     config: Arc<ServerTls>,
     settings: IncomingSettings,
     shutdown: CancellationToken,
 ) -> Incoming {
-    let (sender, connections) = mpsc::channel(READY_MAX);
+    let (ready, connections) = mpsc::channel(READY_MAX);
+    let only = Destination { runtime: Handle::current(), ready };
+    let destinations = Destinations { cluster: only.clone(), callers: only };
+
     let mut tasks = JoinSet::new();
-    tasks.spawn(accept(listener, config, settings, sender, shutdown).boxed());
+    tasks.spawn(accept(listener, config, settings, destinations, shutdown).boxed());
     Incoming { connections, _tasks: tasks }
+}
+
+/// Accepts connections like [`incoming`]. Returns those of Regions and operators, and those of principals.
+pub(crate) fn incoming_apart(
+    listener: TcpListener,
+    config: Arc<ServerTls>,
+    settings: IncomingSettings,
+    runtimes: &PortRuntimes,
+    shutdown: CancellationToken,
+) -> (Incoming, Incoming) {
+    let (to_cluster, of_cluster) = mpsc::channel(READY_MAX);
+    let (to_callers, of_callers) = mpsc::channel(READY_MAX);
+    let destinations = Destinations {
+        cluster: Destination { runtime: runtimes.cluster.clone(), ready: to_cluster },
+        callers: Destination { runtime: runtimes.callers.clone(), ready: to_callers },
+    };
+
+    let mut tasks = JoinSet::new();
+    tasks.spawn_on(accept(listener, config, settings, destinations, shutdown).boxed(), &runtimes.handshakes);
+    (Incoming { connections: of_cluster, _tasks: tasks }, Incoming { connections: of_callers, _tasks: JoinSet::new() })
 }
 
 /// Connections that have finished their handshake and wait for the server: it takes them at once.
@@ -92,7 +140,7 @@ async fn accept(
     listener: TcpListener,
     config: Arc<ServerTls>,
     settings: IncomingSettings,
-    ready: mpsc::Sender<TlsConnection>,
+    destinations: Destinations,
     shutdown: CancellationToken,
 ) {
     let timeouts = Timeouts { first: settings.handshake_timeout, idle: settings.idle_timeout };
@@ -105,19 +153,21 @@ async fn accept(
         revocations: settings.revocations,
         clients: settings.clients,
         principals,
+        destinations,
     });
     let connections = listen::accept(
         listener,
         ListenerLimits { name: "grpc", permits, strangers, timeouts },
         &shutdown,
         |socket, peer, usage| {
-            let (reception, ready) = (Arc::clone(&reception), ready.clone());
+            let reception = Arc::clone(&reception);
             async move {
                 let received = reception.receive(socket, peer.ip(), Arc::clone(&usage)).await;
                 let Some((connection, mut closed, is_revoked)) = received else { return };
+                let ready = reception.destination(&connection.certificate).ready.clone();
                 // Fails only when the server has ended; the connection is closed then.
                 let sent = ready.send(connection).await;
-                drop((sent, ready));
+                drop((sent, ready, reception));
                 if is_revoked {
                     if tokio::time::timeout(REVOKED_CONNECTION_TIME, &mut closed).await.is_ok() {
                         return;
@@ -139,9 +189,17 @@ struct Reception {
     revocations: Revocations,
     clients: Arc<Clients>,
     principals: Arc<Semaphore>,
+    destinations: Destinations,
 }
 
 impl Reception {
+    fn destination(&self, certificate: &Presented) -> &Destination {
+        match certificate.identity {
+            PeerIdentity::Region(_) | PeerIdentity::Operator(..) => &self.destinations.cluster,
+            PeerIdentity::Principal(_) => &self.destinations.callers,
+        }
+    }
+
     /// Makes the handshake and finds out who the peer is. The second value ends with the connection, and the third
     /// is whether its certificate is revoked.
     async fn receive(
@@ -154,7 +212,7 @@ impl Reception {
             tracing::debug!(%error, "a gRPC connection ended before its handshake");
             return None;
         }
-        let stream = self.listener.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
+        let mut stream = self.listener.handshake(Guarded::new(socket, Arc::clone(&usage)), peer, &usage).await?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         let certificate = match Presented::from_chain(Some(&chain), &self.cluster_id) {
             Ok(certificate) => Arc::new(certificate),
@@ -163,6 +221,11 @@ impl Reception {
                 return None;
             }
         };
+        if let Err(error) = stream.get_mut().0.move_to(&self.destination(&certificate).runtime) {
+            self.listener.refuse(peer, "other", &error);
+            return None;
+        }
+
         // With a certificate that is revoked already, each call is refused with the reason. Its connection is a stranger's.
         let is_revoked = self.revocations.cover(&certificate);
         let revocations = if is_revoked { Revocations::default() } else { self.revocations.clone() };

@@ -58,17 +58,20 @@ impl Cluster {
     async fn listen(&self, name: &str, shutdown: &CancellationToken) -> (std::net::SocketAddr, Incoming) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let settings = IncomingSettings {
-            revocations: Default::default(),
-            clients: Arc::default(),
-            cluster_id: cluster_id("one"),
-            handshakes_max: 4,
-            connections_max: 8,
-            handshake_timeout: Duration::from_millis(300),
-            idle_timeout: DEADLINE,
-        };
         let config = self.credentials(name).server_config().unwrap();
-        (address, incoming(listener, Arc::new(ServerTls::new(config)), settings, shutdown.clone()))
+        (address, incoming(listener, Arc::new(ServerTls::new(config)), settings(), shutdown.clone()))
+    }
+}
+
+fn settings() -> IncomingSettings {
+    IncomingSettings {
+        revocations: Default::default(),
+        clients: Arc::default(),
+        cluster_id: cluster_id("one"),
+        handshakes_max: 4,
+        connections_max: 8,
+        handshake_timeout: Duration::from_millis(300),
+        idle_timeout: DEADLINE,
     }
 }
 
@@ -104,6 +107,43 @@ async fn accept_one(incoming: &mut Incoming) -> PeerIdentity {
     connection.write_u8(byte).await.unwrap();
     connection.flush().await.unwrap();
     connection.connect_info().certificate.identity.clone()
+}
+
+#[tokio::test]
+async fn regions_and_operators_are_served_while_the_runtime_of_callers_stands_still() {
+    let cluster = Cluster::new("one");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let config = Arc::new(ServerTls::new(cluster.credentials("us-east-1").server_config().unwrap()));
+    let client = |name| exchange(address, cluster.credentials(name).client_config().unwrap(), "us-east-1");
+
+    // This runtime does nothing until a thread runs it.
+    let callers = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let here = tokio::runtime::Handle::current();
+    let runtimes = PortRuntimes { handshakes: here.clone(), cluster: here, callers: callers.handle().clone() };
+    let settings = IncomingSettings { handshake_timeout: DEADLINE, ..settings() };
+    let (mut of_cluster, mut of_callers) =
+        incoming_apart(listener, config, settings, &runtimes, CancellationToken::new());
+
+    let principal = tokio::spawn(client("app"));
+    let mut connection = tokio::time::timeout(DEADLINE, of_callers.next()).await.unwrap().unwrap().unwrap();
+    for (name, identity) in [("operator", founder()), ("eu-west-1", PeerIdentity::Region(region("eu-west-1")))] {
+        let (answer, accepted) = tokio::join!(client(name), accept_one(&mut of_cluster));
+        assert_eq!((answer.unwrap(), accepted), (b'x', identity));
+    }
+
+    let serve = async move {
+        let byte = connection.read_u8().await?;
+        connection.write_u8(byte).await?;
+        connection.flush().await
+    };
+    // The first runtime is blocked meanwhile, so only that of the callers can watch the socket.
+    std::thread::spawn(move || callers.block_on(async { tokio::time::timeout(DEADLINE, serve).await }))
+        .join()
+        .unwrap()
+        .unwrap()
+        .unwrap();
+    assert_eq!(principal.await.unwrap().unwrap(), b'x');
 }
 
 #[test]

@@ -82,10 +82,10 @@ impl Service {
         if let Some(attempt) = earlier {
             self.finish_key_set(self.propose_attempt(attempt).await?, &key_id).await?;
         } else if request.multi_region {
-            let body = self.new_key_set(&arn, kind, initial).await?;
+            let body = self.new_key_set(&caller, &arn, kind, initial).await?;
             self.finish_key_set(self.propose_asked(&caller, asked, body).await?, &key_id).await?;
         } else {
-            self.create_single_region_key(&arn, kind, initial).await?;
+            self.create_single_region_key(&caller, &arn, kind, initial).await?;
         }
         let entry = self.published().key(&key_id).ok_or(KmsError::Internal)?;
         caller.details.touched(&entry.arn_text(), entry.record.account);
@@ -138,11 +138,12 @@ impl Service {
 
     async fn create_single_region_key(
         &self,
+        caller: &Caller,
         &KeyArn { account, key_id, .. }: &KeyArn,
         kind: Kind,
         initial: InitialProperties,
     ) -> Result<(), KmsError> {
-        let material = match self.first_material(kind).await? {
+        let material = match self.first_material(caller, kind).await? {
             Some(material) => Some(self.keyring().wrap(&key_id, &material)?),
             None => None,
         };
@@ -177,6 +178,7 @@ impl Service {
     /// Creates a key set with material that is sealed to this Region.
     async fn new_key_set(
         &self,
+        caller: &Caller,
         &KeyArn { account, key_id, .. }: &KeyArn,
         kind: Kind,
         initial: InitialProperties,
@@ -185,7 +187,7 @@ impl Service {
         if !self.has_own_sealing_key() {
             return Err(KmsError::DependencyTimeout);
         }
-        let first = match self.first_material(kind).await? {
+        let first = match self.first_material(caller, kind).await? {
             Some(material) => {
                 let public = self.keyring().sealing_public_key();
                 let sealed = self.keyring().seal(&key_id, &material, self.region(), public.as_bytes())?;
@@ -226,11 +228,11 @@ impl Service {
     }
 
     /// Generates the first material of a new key; `None` if it will be imported.
-    async fn first_material(&self, kind: Kind) -> Result<Option<KeyMaterial>, KmsError> {
+    async fn first_material(&self, caller: &Caller, kind: Kind) -> Result<Option<KeyMaterial>, KmsError> {
         match kind.origin {
             Origin::External => Ok(None),
             Origin::AwsKms | Origin::AwsCloudHsm | Origin::ExternalKeyStore => {
-                self.new_material(kind.spec).await.map(Some)
+                self.new_material(caller, kind.spec).await.map(Some)
             }
         }
     }

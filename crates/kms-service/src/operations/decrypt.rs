@@ -4,7 +4,8 @@ use super::encrypt::Secret;
 use super::key_use::{asked, check_encryption, check_use, with_any_version};
 use crate::authorise::{Access, Resource, UNKNOWN_CIPHERTEXT};
 use crate::resolve::Accept;
-use crate::{Authenticated, ControlLogError, Delivered, KeyEntry, KmsError, Recipient, Service};
+use crate::slow_keys::Half;
+use crate::{Authenticated, Caller, ControlLogError, Delivered, KeyEntry, KmsError, Recipient, Service};
 use kms_audit::Member;
 use kms_core::control::KeySet;
 use kms_crypto::{BlobHeader, MessageCipher, parse_header};
@@ -123,7 +124,8 @@ impl Service {
         let asymmetric = request.algorithm.is_some_and(|named| named != EncryptionAlgorithm::SymmetricDefault);
         let named = match named {
             // A ciphertext of an asymmetric key has no header, so the request must name key and algorithm.
-            Some(entry) if asymmetric => return self.open_asymmetric(entry, request),
+            // The box keeps the state of that path out of symmetric requests.
+            Some(entry) if asymmetric => return Box::pin(self.open_asymmetric(access.caller(), entry, request)).await,
             other => other,
         };
         // Without an algorithm the ciphertext must be that of a symmetric key, whatever the spec of the named key.
@@ -144,12 +146,22 @@ impl Service {
         Ok(Opened { entry, plaintext: Secret(plaintext), algorithm, material_id: Some(header.material_id) })
     }
 
-    fn open_asymmetric(&self, entry: Arc<KeyEntry>, request: &OpenRequest<'_>) -> Result<Opened, KmsError> {
+    async fn open_asymmetric(
+        &self,
+        caller: &Caller,
+        entry: Arc<KeyEntry>,
+        request: &OpenRequest<'_>,
+    ) -> Result<Opened, KmsError> {
         let algorithm = check_encryption(&entry, request.operation, request.algorithm, request.context)?;
-        let plaintext = with_any_version(&entry, |key_id, id| {
-            let plaintext = self.keyring().asymmetric(key_id, id)?.decrypt(algorithm, request.blob);
-            plaintext.map_err(|_opaque| KmsError::InvalidCiphertext)
-        })?;
+
+        let blob = request.blob.to_vec();
+        let opening = self.use_key_pair(caller, &entry, Half::Private, move |keyring, entry| {
+            with_any_version(entry, |key_id, id| {
+                let plaintext = keyring.asymmetric(key_id, id)?.decrypt(algorithm, &blob);
+                plaintext.map_err(|_opaque| KmsError::InvalidCiphertext)
+            })
+        });
+        let plaintext = opening.await?;
         Ok(Opened { entry, plaintext: Secret(plaintext), algorithm, material_id: None })
     }
 

@@ -1,8 +1,9 @@
 //! `DeriveSharedSecret`: computes the raw shared secret of a key agreement between the key and a peer's public key.
 
 use super::encrypt::Secret;
-use super::key_use::{check_algorithm, check_use};
+use super::key_use::{check_algorithm, check_use, current_key_pair};
 use crate::resolve::Accept;
+use crate::slow_keys::Half;
 use crate::{Authenticated, Delivered, KmsError, Recipient, Service};
 use kms_policy::Action;
 use kms_types::{KeyAgreementAlgorithm, KeyUsage, KmsOperation, Origin};
@@ -54,8 +55,14 @@ impl Service {
         check_use(&entry, OPERATION, KeyUsage::KeyAgreement)?;
         let algorithm = request.key_agreement_algorithm;
         check_algorithm(&entry, &algorithm, entry.record.spec.key_agreement_algorithms())?;
-        let secret = self.key_pair(&entry)?.derive_shared_secret(&request.public_key);
-        let secret = secret.map_err(|_opaque| KmsError::InvalidPublicKey)?;
+
+        let public_key = request.public_key;
+        let deriving = self.use_key_pair(&caller, &entry, Half::Private, move |keyring, entry| {
+            let secret = current_key_pair(keyring, entry)?.derive_shared_secret(&public_key);
+            secret.map_err(|_opaque| KmsError::InvalidPublicKey)
+        });
+        let secret = deriving.await?;
+
         if request.dry_run {
             return Err(KmsError::DryRun);
         }

@@ -86,7 +86,7 @@ impl Service {
         if request.dry_run {
             return Err(KmsError::DryRun);
         }
-        let pair = self.new_key_pair(request.key_pair_spec).await?;
+        let pair = self.new_key_pair(caller, request.key_pair_spec).await?;
         let private = Secret(pair.private_key_der);
         let (private_key_ciphertext_blob, key_material_id) =
             self.seal_under(&entry, &request.encryption_context, &private.0)?;

@@ -57,7 +57,8 @@ impl Service {
         let expires_at = self.now().plus(VALID);
         let parameters = ImportParameters { key_id: entry.record.key_id, algorithm, expires_at };
         let keyring = Arc::clone(self.keyring());
-        let drawn = self.on_worker(WorkKind::RsaKey, move || keyring.import_token(&parameters, spec)).await??;
+        let drawn =
+            self.on_worker(&caller, WorkKind::RsaKey, move || keyring.import_token(&parameters, spec)).await??;
         Ok(GetParametersForImportResponse {
             key_id: entry.arn_text(),
             import_token: drawn.token,

@@ -6,7 +6,7 @@
 use super::external_origin::{check_external, check_takes_new_material, rotation_pending, shown_id};
 use super::refused::{control_refused, regional_refused};
 use crate::resolve::Accept;
-use crate::{AuditDetails, Authenticated, ControlLogError, KeyEntry, KmsError, Service};
+use crate::{AuditDetails, Authenticated, Caller, ControlLogError, KeyEntry, KmsError, Service, WorkKind};
 use kms_core::control::{ControlBody, FormatLevel, KeySet, OfferImportedMaterial, Refusal};
 use kms_core::regional::{ImportMaterial, RegionalBody, RegionalRefusal};
 use kms_crypto::KeyMaterial;
@@ -62,7 +62,7 @@ impl Service {
         let expires_at = check_expiry(self.now(), &request)?;
         check_symmetric_members(&entry, &request)?;
         self.check_destinations(&entry, &[self.region()]).await?;
-        let material = self.open_import(&entry, &request)?;
+        let material = self.open_import(&caller, &entry, &request).await?;
         if material.is_long_mac_key() && self.published().read(|_, it| it.format_level()) < FormatLevel::EVIDENCE {
             return Err(KmsError::IncorrectKeyMaterial(
                 "An HMAC key that is longer than its hash can be imported after `meridian upgrade finish`.",
@@ -101,7 +101,12 @@ impl Service {
     }
 
     /// Opens the token, unwraps the bytes, and parses them as material of the key's spec.
-    fn open_import(&self, entry: &KeyEntry, request: &ImportKeyMaterialRequest) -> Result<KeyMaterial, KmsError> {
+    async fn open_import(
+        &self,
+        caller: &Caller,
+        entry: &KeyEntry,
+        request: &ImportKeyMaterialRequest,
+    ) -> Result<KeyMaterial, KmsError> {
         let token = self.keyring().open_import_token(&request.import_token).ok_or(KmsError::InvalidImportToken)?;
         let parameters = token.parameters();
         if parameters.key_id != entry.record.key_id {
@@ -113,10 +118,17 @@ impl Service {
         if !token.fits(request.encrypted_key_material.len()) {
             return Err(KmsError::service("Invalid encrypted key size."));
         }
-        let unwrapped = token.unwrap(&request.encrypted_key_material).map_err(|_opaque| KmsError::InvalidCiphertext)?;
-        KeyMaterial::import(entry.record.spec, &unwrapped).map_err(|_form| {
-            KmsError::IncorrectKeyMaterial("The key material is not valid for the KeySpec of the KMS key.")
-        })
+
+        // The wrapping key is an RSA private key.
+        let wrapped = request.encrypted_key_material.clone();
+        let spec = entry.record.spec;
+        let unwrapping = self.on_worker(caller, WorkKind::KeyPair, move || {
+            let unwrapped = token.unwrap(&wrapped).map_err(|_opaque| KmsError::InvalidCiphertext)?;
+            KeyMaterial::import(spec, &unwrapped).map_err(|_form| {
+                KmsError::IncorrectKeyMaterial("The key material is not valid for the KeySpec of the KMS key.")
+            })
+        });
+        unwrapping.await?
     }
 
     /// Ensures that the key set has the material and that this Region knows it. The primary adds new material. All

@@ -1,7 +1,7 @@
 //! Shared code of the operations that use key material: the checks of a key in AWS's order (usage, state, algorithm),
 //! and access to the prepared key.
 
-use crate::{KeyEntry, KeyMisuse, KmsError, Service};
+use crate::{KeyEntry, KeyMisuse, Keyring, KmsError, Service};
 use kms_crypto::{AsymmetricKey, MacKey};
 use kms_types::{EncryptionAlgorithm, EncryptionContext, KeyId, KeyMaterialId, KeySpec, KeyUsage, KmsOperation};
 use std::fmt::Display;
@@ -76,11 +76,16 @@ pub(crate) fn with_any_version<T>(
     })
 }
 
+/// Returns the current key pair of an asymmetric key. Its first use prepares it, which takes up to a few milliseconds.
+pub(crate) fn current_key_pair(keyring: &Keyring, entry: &KeyEntry) -> Result<Arc<AsymmetricKey>, KmsError> {
+    let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
+    Ok(keyring.asymmetric(&entry.record.key_id, &material_id)?)
+}
+
 impl Service {
     /// Returns the current key pair of an asymmetric key.
     pub(crate) fn key_pair(&self, entry: &KeyEntry) -> Result<Arc<AsymmetricKey>, KmsError> {
-        let material_id = entry.current().ok_or(KmsError::KeyUnavailable)?;
-        Ok(self.keyring().asymmetric(&entry.record.key_id, &material_id)?)
+        current_key_pair(self.keyring(), entry)
     }
 
     /// Returns the current prepared key of an HMAC key.

@@ -1,9 +1,10 @@
 //! `Sign`.
 
 use super::encrypt::Secret;
-use super::key_use::{check_algorithm, check_use};
+use super::key_use::{check_algorithm, check_use, current_key_pair};
 use super::message::check_message;
 use crate::resolve::Accept;
+use crate::slow_keys::Half;
 use crate::{Authenticated, KmsError, Service};
 use kms_policy::Action;
 use kms_types::{KeyUsage, KmsOperation, MessageType, SigningAlgorithm};
@@ -51,10 +52,15 @@ impl Service {
         if request.dry_run {
             return Err(KmsError::DryRun);
         }
-        let signature = self
-            .key_pair(&entry)?
-            .sign(algorithm, request.message_type, &request.message.0, self.entropy())
-            .map_err(|_opaque| KmsError::Internal)?;
+
+        let SignRequest { message, message_type, .. } = request;
+        let entropy = self.shared_entropy();
+        let signing = self.use_key_pair(&caller, &entry, Half::Private, move |keyring, entry| {
+            let signature = current_key_pair(keyring, entry)?.sign(algorithm, message_type, &message.0, &*entropy);
+            signature.map_err(|_opaque| KmsError::Internal)
+        });
+        let signature = signing.await?;
+
         self.note_use(&entry, &caller, OPERATION);
         Ok(SignResponse { key_id: entry.arn_text(), signature, signing_algorithm: algorithm })
     }

@@ -4,6 +4,7 @@ use super::encrypt::Secret;
 use super::key_use::{check_algorithm, check_use, with_any_version};
 use super::message::check_message;
 use crate::resolve::Accept;
+use crate::slow_keys::Half;
 use crate::{Authenticated, KmsError, Service};
 use kms_policy::Action;
 use kms_types::{KeyUsage, KmsOperation, MessageType, SigningAlgorithm};
@@ -48,12 +49,16 @@ impl Service {
         let (spec, algorithm) = (entry.record.spec, request.signing_algorithm);
         check_algorithm(&entry, &algorithm, spec.signing_algorithms())?;
         check_message(spec, algorithm, request.message_type, &request.message.0)?;
-        with_any_version(&entry, |key_id, id| {
-            self.keyring()
-                .asymmetric(key_id, id)?
-                .verify(algorithm, request.message_type, &request.message.0, &request.signature)
-                .map_err(|_opaque| KmsError::InvalidSignature)
-        })?;
+
+        let VerifyRequest { message, message_type, signature, .. } = request;
+        let verifying = self.use_key_pair(&caller, &entry, Half::Public, move |keyring, entry| {
+            with_any_version(entry, |key_id, id| {
+                let verified = keyring.asymmetric(key_id, id)?.verify(algorithm, message_type, &message.0, &signature);
+                verified.map_err(|_opaque| KmsError::InvalidSignature)
+            })
+        });
+        verifying.await?;
+
         if request.dry_run {
             return Err(KmsError::DryRun);
         }

@@ -24,6 +24,7 @@ mod last_usage;
 mod listing;
 mod macs;
 mod names;
+mod overload;
 mod policies;
 mod policy_decisions;
 mod promotion;

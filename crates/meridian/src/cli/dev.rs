@@ -75,6 +75,9 @@ pub(crate) struct DevArgs {
     /// on_demand_rotations_per_key. May be repeated.
     #[arg(long = "quota", value_name = "NAME=NUMBER", value_parser = parse_quota)]
     quotas: Vec<(&'static str, u64)>,
+    /// Throttle each account at AWS's default request quotas, such as 5 CreateKey calls a second.
+    #[arg(long)]
+    aws_request_rates: bool,
     /// PEM root of simulated enclaves, accepted besides AWS's. May be repeated.
     #[arg(long = "attestation-root", value_name = "FILE")]
     attestation_roots: Vec<PathBuf>,
@@ -154,6 +157,7 @@ pub(crate) fn run(args: DevArgs, started: Instant) -> anyhow::Result<()> {
         day_length: args.day_length,
         identity_lease: args.identity_lease,
         quotas: args.quotas,
+        aws_request_rates: args.aws_request_rates,
         otlp_endpoint: args.otlp_endpoint,
         principals: args.principals,
         seed,

@@ -170,6 +170,7 @@ impl NodeDirectories<'_> {
             day_length: None,
             identity_lease: None,
             quotas: &[],
+            aws_request_rates: false,
             checkpoint_interval: None,
             backups: self.backups.cloned(),
             otlp_endpoint: None,

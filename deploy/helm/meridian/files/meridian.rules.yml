@@ -181,6 +181,15 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} fail with server errors"
           description: "The node's log has the causes."
           runbook: "docs/alerts.md#requests-fail"
+      - alert: MeridianCallerThrottled
+        expr: |
+          sum by (kms_cluster, instance, principal, cause) (rate(meridian_throttled_requests_total{job="meridian"}[5m])) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} throttles {{ $labels.principal }} ({{ $labels.cause }})"
+          description: "The caller sends more than its turns or its account's rate quota allow."
+          runbook: "docs/alerts.md#a-caller-is-throttled"
       - alert: MeridianSlow
         expr: |
           histogram_quantile(0.99, sum by (kms_cluster, instance, le) (rate(meridian_request_seconds_bucket{job="meridian", operation=~"Encrypt|Decrypt|GenerateDataKey"}[5m]))) > 0.25

@@ -11,9 +11,9 @@ use kms_core::regional::{
 use kms_crypto::{Entropy, EntropyError, KekEpoch, RegionKek, SealingKey};
 use kms_figures::{Figures, Metric, Points, Window};
 use kms_service::{
-    AttestationVerifier, AuditSink, Clock, Committed, ControlLog, ControlLogError, Keyring, NotBegun, PeerError, Peers,
-    PortFuture, Ports, PublishedState, RegionalLog, RegionalLogError, ReplicaReport, Service, ServiceConfig,
-    TrustRoots, Work, WorkKind, Workers,
+    AttestationVerifier, AuditSink, CallerName, Clock, Committed, ControlLog, ControlLogError, Keyring, NotBegun,
+    PeerError, Peers, PortFuture, Ports, PublishedState, RegionalLog, RegionalLogError, ReplicaReport, Service,
+    ServiceConfig, TrustRoots, Work, WorkKind, Workers,
 };
 use kms_types::{AccountId, ClusterId, KeyId, KeyMaterialId, Partition, RegionName, Timestamp};
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -227,7 +227,7 @@ impl Peers for Absent {
 struct AtOnce;
 
 impl Workers for AtOnce {
-    fn run(&self, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
+    fn run(&self, _: CallerName, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
         Box::pin(async move {
             work();
             Ok(())

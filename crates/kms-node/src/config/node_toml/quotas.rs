@@ -1,8 +1,10 @@
 //! `[quotas]`: AWS's adjustable quotas, for this Region. `meridian dev` takes them on its command line too.
 
 use super::Checker;
-use kms_service::Quotas;
+use kms_service::{Quotas, RateClass, RequestRates};
+use kms_types::RegionName;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 #[derive(Debug, Default, Deserialize)]
@@ -12,7 +14,33 @@ pub(super) struct RawQuotas {
     pub(super) aliases_per_key: Option<u64>,
     pub(super) grants_per_key: Option<u64>,
     pub(super) on_demand_rotations_per_key: Option<u64>,
+    pub(super) aws_request_rates: Option<bool>,
+    pub(super) requests_per_second: Option<BTreeMap<String, u64>>,
 }
+
+/// The rate quotas of each account, as `node.toml` sets them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RateQuotas {
+    /// Whether AWS's defaults apply to the classes that `own` lacks.
+    pub(crate) has_aws_defaults: bool,
+    /// Requests a second.
+    pub(crate) own: BTreeMap<RateClass, u32>,
+}
+
+impl RateQuotas {
+    /// Returns the quotas that apply in a Region.
+    pub(crate) fn in_region(&self, region: &RegionName) -> RequestRates {
+        let mut rates = if self.has_aws_defaults { RequestRates::of_aws(region) } else { RequestRates::default() };
+        rates.0.extend(&self.own);
+        rates
+    }
+}
+
+/// Requests a second that make sense as a quota.
+const RATES: RangeInclusive<u64> = 1..=10_000_000;
+/// Describes the classes in messages.
+const RATE_CLASSES: &str = "symmetric, rsa, ecc, ml_dsa, ml_kem, GenerateDataKeyPair_ with a key pair spec, or an \
+                            operation that uses no key material, such as CreateKey";
 
 /// One quota. Its default is AWS's.
 #[derive(Clone, Debug)]
@@ -58,6 +86,22 @@ impl Checker {
                 default.on_demand_rotations_per_key,
             ),
         }
+    }
+
+    pub(super) fn request_rates(&mut self, raw: &RawQuotas) -> RateQuotas {
+        let mut own = BTreeMap::new();
+        for (name, rate) in raw.requests_per_second.iter().flatten() {
+            let key = format!("quotas.requests_per_second.{name}");
+            let Some(class) = RateClass::parse(name) else {
+                self.problem(key, format!("is no class of requests; the classes are {RATE_CLASSES}"));
+                continue;
+            };
+
+            let rate = self.number(&key, Some(*rate), *rate, RATES);
+            // A variable takes precedence over the file. Its name is in lower case, so it comes later.
+            own.insert(class, u32::try_from(rate).unwrap_or(u32::MAX));
+        }
+        RateQuotas { has_aws_defaults: raw.aws_request_rates.unwrap_or_default(), own }
     }
 
     fn quota<T: TryFrom<u64>>(&mut self, quota: &Quota, value: Option<u64>, default: T) -> T {

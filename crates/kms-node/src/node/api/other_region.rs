@@ -13,7 +13,7 @@ use opentelemetry::trace::FutureExt as _;
 use std::time::{Duration, Instant};
 
 /// Answers a request that is signed for the Region of `link`. The Region that answers records and counts it. It takes no
-/// permit among this Region's requests in work, so that a silent Region cannot delay local cryptography.
+/// turn among this Region's requests, so that a silent Region cannot delay local cryptography.
 pub(super) async fn forward(
     client: &Client,
     link: &Link,
@@ -30,7 +30,9 @@ pub(super) async fn forward(
             let content = kind.content(&head, &body);
             if content == Content::WebIdentity {
                 let request = Request::from_parts(head, body);
-                return front.answer_here(request, origin.clone(), limits.api_request_timeout).await.0;
+                let (response, outcome) = front.answer_here(request, origin.clone(), limits.api_request_timeout).await;
+                usage.hold_back(outcome.delay).await;
+                return response;
             }
             let is_verified = front.api.is_signed_for(link.region(), &head, &body);
             match front.forwarder.forward(link, wire::request_to_pb(&head, body, origin), content, is_verified).await {
@@ -50,6 +52,7 @@ pub(super) async fn forward(
     let (response, outcome) = front.api.refuse(front.api.request_id(), &head, origin.clone(), error).await;
     if is_own {
         front.metrics.record(None, outcome.code, started.elapsed());
+        usage.hold_back(outcome.delay).await;
     }
     response
 }
@@ -65,18 +68,14 @@ impl Front {
         let started = Instant::now();
         let (head, body) = request.into_parts();
         let (kind, request_id, span) = (RequestKind::of(&head), self.api.request_id(), self.span(&head));
-        let permit = kind.is_immediate.then(|| self.admission.admit());
-        let (response, outcome) = if matches!(permit, Some(None)) {
-            self.api.throttled(kind.protocol)
-        } else {
-            let handled = self.api.handle(request_id, kind, origin, Request::from_parts(head, body));
-            let handled = match &span {
-                Some(span) => Either::Left(handled.with_context(span.context().clone())),
-                None => Either::Right(handled),
-            };
-            let answer = tokio::time::timeout(timeout, handled).await;
-            answer.unwrap_or_else(|_elapsed| self.api.given_up(request_id, kind.protocol))
+        let handled = self.api.handle(request_id, kind, origin, Request::from_parts(head, body));
+        let handled = match &span {
+            Some(span) => Either::Left(handled.with_context(span.context().clone())),
+            None => Either::Right(handled),
         };
+        let answer = tokio::time::timeout(timeout, handled).await;
+        let (response, outcome) = answer.unwrap_or_else(|_elapsed| self.api.given_up(request_id, kind.protocol));
+
         let operation = outcome.operation.map(ApiOperation::name);
         if let Some(span) = &span {
             span.answered(operation.unwrap_or("Unknown"), outcome.request_id, outcome.code);

@@ -35,17 +35,13 @@ pub(super) async fn answer(client: &Client, head: &Parts, body: Incoming) -> Res
         client.usage.trust();
     }
     front.xks_metrics.record(operation, outcome.code, started.elapsed());
+    client.usage.hold_back(outcome.delay).await;
     outcome.response
 }
 
 async fn work(client: &Client, call: Result<XksCall, XksFault>, head: &Parts, body: Incoming) -> XksOutcome {
     let Client { api: front, limits, usage, room, origin, .. } = client;
     let mut body = body::read(&|| front.xks.screen(head), body, room, usage, limits.api_request_timeout).await;
-    // Only now, so that a slow stranger holds nothing that the AWS API needs too.
-    let Some(_admitted) = front.admission.admit() else {
-        usage.pause(front.admission.resumption(tokio::time::Instant::now()));
-        return XksFault::from(WireError::Throttled).into();
-    };
     let body = body.as_mut().map(|body| body.take()).map_err(|error| error.clone());
     let is_healthy = || front.serves_everyone();
     let handled = front.xks.handle((front.api.request_id(), origin.clone()), (call, head), body, &is_healthy);

@@ -1,14 +1,14 @@
 //! Records faults and recoveries that this Region observes: another Region does not answer, its own audit log accepts
-//! operators' records only, or it refuses requests because of overload.
+//! operators' records only, or it refuses a flood of requests.
 //!
 //! Only lasting changes are recorded, so that an unstable link does not fill the log. A restart forgets what was
 //! reported; a fault that persists is then reported again.
 
 use super::RegionAudit;
-use crate::listen::Admission;
 use crate::node::process::beat;
 use kms_audit::ServiceEvent;
 use kms_control::ControlNode;
+use kms_service::{CallLog, Unrecorded};
 use kms_types::RegionName;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,20 +38,15 @@ pub(crate) struct Faults {
     region: RegionName,
     control: ControlNode,
     audit: Arc<RegionAudit>,
-    admission: Arc<Admission>,
+    calls: Arc<CallLog>,
     watched: BTreeMap<Subject, Watched>,
-    /// Requests refused because of overload whose number is recorded.
-    refused: u64,
+    /// Refused requests whose number is not recorded yet.
+    refused: Unrecorded,
 }
 
 impl Faults {
-    pub(crate) const fn new(
-        region: RegionName,
-        control: ControlNode,
-        audit: Arc<RegionAudit>,
-        admission: Arc<Admission>,
-    ) -> Self {
-        Self { region, control, audit, admission, watched: BTreeMap::new(), refused: 0 }
+    pub(crate) fn new(region: RegionName, control: ControlNode, audit: Arc<RegionAudit>, calls: Arc<CallLog>) -> Self {
+        Self { region, control, audit, calls, watched: BTreeMap::new(), refused: Unrecorded::default() }
     }
 
     pub(crate) async fn run(mut self, shutdown: CancellationToken) {
@@ -59,23 +54,22 @@ impl Faults {
             self.look().await;
             self.count_refused().await;
             tokio::select! {
-                () = shutdown.cancelled() => return,
+                () = shutdown.cancelled() => return self.count_refused().await,
                 () = beat::next(LOOK_INTERVAL) => {}
             }
         }
     }
 
-    /// Records how many requests were refused since the last record of them. They have no records of their own, because
-    /// writing them would take the time that the overloaded Region lacks.
+    /// Records how many requests were refused without records of their own since the last such count.
     async fn count_refused(&mut self) {
-        let refused = self.admission.refused();
-        if refused == self.refused {
+        self.calls.refusals().collect_into(&mut self.refused);
+        if self.refused.is_empty() {
             return;
         }
-        let count = refused - self.refused;
-        let text = format!("ThrottlingException was the answer to {count} requests because too many were in work.");
+
+        let text = self.refused.to_string();
         match self.audit.report(ServiceEvent::ReportFault { component: REQUESTS, text: &text }).await {
-            Ok(()) => self.refused = refused,
+            Ok(()) => self.refused = Unrecorded::default(),
             Err(error) => tracing::debug!(%error, "the number of refused requests could not be recorded yet"),
         }
     }

@@ -22,12 +22,13 @@ impl Exposition {
         self.put(format_args!("# HELP {name} {help}\n# TYPE {name} {kind}\n"));
     }
 
-    /// Writes one sample. Labels contain only key IDs, Regions and constant texts, so nothing needs escaping.
+    /// Writes one sample.
     pub(super) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
         if labels.is_empty() {
             return self.put(format_args!("{name} {value}\n"));
         }
-        let labels: Vec<String> = labels.iter().map(|(label, value)| format!("{label}=\"{value}\"")).collect();
+        let labels: Vec<String> =
+            labels.iter().map(|(label, value)| format!("{label}=\"{}\"", escaped(value))).collect();
         self.put(format_args!("{name}{{{}}} {value}\n", labels.join(",")));
     }
 
@@ -41,9 +42,21 @@ impl Exposition {
     }
 }
 
+/// Escapes the value of a label. The path in a principal's ARN can contain quotes and backslashes.
+fn escaped(value: &str) -> String {
+    value.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_name_cannot_end_its_label() {
+        let mut text = Exposition::default();
+        text.sample("a_total", &[("principal", "user/a\\\"} 1\nb")], 7);
+        assert_eq!(text.into_text().trim_end(), r#"a_total{principal="user/a\\\"} 1\nb"} 7"#);
+    }
 
     #[test]
     fn a_family_is_named_before_its_samples() {

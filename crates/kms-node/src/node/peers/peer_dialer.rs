@@ -10,6 +10,7 @@ use kms_tls::{AddressLookup, ChannelError, PeerCalls};
 use kms_types::RegionName;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::runtime::Handle;
 use tonic::transport::{Channel, Endpoint};
 
 /// Prepares channels to the other Regions. They connect when they are used, to the address that counts then.
@@ -18,10 +19,12 @@ pub(crate) struct TlsDialer {
     calls: PeerCalls,
     generation: Arc<AtomicU64>,
     addresses: Arc<PeerAddresses>,
+    /// A channel runs on the runtime that has created it. A caller's request can be the first to need one that Raft uses too.
+    runtime: Handle,
 }
 
 impl TlsDialer {
-    /// Dials as the node with this configuration.
+    /// Dials as the node with this configuration. The channels run on the current runtime.
     pub(crate) fn new(config: &NodeConfig, tls: &NodeTls, addresses: Arc<PeerAddresses>) -> Self {
         let calls = PeerCalls {
             cluster_id: config.cluster_id.clone(),
@@ -29,7 +32,7 @@ impl TlsDialer {
             revocations: tls.revocations().clone(),
             user_agent: user_agent(config.partition),
         };
-        Self { calls, generation: Arc::clone(tls.generation()), addresses }
+        Self { calls, generation: Arc::clone(tls.generation()), addresses, runtime: Handle::current() }
     }
 
     /// Returns the lookup of a Region's address. `recorded` is its address in the control log.
@@ -41,14 +44,17 @@ impl TlsDialer {
 
 impl kms_control::PeerDialer for TlsDialer {
     fn channel(&self, region: &RegionName, address: &str) -> Channel {
+        let _entered = self.runtime.enter();
         or_failing(region, kms_tls::channel(self.lookup(region, address), region, &self.calls))
     }
 
     fn snapshot_channel(&self, region: &RegionName, address: &str) -> Channel {
+        let _entered = self.runtime.enter();
         or_failing(region, kms_tls::snapshot_channel(self.lookup(region, address), region, &self.calls))
     }
 
     fn relayed_channel(&self, region: &RegionName, tunnel: OpenTunnel) -> Channel {
+        let _entered = self.runtime.enter();
         let tunnel: kms_tls::Tunnel = Arc::new(move || tunnel().map_ok(|stream| Box::new(stream) as _).boxed());
         or_failing(region, kms_tls::relayed_channel(tunnel, region, &self.calls))
     }

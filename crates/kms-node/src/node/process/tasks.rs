@@ -6,6 +6,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use std::cell::OnceCell;
 use std::panic::AssertUnwindSafe;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -68,11 +69,18 @@ pub(crate) struct Tasks {
     running: JoinSet<()>,
     stop: CancellationToken,
     deaths: Deaths,
+    runtime: Handle,
 }
 
 impl Tasks {
+    /// Creates tasks that run on the current runtime.
     pub(crate) fn new(deaths: &Deaths) -> Self {
-        Self { running: JoinSet::new(), stop: CancellationToken::new(), deaths: deaths.clone() }
+        Self::on(Handle::current(), deaths)
+    }
+
+    /// Creates tasks that run on `runtime`.
+    pub(crate) fn on(runtime: Handle, deaths: &Deaths) -> Self {
+        Self { running: JoinSet::new(), stop: CancellationToken::new(), deaths: deaths.clone(), runtime }
     }
 
     /// Returns the token that asks these tasks to end.
@@ -93,13 +101,14 @@ impl Tasks {
     // Boxed, because tokio's code for a task is compiled again for each type of future.
     fn supervise(&mut self, name: &'static str, is_finite: bool, task: BoxFuture<'static, ()>) {
         let (stop, deaths) = (self.stop.clone(), self.deaths.clone());
-        self.running.spawn(async move {
+        let supervised = async move {
             match AssertUnwindSafe(task).catch_unwind().await {
                 Ok(()) if is_finite || stop.is_cancelled() => {}
                 Ok(()) => deaths.report(format!("the task `{name}` has ended")),
                 Err(_panic) => deaths.report(format!("the task `{name}` has panicked")),
             }
-        });
+        };
+        self.running.spawn_on(supervised, &self.runtime);
     }
 
     /// Asks the tasks to end, and waits for them.

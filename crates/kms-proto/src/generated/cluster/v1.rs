@@ -4564,6 +4564,24 @@ pub struct PollResponse {
     /// The URL of the AWS API: `api.url`, or one derived from `api.listen`. Empty from a node before version 0.4.
     #[prost(string, tag = "65")]
     pub api_url: ::prost::alloc::string::String,
+    /// The callers that this Region has throttled within the last ten minutes; at most ten, the latest first.
+    #[prost(message, repeated, tag = "120")]
+    pub throttled_callers: ::prost::alloc::vec::Vec<ThrottledCaller>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ThrottledCaller {
+    /// ARN of the user or the role.
+    #[prost(string, tag = "1")]
+    pub principal: ::prost::alloc::string::String,
+    /// "overload", "workers" or "quota".
+    #[prost(string, tag = "2")]
+    pub cause: ::prost::alloc::string::String,
+    /// Its requests that were throttled for this cause since the node started, or since the node last forgot the caller.
+    #[prost(uint64, tag = "3")]
+    pub requests: u64,
+    /// Time since the last of them.
+    #[prost(uint64, tag = "4")]
+    pub last_age_ms: u64,
 }
 /// Counts that need a pass over all keys. After a pass, the next one waits 0.2 ms for each key.
 #[derive(Clone, PartialEq, ::prost::Message)]

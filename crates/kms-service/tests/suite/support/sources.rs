@@ -1,7 +1,7 @@
 //! Time, randomness and worker threads.
 
 use kms_crypto::{Entropy, EntropyError};
-use kms_service::{Clock, NotBegun, PortFuture, Work, WorkKind, Workers};
+use kms_service::{CallerName, Clock, NotBegun, PortFuture, Work, WorkKind, Workers};
 use kms_types::Timestamp;
 use shake::{ExtendableOutput, Shake128, Shake128Reader, Update, XofReader};
 use std::sync::Mutex;
@@ -66,7 +66,7 @@ impl TestWorkers {
 }
 
 impl Workers for TestWorkers {
-    fn run(&self, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
+    fn run(&self, _: CallerName, _: WorkKind, work: Work) -> PortFuture<'_, Result<(), NotBegun>> {
         let is_busy = self.0.load(Ordering::SeqCst);
         Box::pin(async move {
             if is_busy {

@@ -62,6 +62,9 @@ pub(super) struct RunArgs {
     /// Put `meridian agent` between the program and the Regions.
     #[arg(long)]
     agent: bool,
+    /// Throttle each account at AWS's default request quotas, also if the scenario does not ask for that.
+    #[arg(long)]
+    aws_request_rates: bool,
     /// Judge the program by its own answers: a URL must answer with 2xx, and a shell command must exit with 0.
     #[arg(long, value_name = "URL|COMMAND", value_parser = Probe::parse)]
     probe: Option<Probe>,
@@ -157,7 +160,10 @@ struct Trial<'a> {
 
 impl Trial<'_> {
     async fn run(&self, scenario: &Scenario, signals: Signals) -> anyhow::Result<Report> {
-        let report = dev::run_cluster(&self.options, signals, async |running: Running, shutdown| {
+        let aws_request_rates = self.args.aws_request_rates || scenario.aws_request_rates;
+        let options = DevOptions { aws_request_rates, ..self.options.clone() };
+
+        let report = dev::run_cluster(&options, signals, async |running: Running, shutdown| {
             let mut tasks = JoinSet::new();
             let conditions = Conditions {
                 first_call_within: self.args.first_call_within,

@@ -126,6 +126,7 @@ pub(in crate::node) mod tests {
             day_length: None,
             identity_lease: None,
             quotas: &[],
+            aws_request_rates: false,
             checkpoint_interval: None,
             backups: None,
             otlp_endpoint: None,
