@@ -93,6 +93,7 @@ impl Configurations {
             day_length: self.options.day_length.as_deref(),
             identity_lease: self.options.identity_lease.as_deref(),
             quotas: &self.options.quotas,
+            aws_request_rates: self.options.aws_request_rates,
             checkpoint_interval: Some("2s"),
             audit_retention: Some(RetentionTemplate {
                 archive_to: None,

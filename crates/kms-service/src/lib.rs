@@ -36,6 +36,7 @@ mod last_use;
 mod lease;
 mod names;
 mod operator;
+mod overload;
 mod policy_warnings;
 mod ports;
 mod promote;
@@ -49,6 +50,7 @@ mod restore;
 mod rounds;
 mod service;
 mod sessions;
+mod slow_keys;
 mod unopened;
 mod unresolved;
 
@@ -87,6 +89,10 @@ pub use kms_web_identity::{IssuerError, TokenError, TokenIssuer, TokenIssuers, T
 pub use lease::Lease;
 pub use names::{ShownTrust, UnknownPrincipals};
 pub use operator::{FoundKey, HolderReports};
+pub use overload::{
+    CallerName, FairQueue, Lane, QueueLimits, RateClass, Refusals, RequestRates, ThrottleCause, ThrottledCaller, Turn,
+    Unrecorded,
+};
 pub use ports::{
     Clock, Committed, ControlLog, ControlLogError, KeyRoom, NotBegun, PeerError, Peers, PortFuture, RegionalLog,
     RegionalLogError, ReplicaAccess, ReplicaReport, Work, WorkKind, Workers,

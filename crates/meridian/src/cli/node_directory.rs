@@ -172,6 +172,7 @@ impl NodeDirectories<'_> {
             day_length: None,
             identity_lease: None,
             quotas: &[],
+            aws_request_rates: false,
             checkpoint_interval: None,
             audit_retention: self.audit_retention.cloned(),
             backups: self.backups.cloned(),
