@@ -124,7 +124,8 @@ mod tests {
     fn every_rpc_names_one_right() {
         let mut declared = BTreeSet::new();
         for package in ["cluster", "kms"] {
-            let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../../proto/meridian/{package}/v1"));
+            // Cargo runs tests in the package's directory.
+            let folder = Path::new("../../proto/meridian").join(package).join("v1");
             for file in std::fs::read_dir(folder).unwrap() {
                 let (text, mut service) = (std::fs::read_to_string(file.unwrap().path()).unwrap(), "");
                 for line in text.lines() {
