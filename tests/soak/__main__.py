@@ -170,7 +170,6 @@ class Soak:
 
     def verify(self) -> None:
         self.command("status")
-        self.command("audit", "verify", "--archive", str(self.archive))
         self.command(
             "audit", "verify", "--archive", str(self.archive), "--mirror", str(self.volumes[MIRROR] / "copies")
         )
