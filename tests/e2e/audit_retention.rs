@@ -78,6 +78,10 @@ async fn a_region_archives_and_its_mirror_deletes_old_pieces_without_an_operator
     // An operator moves the rest within the day. The mirror gets every record first, so it keeps its one folder.
     drop(cluster.cli(&["audit", "archive", "--to", to, "--keep-days", "0"]).await.done());
     assert_eq!(count_pieces(&audit), 0);
+    let searched = cluster.cli(&["audit", "search", "--operation", "CreateKey"]).await.done();
+    assert!(searched.stderr.contains("were archived or have expired"), "{searched:?}");
+    let forecast = cluster.cli(&["readiness", "--output", "json"]).await.json();
+    assert!(forecast["gaps"].to_string().contains("were archived or have expired"), "{forecast}");
     let whole = verify(&cluster, &["--archive", to, "--mirror", mirror]).await;
     assert_eq!(
         (&whole[0]["first"], &whole[0]["archived"], whole.as_array().unwrap().len()),

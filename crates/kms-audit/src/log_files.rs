@@ -2,14 +2,18 @@
 //! lines at the same offsets.
 
 use crate::archive::{Keeper, read_notes};
-use crate::{ArchivedDay, Cursor, Day, LogName, SignedArchiveNote, Volume, VolumeFile};
+use crate::{
+    ArchivedDay, Cursor, Day, DiskVolume, Event, Filter, LogName, Search, SignedArchiveNote, Volume, VolumeFile,
+};
 use content::{Codec, Content};
 pub use damaged::DamagedDays;
+use kms_types::Timestamp;
 pub(crate) use lines::{BLOCK, Line, LineKind, Lines, block_of};
 pub use names::{Piece, is_verified_file};
 pub(crate) use names::{compressed_file, head_file, journal_file, plain_file, reserve_file, summary_file};
 use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 mod blocks;
@@ -102,13 +106,58 @@ impl LogFiles {
         Ok(self)
     }
 
+    /// Adds the archived pieces of each note, from the folder that `folder_of` names for it. Skips a folder that cannot be
+    /// listed: it may be on another machine, or not mounted.
+    #[must_use]
+    pub fn with_folders(
+        mut self,
+        notes: &[SignedArchiveNote],
+        folder_of: impl Fn(&SignedArchiveNote) -> PathBuf,
+    ) -> Self {
+        let archived: Vec<SignedArchiveNote> =
+            notes.iter().filter(|signed| !signed.note.has_expired()).cloned().collect();
+        for notes in archived.chunk_by(|one, next| folder_of(one) == folder_of(next)) {
+            let Some(folder) = notes.first().map(&folder_of) else { continue };
+            if let Ok(more) = self.clone().with_archive(Arc::new(DiskVolume::new(folder)), notes) {
+                self = more;
+            }
+        }
+        self
+    }
+
+    /// Adds the archived pieces from the folders that their notes name.
+    ///
+    /// # Errors
+    /// As for [`Self::notes`].
+    pub fn with_noted_archives(self) -> io::Result<Self> {
+        let notes = self.notes()?;
+        Ok(self.with_folders(&notes, |signed| PathBuf::from(&signed.note.place)))
+    }
+
+    /// Returns the time of the oldest record, if earlier ones were archived or have expired and a search from `from` on would
+    /// have found some of them.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn removed_before(&self, from: Option<Timestamp>) -> io::Result<Option<Timestamp>> {
+        let notes = self.notes()?;
+        let Some(removed) = notes.iter().flat_map(|signed| &signed.note.days).min_by_key(|day| day.first) else {
+            return Ok(None);
+        };
+
+        let oldest = Search::new(self.clone(), Filter::default()).next().transpose()?.map(|found| found.event);
+        let lacks_records = |oldest: &Event| removed.first < oldest.head.sequence && from < Some(oldest.time);
+        Ok(oldest.filter(lacks_records).map(|oldest| oldest.time))
+    }
+
     /// Returns whether every piece that a note describes is among the files.
     #[must_use]
     pub fn has_all_of(&self, archived: &ArchivedDay) -> bool {
         length(self.pieces_of(archived).len()) == archived.pieces.count
     }
 
-    fn pieces_of(&self, archived: &ArchivedDay) -> &[Piece] {
+    /// Returns the pieces among the files that a note describes.
+    pub(crate) fn pieces_of(&self, archived: &ArchivedDay) -> &[Piece] {
         let from = self.pieces.partition_point(|piece| *piece < archived.first_piece());
         let to = self.pieces.partition_point(|piece| *piece <= archived.last_piece());
         self.pieces.get(from..to).unwrap_or_default()

@@ -33,6 +33,7 @@ use std::sync::Arc;
 
 /// Identifies a summary and its version.
 const TAG: [u8; 8] = *b"MASUMM01";
+const TAG_WITHOUT_VERSION: &[u8] = b"MASUMM";
 const HEADER_BYTES: usize = 48;
 /// A filter is shorter than the lines of its block.
 const FILTER_BYTES_MAX: u64 = BLOCK + RECORD_BYTES_MAX as u64;
@@ -105,6 +106,13 @@ impl Header {
     }
 }
 
+/// The summary that a piece has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stored {
+    Fingerprint([u8; 32]),
+    Damaged,
+}
+
 /// A summary that readers can use.
 #[derive(Debug)]
 pub(crate) struct Summary {
@@ -121,6 +129,23 @@ impl Summary {
         let Some(file) = files.open_summary(piece)? else { return Ok(None) };
         let header = Header::read(&*file)?.filter(|header| header.piece_length == piece_length);
         Ok(header.map(|header| Self { file: file.into(), header }))
+    }
+
+    /// Returns what verification compares for a piece with this length; `None` if it has no summary of this version.
+    ///
+    /// # Errors
+    /// When its file cannot be read.
+    pub(crate) fn stored(files: &LogFiles, piece: Piece, piece_length: u64) -> io::Result<Option<Stored>> {
+        let Some(file) = files.open_summary(piece)? else { return Ok(None) };
+        let mut tag = [0; TAG.len()];
+        file.read_at(&mut tag, 0)?;
+        if tag != TAG && tag.starts_with(TAG_WITHOUT_VERSION) {
+            return Ok(None);
+        }
+
+        let header = Header::read(&*file)?.filter(|header| header.piece_length == piece_length);
+        let Some(header) = header else { return Ok(Some(Stored::Damaged)) };
+        Ok(Some(Self { file: file.into(), header }.fingerprint()?.map_or(Stored::Damaged, Stored::Fingerprint)))
     }
 
     /// Returns the blocks that can have a record for the question; `None` if the summary is damaged.
@@ -161,10 +186,7 @@ impl Summary {
     }
 
     /// Returns the fingerprint of everything that readers take from the summary; `None` if it is damaged.
-    ///
-    /// # Errors
-    /// When its file cannot be read.
-    pub(crate) fn fingerprint(&self) -> io::Result<Option<[u8; 32]>> {
+    fn fingerprint(&self) -> io::Result<Option<[u8; 32]>> {
         let Header { piece_length, times, calls_at } = self.header;
         let mut fingerprint = Fingerprint::default();
 

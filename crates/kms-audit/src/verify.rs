@@ -7,7 +7,7 @@ use crate::chain::SealedLine;
 use crate::event::RawEvent;
 use crate::log_files::content::Content;
 use crate::log_files::{Line, LineKind, Lines, LogFiles, Piece};
-use crate::summary::{Fingerprint, Summariser, Summary};
+use crate::summary::{Fingerprint, Stored, Summariser, Summary};
 use crate::{Chain, Day, Head, LogName, RecordHash, SignedArchiveNote, SignedCheckpoint, Verifier};
 use archived::{Archived, Passed};
 use breaks::Losses;
@@ -188,7 +188,10 @@ impl<'a> Verification<'a> {
 
     /// Reads all files, and passes every unaltered record to `each`.
     pub(crate) fn read(&mut self, files: &LogFiles, mut each: impl FnMut(&[u8], Head)) -> io::Result<()> {
-        self.archived.forget_present(files);
+        for (day, found) in self.archived.compare_with(files) {
+            let flaw = Flaw::Incomplete { found, count: day.pieces.count };
+            self.find_at(Place { piece: day.first_piece(), line: 0 }, Some(day.first), flaw);
+        }
         for &piece in files.pieces() {
             self.pass_archived(Some(piece));
             if self.archived.has_passed(piece) {
@@ -219,8 +222,7 @@ impl<'a> Verification<'a> {
         content: Content,
         each: &mut dyn FnMut(&[u8], Head),
     ) -> io::Result<()> {
-        let summary = if self.checks_summaries { Summary::open(files, piece, content.length()?)? } else { None };
-        let stored = summary.map(|summary| summary.fingerprint()).transpose()?;
+        let stored = if self.checks_summaries { Summary::stored(files, piece, content.length()?)? } else { None };
         let mut rebuilt = stored.map(|_| Summariser::new(Fingerprint::default()));
 
         let findings_before = self.report.findings_total;
@@ -237,7 +239,7 @@ impl<'a> Verification<'a> {
         // The summary of altered records differs too, and that is no further finding.
         if let Some((stored, rebuilt)) = stored.zip(rebuilt)
             && self.report.findings_total == findings_before
-            && stored != Some(rebuilt.fingerprint()?)
+            && stored != Stored::Fingerprint(rebuilt.fingerprint()?)
         {
             self.find_at(Place { piece, line: 0 }, None, Flaw::Summary);
         }

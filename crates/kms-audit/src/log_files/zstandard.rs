@@ -98,7 +98,7 @@ impl CompressedPiece {
     /// [`io::ErrorKind::InvalidData`] if [`compress`] did not write it, and errors of reading.
     pub(crate) fn open(file: Box<dyn VolumeFile>, name: &str) -> io::Result<Self> {
         let Some((plain_length, places)) = read_list(&*file)? else {
-            let reason = format!("{name} was not compressed by Meridian, or is damaged: decompress it with unzstd");
+            let reason = format!("{name} is damaged, or another program has compressed it");
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         };
         Ok(Self { name: name.to_owned(), file, plain_length, places, block: None, bytes: Vec::new() })

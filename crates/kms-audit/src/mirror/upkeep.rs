@@ -2,7 +2,7 @@
 
 use super::directory::create_folder;
 use super::{MirrorDirectory, MirroredLog};
-use crate::archive::{Move, Remover};
+use crate::archive::{Keeper, Move, Remover, keep_space_for_notes};
 use crate::compression::{ClosedPiece, NotCompressed};
 use crate::log_files::LineKind;
 use crate::log_files::content::Codec;
@@ -83,6 +83,13 @@ impl MirrorUpkeep {
         let mut first_failure = Ok(());
         let mut was_early = false;
         for copies in &regions {
+            // Also without retention, because an operator may choose it only when the volume is full.
+            if limits.allows_pieces
+                && let Some(ListedCopy { log, .. }) = copies.iter().find(|copy| !copy.log.files.pieces().is_empty())
+            {
+                keep_space_for_notes(log.files.volume(), log.files.log(), Keeper::Mirror).unwrap_or_default();
+            }
+
             let mut plain_bytes = 0;
             // The newest pieces are those that a shipper may not have finished.
             let closed = copies.iter().flat_map(|copy| copy.closed.iter().map(|piece| (&copy.log, *piece)));

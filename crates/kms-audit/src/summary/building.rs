@@ -146,7 +146,7 @@ impl Write for Fingerprint {
 }
 
 impl Summariser<Fingerprint> {
-    /// Returns what [`super::Summary::fingerprint`] returns for the right summary of these lines.
+    /// Returns the fingerprint of the right summary of these lines.
     pub(crate) fn fingerprint(self) -> io::Result<[u8; 32]> {
         let (fingerprint, header, calls) = self.end()?;
         fingerprint.finish(header.times, calls.as_ref())

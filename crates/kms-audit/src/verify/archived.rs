@@ -3,6 +3,7 @@
 //! A note fixes the chain only at both ends of a day's pieces. So if one of them is missing, the others are not read.
 
 use super::{Evidence, Flaw};
+use crate::log_files::length;
 use crate::{ArchiveNote, ArchivedDay, Day, LogFiles, LogName, Piece, RecordHash, SignedArchiveNote, Verifier};
 use kms_types::Timestamp;
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ pub struct UnreadDays {
     pub records: (u64, u64),
     /// Index of the last change of the control log that is recorded there; zero if there is none.
     pub changes_to: u64,
+    /// Number of their pieces that exist, but were not read because others of the same day are missing.
+    pub pieces_found: u64,
 }
 
 impl UnreadDays {
@@ -30,6 +33,7 @@ impl UnreadDays {
             days: (day.day, day.day),
             records: (day.first, day.last.sequence),
             changes_to: day.changes_to,
+            pieces_found: 0,
         }
     }
 
@@ -41,6 +45,7 @@ impl UnreadDays {
                     == (self.time, &self.place, self.records.0) =>
             {
                 (last.days.1, last.records.1, last.changes_to) = (self.days.1, self.records.1, self.changes_to);
+                last.pieces_found += self.pieces_found;
             }
             _ => list.push(self),
         }
@@ -53,7 +58,11 @@ impl std::fmt::Display for UnreadDays {
         if place.is_empty() {
             return write!(f, "records {first} to {last} ({from} to {to}) have expired");
         }
-        write!(f, "records {first} to {last} ({from} to {to}) were moved to {place} and were not read")
+        write!(f, "records {first} to {last} ({from} to {to}) were moved to {place} and were not read")?;
+        if self.pieces_found > 0 {
+            write!(f, ", because only {} of their pieces were found", self.pieces_found)?;
+        }
+        Ok(())
     }
 }
 
@@ -109,9 +118,20 @@ impl<'a> Archived<'a> {
         self.waiting.insert((day.first_piece(), day.last_piece()), (*day, UnreadDays::of(note, day)));
     }
 
-    /// Drops the notes whose pieces are all among the files, because those are read.
-    pub(super) fn forget_present(&mut self, files: &LogFiles) {
+    /// Drops the notes whose pieces are all among the files, because those are read. Returns those with a hole, and how many
+    /// of their pieces exist. Missing ends are no hole: operators delete the oldest files, and a copy lacks the newest.
+    pub(super) fn compare_with(&mut self, files: &LogFiles) -> Vec<(ArchivedDay, u64)> {
         self.waiting.retain(|_, (day, _)| !files.has_all_of(day));
+
+        let mut with_hole = Vec::new();
+        for (day, unread) in self.waiting.values_mut() {
+            let present = files.pieces_of(day);
+            unread.pieces_found = length(present.len());
+            if present.first() == Some(&day.first_piece()) && present.last() == Some(&day.last_piece()) {
+                with_hole.push((*day, unread.pieces_found));
+            }
+        }
+        with_hole
     }
 
     /// Adds the latest of the notes that describes a piece. Returns whether there is one.

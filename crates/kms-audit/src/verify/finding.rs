@@ -78,6 +78,14 @@ pub enum Flaw {
         /// Their number.
         findings: u64,
     },
+    /// The first and the last piece of a note's day exist, and some between them do not.
+    #[error("begins {count} archived pieces, of which {found} were found: some in the middle are missing")]
+    Incomplete {
+        /// The number of pieces that exist.
+        found: u64,
+        /// The number in the note.
+        count: u64,
+    },
     /// A note of archived days was not signed by the Region.
     #[error("of the notes on archived days is not signed by the Region")]
     ArchiveNote,

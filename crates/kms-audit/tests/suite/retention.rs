@@ -105,7 +105,7 @@ fn a_piece_that_disappears_without_a_note_stays_a_finding_after_its_neighbours_e
 }
 
 #[test]
-fn a_day_of_which_the_archive_lacks_a_piece_counts_as_not_read() {
+fn a_day_of_which_the_archive_lacks_a_piece_is_not_read_and_a_hole_is_a_finding() {
     let node = node();
     let log = open(&node);
     append_all(&node, &log, 0..24);
@@ -114,9 +114,32 @@ fn a_day_of_which_the_archive_lacks_a_piece_counts_as_not_read() {
     assert_eq!(clean(&node, &with_archive(&node, &archive)).records, 25);
 
     let files = with_archive(&node, &archive);
-    archive.remove(&(files.name(files.pieces()[2]) + ".zst")).unwrap();
-    let report = clean(&node, &with_archive(&node, &archive));
-    assert_eq!((report.records, report.archived[0].records), (12, (1, 13)));
+    let without = |index: usize| {
+        let copy = archive.after_kill();
+        copy.remove(&(files.name(files.pieces()[index]) + ".zst")).unwrap();
+        with_archive(&node, &copy)
+    };
+    let report = clean(&node, &without(0));
+    assert_eq!((report.records, report.archived[0].records, report.archived[0].pieces_found), (12, (1, 13), 4));
+
+    let report = verified(&node, &without(2), &notes(&node));
+    assert_eq!(report.findings[0].flaw, Flaw::Incomplete { found: 4, count: 5 });
+}
+
+#[test]
+fn a_search_learns_whether_records_of_its_period_were_removed() {
+    let node = node();
+    let log = open(&node);
+    append_all(&node, &log, 0..5);
+    assert_eq!(node.files().removed_before(None).unwrap(), None);
+
+    let archive = MemoryVolume::new();
+    archive_all(&log, &archive).unwrap();
+    append_all(&node, &log, 5..7);
+    let time = |number| Some(Timestamp::from_millis(DAY_ONE + number));
+    let removed = [None, time(4), time(5)].map(|from| node.files().removed_before(from).unwrap());
+    assert_eq!(removed, [time(5), time(5), None]);
+    assert_eq!(with_archive(&node, &archive).removed_before(None).unwrap(), None);
 }
 
 #[test]

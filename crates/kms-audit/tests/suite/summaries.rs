@@ -191,7 +191,7 @@ fn a_wrong_or_damaged_summary_is_a_finding_and_a_deleted_one_is_built_again() {
 
     let mut damaged = right.clone();
     damaged[right.len() - 10] ^= 1;
-    for wrong in [other, damaged] {
+    for wrong in [other, b"x".to_vec(), damaged] {
         node.volume.put(&names[2], &wrong);
         assert_eq!(node.verify().findings.iter().map(|finding| &finding.flaw).collect::<Vec<_>>(), [&Flaw::Summary]);
     }

@@ -42,6 +42,8 @@ pub(super) struct Log<'a> {
     /// `None` reads every record by itself.
     tested: Option<BTreeSet<String>>,
     emptied: BTreeSet<String>,
+    removed_before_ms: Option<u64>,
+    has_read_lines: bool,
 }
 
 enum Source {
@@ -72,7 +74,16 @@ impl Logs<'_> {
         };
 
         let source = Source::Mirror { search: None, copies, continues_in_region };
-        Ok(Log { client: self.client, region, period_ms, source, tested: None, emptied: BTreeSet::new() })
+        Ok(Log {
+            client: self.client,
+            region,
+            period_ms,
+            source,
+            tested: None,
+            emptied: BTreeSet::new(),
+            removed_before_ms: None,
+            has_read_lines: false,
+        })
     }
 
     fn copies(&self, mirror: &Path, region: &RegionName) -> Result<VecDeque<LogFiles>> {
@@ -99,10 +110,20 @@ impl Log<'_> {
         &self.emptied
     }
 
+    /// Returns the time at which the lines begin, if earlier records of the period were archived or have expired.
+    pub(super) const fn removed_before_ms(&self) -> Option<u64> {
+        self.removed_before_ms
+    }
+
     /// Returns the next lines, or `None` after the period.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Line>>> {
         let Some(page) = self.next_page().await? else { return Ok(None) };
         self.emptied.extend(page.emptied_context);
+        // What a Region has removed does not matter if its mirror has had those records.
+        if !self.has_read_lines {
+            self.removed_before_ms = self.removed_before_ms.or(page.removed_before_ms);
+        }
+        self.has_read_lines |= !page.groups.is_empty() || !page.records.is_empty();
 
         let mut lines = Vec::new();
         for AuditCallGroup { record, calls, first_ms, last_ms } in page.groups {
@@ -171,11 +192,17 @@ impl Log<'_> {
                 if *continues_in_region && copies.is_empty() {
                     filter.to = first_time(client, region, self.period_ms.start).await?;
                 }
+                let files = files.with_noted_archives().map_err(ClientError::caused_by)?;
+                let removed = files.removed_before(filter.from).map_err(ClientError::caused_by)?;
                 let mut begun = Search::new(files, filter);
                 if let Some(tested) = &self.tested {
                     begun = begun.with_groups(tested.clone());
                 }
                 *search = Some(Box::new(begun));
+                return Ok(Some(AuditPage {
+                    removed_before_ms: removed.map(Timestamp::millis),
+                    ..AuditPage::default()
+                }));
             }
             Source::Mirror { search: slot, .. } => {
                 let Some(mut search) = slot.take() else { return Ok(None) };

@@ -42,6 +42,7 @@ struct Replayer<'a> {
     /// The Regions that are not asked again.
     failures: BTreeMap<RegionName, ClientError>,
     unrecorded: u64,
+    removed_before_ms: Option<u64>,
     tally: Tally,
 }
 
@@ -67,7 +68,7 @@ pub(super) async fn without<'a>(
         exact.extend(lacking);
     };
 
-    let Replayer { period, failures, unrecorded, tally, .. } = replayer;
+    let Replayer { period, failures, unrecorded, removed_before_ms, tally, .. } = replayer;
     let mut gaps = Vec::new();
     if let Err(error) = &read {
         gaps.push(format!("The calls of {home} could not be read: {error}."));
@@ -76,6 +77,13 @@ pub(super) async fn without<'a>(
         gaps.push(format!("The log of {home} lacks at least {}.", counted(grouped(unrecorded), "call")));
     }
     tally.finish(home.as_str(), gaps.is_empty(), forecast);
+    // The verdicts hold for the shorter period, which was read completely.
+    if let Some(before_ms) = removed_before_ms {
+        gaps.push(format!(
+            "The calls of {home} before {} were archived or have expired. Shorten --since, or name a --mirror that has them.",
+            time(before_ms)
+        ));
+    }
 
     forecast.is_unavailable |= failures.values().chain(read.as_ref().err()).any(ClientError::is_unavailable);
     forecast.gaps.extend(gaps);
@@ -101,6 +109,7 @@ impl<'a> Replayer<'a> {
             sessions: Sessions::default(),
             failures: BTreeMap::new(),
             unrecorded: 0,
+            removed_before_ms: None,
             tally: Tally::default(),
         }
     }
@@ -119,6 +128,7 @@ impl<'a> Replayer<'a> {
 
         while let Some(page) = log.next().await? {
             self.emptied.clone_from(log.emptied());
+            self.removed_before_ms = log.removed_before_ms();
             // The groups show which values matter, so that fewer of the single records differ.
             let follows_groups = has_waiting_groups && page.first().is_some_and(|line| !line.is_group);
             if follows_groups || self.waiting_bytes >= WAITING_BYTES_MAX {

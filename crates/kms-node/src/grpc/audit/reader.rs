@@ -129,6 +129,9 @@ impl Reader {
         tested: Option<BTreeSet<String>>,
     ) -> Result<(), End> {
         let deadline = Instant::now() + DEADLINE;
+        if after.is_none() {
+            self.send_removed().await?;
+        }
         let mut search = self.open(after).await?;
         if let Some(tested) = tested {
             search = search.with_groups(tested);
@@ -152,6 +155,19 @@ impl Reader {
                 return Err(Gone.into());
             }
         }
+    }
+
+    /// Sends an empty page if records of the searched period are no longer in the log.
+    async fn send_removed(&self) -> Result<(), End> {
+        let log = Arc::clone(&self.log);
+        let from = self.filter.from;
+        // Damage among the oldest files must not prevent a search of later ones.
+        let removed = off_thread(move || log.files()?.removed_before(from)).await.unwrap_or_default();
+
+        if let Some(time) = removed {
+            self.send_page(pb::AuditPage { removed_before_ms: Some(time.millis()), ..Default::default() }).await?;
+        }
+        Ok(())
     }
 
     async fn send_tail(&self, last: usize, following: Option<Following>) -> Result<(), End> {

@@ -41,7 +41,7 @@ pub(crate) async fn run(audit: Arc<RegionAudit>, old_pieces: OldPieces, shutdown
             // An operator's archiving is in progress.
             Some(Ok(Err(ArchiveError::Busy))) => {}
             Some(Ok(Ok(()))) => audit.is_retention_failing.store(false, Ordering::Relaxed),
-            Some(Ok(Err(error))) => report(&audit, &with_causes(&error)).await,
+            Some(Ok(Err(error))) => report(&audit, &explained(&old_pieces, &error)).await,
             Some(Err(panic)) => report(&audit, &panic.to_string()).await,
         }
     }
@@ -102,6 +102,13 @@ fn move_some(
             move_to(&folder)
         }
         other => other,
+    }
+}
+
+fn explained(old_pieces: &OldPieces, error: &ArchiveError) -> String {
+    match old_pieces {
+        OldPieces::MoveTo(archive) => format!("audit.archive_to {}: {}", archive.display(), with_causes(error)),
+        OldPieces::Stay | OldPieces::Expire => with_causes(error),
     }
 }
 

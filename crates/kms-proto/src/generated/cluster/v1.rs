@@ -3189,6 +3189,10 @@ pub struct AuditPage {
     /// the Unix epoch. From then on the mirror stores pieces, and lets no record expire before this time has reached its date.
     #[prost(uint64, optional, tag = "6")]
     pub upkeep_time_ms: ::core::option::Option<u64>,
+    /// In the first page of a search whose period has records that were archived or have expired: the time of the oldest
+    /// record that is left, in milliseconds since the Unix epoch.
+    #[prost(uint64, optional, tag = "7")]
+    pub removed_before_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignMirrorNoteRequest {

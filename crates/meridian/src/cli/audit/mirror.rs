@@ -56,7 +56,7 @@ pub(super) struct MirrorArgs {
     /// Delete old records.
     #[arg(long)]
     expire: bool,
-    /// Records are old beyond this size of one Region's copies.
+    /// Records are old beyond this size of one Region's copies; at least 8388608.
     #[arg(long, value_name = "BYTES", requires = "old_records", value_parser = value_parser!(u64).range(KEEP_BYTES))]
     keep_bytes: Option<u64>,
     /// Records are old after this number of days.
@@ -123,6 +123,10 @@ async fn mirror(
         && archive.starts_with(std::path::absolute(&args.to)?)
     {
         return Err(Failure::usage("--archive-to is inside the mirror and would free no space").into());
+    }
+
+    if let Some(archive) = args.archive_to.as_ref().filter(|archive| !archive.is_dir()) {
+        note(format!("meridian: warning: {} does not exist, so old records stay until it does.", archive.display()));
     }
 
     let followers = Followers::of(cluster, note).await?;

@@ -4,7 +4,7 @@ mod check;
 
 pub(super) use check::{Checked, check};
 
-use super::places::{with_folders, with_noted_archives};
+use super::records::note_removed;
 use crate::exit::Failure;
 use crate::output;
 use clap::Args;
@@ -37,8 +37,7 @@ pub(super) struct Seen {
 }
 
 impl Mirrored {
-    /// Lists the logs in a mirror; none without a directory. Adds their archived pieces, from the folders in their notes
-    /// and from `archives`.
+    /// Lists the logs in a mirror; none without a directory. Adds their pieces in `archives`.
     pub(super) fn open(directory: Option<&Path>, archives: &[PathBuf]) -> Result<Self, Failure> {
         let Some(directory) = directory else { return Ok(Self::default()) };
         let wrong = |reason: &str| Failure::unavailable(format!("the mirror {} {reason}", directory.display()));
@@ -53,6 +52,11 @@ impl Mirrored {
         self.0.iter().map(|log| log.files.log().region()).filter(|region| !others.contains(region)).cloned().collect()
     }
 
+    /// Returns whether there is a log of this Region.
+    pub(super) fn has(&self, region: &RegionName) -> bool {
+        self.0.iter().any(|log| log.files.log().region() == region)
+    }
+
     /// Passes a Region's first `limit` matching records to `take`, oldest first.
     pub(super) fn search(
         &self,
@@ -63,7 +67,14 @@ impl Mirrored {
     ) -> anyhow::Result<Seen> {
         let mut seen = Seen::default();
         for log in self.0.iter().filter(|log| log.files.log().region() == region) {
-            let (search, mut last) = (|| Search::new(log.files.clone(), filter.clone()), None);
+            // Verification reads only the folders that the operator names, so that a copy of an archive is checked alone.
+            let files = log.files.clone().with_noted_archives()?;
+            if let Some(oldest) = files.removed_before(filter.from)? {
+                note_removed(&format!("the mirror of {region}"), oldest.millis());
+            }
+
+            let search = || Search::new(files.clone(), filter.clone());
+            let mut last = None;
             for found in search() {
                 let found = found?;
                 seen.count += 1;
@@ -85,9 +96,9 @@ fn with_archives(log: MirroredLog, mirror: &Path, archives: &[PathBuf]) -> io::R
     let notes = log.files.notes()?;
     let within = log.folder.strip_prefix(mirror).map_err(io::Error::other)?;
 
-    let mut files = with_noted_archives(log.files, &notes);
+    let mut files = log.files;
     for archive in archives {
-        files = with_folders(files, &notes, |_| archive.join(within));
+        files = files.with_folders(&notes, |_| archive.join(within));
     }
     Ok(MirroredLog { files, folder: log.folder })
 }

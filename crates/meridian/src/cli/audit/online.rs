@@ -70,7 +70,7 @@ fn each(
     let mut first = Ok(());
     for region in regions {
         let mut seen = mirrored.search(&region, &filter, limit, &mut take)?;
-        let answer = each_in(client, &region, limit, &asked, |record| {
+        let answer = each_in(client, &region, limit, &asked, mirrored.has(&region), |record| {
             let found =
                 parse(record).ok_or_else(|| Failure::failed(format!("Region {region} sent an invalid record")))?;
             if seen.admits(&region, &found, limit)? { take(found) } else { Ok(()) }
@@ -113,6 +113,7 @@ async fn each_in(
     region: &RegionName,
     limit: usize,
     filter: &AuditFilter,
+    is_mirrored: bool,
     mut take: impl FnMut(String) -> Result<(), Failure>,
 ) -> anyhow::Result<()> {
     let mut audit = client.audit(region)?;
@@ -123,6 +124,9 @@ async fn each_in(
             SearchAuditRequest { filter: Some(filter.clone()), limit: left, after: after.take(), grouping: None };
         let mut pages = client.ask(region, audit.search_audit(request)).await?;
         while let Some(page) = next(region, &mut pages).await? {
+            if !is_mirrored && let Some(before_ms) = page.removed_before_ms {
+                records::note_removed(region.as_str(), before_ms);
+            }
             count += page.records.len();
             page.records.into_iter().try_for_each(&mut take)?;
             after = page.next;

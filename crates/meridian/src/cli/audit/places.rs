@@ -217,36 +217,14 @@ fn with_named_archives(
 ) -> anyhow::Result<LogFiles> {
     for archive in archives {
         std::fs::read_dir(archive).with_context(|| format!("the archive {}", archive.display()))?;
-        files = with_folders(files, notes, |signed| signed.folder_in(archive));
+        files = files.with_folders(notes, |signed| signed.folder_in(archive));
     }
     Ok(files)
 }
 
 /// Adds the archived pieces in these folders and in those of their notes.
 fn with_archives(files: LogFiles, notes: &[SignedArchiveNote], archives: &[PathBuf]) -> anyhow::Result<LogFiles> {
-    with_named_archives(with_noted_archives(files, notes), notes, archives)
-}
-
-/// Adds the archived pieces in the folders of their notes.
-pub(super) fn with_noted_archives(files: LogFiles, notes: &[SignedArchiveNote]) -> LogFiles {
-    with_folders(files, notes, |signed| PathBuf::from(&signed.note.place))
-}
-
-/// Adds the pieces of each note from its folder.
-pub(super) fn with_folders(
-    mut files: LogFiles,
-    notes: &[SignedArchiveNote],
-    folder_of: impl Fn(&SignedArchiveNote) -> PathBuf,
-) -> LogFiles {
-    let archived: Vec<SignedArchiveNote> = notes.iter().filter(|signed| !signed.note.has_expired()).cloned().collect();
-    for notes in archived.chunk_by(|one, next| folder_of(one) == folder_of(next)) {
-        let Some(folder) = notes.first().map(&folder_of) else { continue };
-        // The folder may be on another machine or not mounted. Verification uses the notes then.
-        if let Ok(more) = files.clone().with_archive(Arc::new(DiskVolume::new(folder)), notes) {
-            files = more;
-        }
-    }
-    files
+    with_named_archives(files.with_folders(notes, |signed| PathBuf::from(&signed.note.place)), notes, archives)
 }
 
 /// Returns the log of some files in one directory. Files from the middle of a log are verified from their first record
@@ -304,7 +282,9 @@ pub(super) fn of_files(files: &[PathBuf], cluster_id: Option<&str>, archives: &[
         archived.clear();
     }
     let files = with_archives(files, &archived, archives)?;
-    warn_if_incomplete(&files)?;
+    if all.pieces().last() == Some(&last) {
+        warn_if_incomplete(&files)?;
+    }
     let mut breaks = copy.breaks_of(files.log());
     let end = ended_by(&files, &breaks, &copy.checkpoints)?;
     let ended_by = end.and_then(|at| breaks.split_off(at).into_iter().next());

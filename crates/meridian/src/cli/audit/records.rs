@@ -153,6 +153,14 @@ fn each(
     Ok(())
 }
 
+/// Says that a search lacks the records before a time.
+pub(super) fn note_removed(log: &str, before_ms: u64) {
+    output::note(format_args!(
+        "{log}: records before {} were archived or have expired, and are not searched. --data-dir reads an archive",
+        time(before_ms)
+    ));
+}
+
 /// Says if records of the searched period were archived or have expired.
 fn note_unsearched(log: &Excerpt, filter: &Filter) {
     let Some((note, ArchivedDay { day, .. })) = log.last_unread() else { return };

@@ -125,6 +125,7 @@ pub(super) fn unread_sentences(report: &Report) -> impl Iterator<Item = String> 
         let all = UnreadDays {
             days: (first.days.0, last.days.1),
             records: (first.records.0, last.records.1),
+            pieces_found: run.iter().map(|unread| unread.pieces_found).sum(),
             ..last.clone()
         };
         Some(format!("{all}; the Region signed that on {}", time(last.time.millis())))
@@ -151,6 +152,7 @@ pub(super) fn as_json(report: &Report) -> Value {
             "time_ms": unread.time.millis(),
             "directory": unread.place,
             "expired": unread.place.is_empty(),
+            "pieces_found": unread.pieces_found,
             "first_day": unread.days.0.to_string(),
             "last_day": unread.days.1.to_string(),
             "first_sequence": unread.records.0,

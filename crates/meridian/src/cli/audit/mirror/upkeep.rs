@@ -91,8 +91,8 @@ impl Upkeep {
 
         if was_early && !std::mem::replace(&mut self.has_warned_of_space, true) {
             (shared.note)(
-                "meridian: warning: for lack of space, pieces are compressed before --compress-after has passed. A shipper \
-                 that is that far behind misses their records."
+                "meridian: warning: plain pieces take a quarter of the volume or half of --keep-bytes, so they are compressed \
+                 before --compress-after has passed. A shipper that is that far behind misses their records."
                     .to_owned(),
             );
         }

@@ -68,7 +68,7 @@ impl Mirrored {
             if let Some((before, last)) = ends {
                 let before = begin_of_notes(&mut notes, before);
                 spans.push(Span { log: log.clone(), before, last, stored, notes });
-            } else if stored.is_some() {
+            } else if stored.is_some() || !notes.is_empty() {
                 self.check_emptied(log, &spans)?;
             }
         }
