@@ -63,7 +63,7 @@ impl Admission {
     pub(crate) fn new(config: &ServiceConfig) -> Self {
         // Requests in work delay each other in no fair order, so their number sets a quiet caller's latency in a flood. It
         // must still be large enough to keep the processors busy during a sync of the audit log.
-        let shared = config.requests_max.div_ceil(16);
+        let shared = config.requests_max.div_ceil(8);
         let reserved = config.requests_max.div_ceil(4);
         let limits = QueueLimits { shared, reserved, waiting: config.requests_max - shared };
         Self { immediate: FairQueue::new(limits), slow: FairQueue::new(SLOW_LIMITS), rates: RateLimiter::new() }

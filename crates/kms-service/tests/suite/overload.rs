@@ -25,7 +25,7 @@ fn changes_that_wait_leave_the_turns_for_cryptography_and_those_of_other_account
     let service = cluster.at(HERE);
     let changes = take_all_turns(service, Lane::Slow);
     let reads = take_all_turns(service, Lane::Immediate);
-    assert_eq!((changes.len(), reads.len()), (64 + 4, 4 + 1));
+    assert_eq!((changes.len(), reads.len()), (64 + 4, 8 + 1));
 
     for lane in [Lane::Slow, Lane::Immediate] {
         assert_eq!(service.take_turn(&admin_of(OTHER_ACCOUNT, ()).caller, lane).now_or_never(), Some(Ok(())));
