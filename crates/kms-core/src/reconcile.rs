@@ -10,7 +10,6 @@ use crate::control::{
     ControlBody, ControlState, FormatLevel, Holder, HolderStatus, InitialProperties, KeptProperties, KeySet,
     MaterialVersion, RecoveryBody, RegionEntry, ResealMaterial, ResidencyRule, SealedBox, Subject,
 };
-use crate::recovery::unstamped::PRESUMED_EXPIRY;
 use crate::regional::{CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, RegionalBody, Stamp};
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -258,8 +257,7 @@ fn import_step(set: &KeySet, record: &KeyRecord) -> Option<Step> {
 /// Reports the first version of an EXTERNAL key for which the key set and this Region's record differ.
 fn report_step(region: &RegionName, set: &KeySet, record: &KeyRecord) -> Option<Step> {
     // To report material that a caller may have deleted would hide that deletion from the next copy or restore.
-    let has =
-        |id: &_| record.material(id).is_some_and(|it| it.is_present() && it.expires_at() != Some(PRESUMED_EXPIRY));
+    let has = |id: &_| record.material(id).is_some_and(|version| version.is_surely_present());
     let differs = |version: &&MaterialVersion| has(&version.material_id) != version.imported_by.contains(region);
     let material_id = set.materials.iter().filter(|_| set.is_external()).find(differs)?.material_id;
     Some(Step::ReportImport { material_id, present: has(&material_id) })

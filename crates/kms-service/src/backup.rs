@@ -84,6 +84,6 @@ fn remove_import(record: &mut KeyRecord, material_id: &KeyMaterialId) {
     let version = record.materials.iter_mut().find(|version| version.material_id == *material_id);
     if let Some(import) = version.and_then(|version| version.import.as_mut()) {
         import.present = false;
-        import.expires_at = None;
+        import.expiry = None;
     }
 }

@@ -16,15 +16,11 @@ pub use store_history::StoreHistory;
 use crate::control::{ControlState, Holder, HoldingEnd, Positions};
 use crate::recovery::merge::{Cells, KeyCells};
 use crate::regional::{
-    KeyDate, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState, Stamp,
+    Expiry, KeyDate, KeyRecord, KeyStamps, Lifecycle, LocalMaterial, Property, RegionalChange, RegionalState, Stamp,
 };
 use kms_types::{KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The expiry of material that a caller may have deleted. It has passed on every clock, even on a steady clock that is days
-/// behind because all machines were off.
-pub(crate) const PRESUMED_EXPIRY: Timestamp = Timestamp::from_millis(0);
 
 /// Returns the stamps of a key resource in a source that was last written at `written`, by a store that exists `since`.
 #[must_use]
@@ -82,16 +78,24 @@ pub(crate) fn missing_imports<'a>(
 }
 
 /// Returns whether a held expiry stands for a [missing import](OlderCopy::expired_imports), and is not the owner's date.
-pub(crate) fn is_presumed(region: &RegionName, control: &ControlState, expiry: &KeyDate) -> bool {
+pub(crate) fn is_presumed(region: &RegionName, control: &ControlState, record: &KeyRecord, date: &KeyDate) -> bool {
+    let version = date.material_id.and_then(|id| record.material(&id));
+    if version.and_then(LocalMaterial::expiry) == Some(Expiry::Presumed) {
+        return true;
+    }
+
     // 0.2 has set the time of the report instead.
-    let mut ends = control.history(&expiry.key_id).into_iter().flat_map(|history| history.ends_in(region));
-    expiry.at.is_some_and(|at| at == PRESUMED_EXPIRY || ends.any(|(mark, _)| mark.at == at))
+    let mut ends = control.history(&date.key_id).into_iter().flat_map(|history| history.ends_in(region));
+    ends.any(|(mark, _)| Some(mark.at) == date.at)
 }
 
 /// Returns the keys with imported material that an older copy holds as expired, because a caller may have deleted it.
 #[must_use]
 pub fn presumed_expiries(region: &RegionName, regional: &RegionalState, control: &ControlState) -> BTreeSet<KeyId> {
-    regional.held_expiries().filter(|expiry| is_presumed(region, control, expiry)).map(|expiry| expiry.key_id).collect()
+    let presumed = regional
+        .held_expiries()
+        .filter(|date| regional.key(&date.key_id).is_some_and(|record| is_presumed(region, control, record, date)));
+    presumed.map(|date| date.key_id).collect()
 }
 
 /// Returns the properties of a stored key that the control log keeps, and that the `offered` cells would replace.
@@ -115,7 +119,7 @@ pub(crate) fn disputed(
         Property::Import(id) if !merged.has_material(id) => control
             .last_holding(region, &record.key_id, id)
             .is_some_and(|last| last.ended.is_none() && last.from.at > merged_stamps.of(property).time()),
-        Property::Rotation | Property::Import(_) => false,
+        Property::Rotation | Property::Mark(_) | Property::AnyImport | Property::Import(_) => false,
     });
     properties
 }
@@ -132,7 +136,7 @@ fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
     let tags = names.into_iter().map(|name| (Property::Tag(name.clone()), old.tags.get(name) != new.tags.get(name)));
     let import = |record: &KeyRecord, id| {
         let import = record.material(id)?.import.as_ref().filter(|import| import.present)?;
-        Some((import.expires_at, import.description.clone()))
+        Some((import.expiry, import.description.clone()))
     };
     let ids: BTreeSet<_> = old.materials.iter().chain(&new.materials).map(|version| &version.material_id).collect();
     let imports = ids.into_iter().map(|id| (Property::Import(*id), import(old, id) != import(new, id)));
@@ -197,17 +201,18 @@ impl OlderCopy<'_> {
     }
 }
 
-/// Returns the cells that replace the presumed expiries of 0.2 with [`PRESUMED_EXPIRY`].
+/// Returns the cells that replace the presumed expiries of 0.2 with [`Expiry::Presumed`].
 pub(crate) fn migrated_expiries(
     (region, control): (&RegionName, &ControlState),
     regional: &RegionalState,
     record: &KeyRecord,
 ) -> Option<Cells> {
     let stamps = regional.stamps(record);
-    let held = record.dates().filter(|date| regional.is_held(date) && is_presumed(region, control, date));
+    let held = record.dates().filter(|date| regional.is_held(date) && is_presumed(region, control, record, date));
     // An owner's date can equal the time of the report too, but it follows the import's own stamp.
     let is_of_0_2 = |(id, at): &(_, _)| {
-        *at != PRESUMED_EXPIRY && stamps.own.get(&Property::Import(*id)).is_none_or(|it| *at <= it.time())
+        let is_migrated = record.material(id).and_then(LocalMaterial::expiry) == Some(Expiry::Presumed);
+        !is_migrated && stamps.own.get(&Property::Import(*id)).is_none_or(|it| *at <= it.time())
     };
     presume_expiry(
         record,
@@ -216,14 +221,13 @@ pub(crate) fn migrated_expiries(
     )
 }
 
-/// Returns the cells in which these imports have the [`PRESUMED_EXPIRY`], or `None` if there are none.
+/// Returns the cells in which these imports have [`Expiry::Presumed`], or `None` if there are none.
 fn presume_expiry(record: &KeyRecord, stamps: &KeyStamps, ids: impl Iterator<Item = KeyMaterialId>) -> Option<Cells> {
     let mut ids = ids.peekable();
     ids.peek()?;
     let (mut expired, mut stamps, mut cells) = (record.clone(), stamps.clone(), Cells::default());
     for id in ids {
-        expired.materials.iter_mut().find(|it| it.material_id == id)?.import.as_mut()?.expires_at =
-            Some(PRESUMED_EXPIRY);
+        expired.materials.iter_mut().find(|it| it.material_id == id)?.import.as_mut()?.expiry = Some(Expiry::Presumed);
         stamps.own.insert(Property::Import(id), stamps.of(&Property::Import(id)).next_step());
     }
     cells.merge_key(KeyCells::of(&expired, &stamps));

@@ -196,7 +196,40 @@ impl LocalMaterial {
     /// Returns when the material expires, or `None` if it is absent or never expires.
     #[must_use]
     pub fn expires_at(&self) -> Option<Timestamp> {
-        self.import.as_ref()?.expires_at
+        Some(self.expiry()?.time())
+    }
+
+    /// Returns the expiry of the material, or `None` if it is absent or never expires.
+    #[must_use]
+    pub fn expiry(&self) -> Option<Expiry> {
+        self.import.as_ref()?.expiry
+    }
+
+    /// Returns whether the Region has the material, and nothing suggests that a caller has deleted it.
+    pub(crate) fn is_surely_present(&self) -> bool {
+        self.is_present() && self.expiry() != Some(Expiry::Presumed)
+    }
+}
+
+/// When imported material expires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Expiry {
+    /// A caller may have deleted the material, and data of an earlier version does not show that. It counts as expired
+    /// until a backup, the owner or an operator decides.
+    Presumed,
+    /// The owner has set this time.
+    At(Timestamp),
+}
+
+impl Expiry {
+    /// Returns the time from which the material is unusable. For a presumed expiry it has passed on every clock, even on a
+    /// steady clock that is days behind because all machines were off.
+    #[must_use]
+    pub const fn time(self) -> Timestamp {
+        match self {
+            Self::Presumed => Timestamp::from_millis(0),
+            Self::At(time) => time,
+        }
     }
 }
 
@@ -206,7 +239,7 @@ pub struct ImportedMaterial {
     /// Whether the material is present: imported, and neither deleted nor expired since.
     pub present: bool,
     /// When the material expires; `None` if it is absent or never expires.
-    pub expires_at: Option<Timestamp>,
+    pub expiry: Option<Expiry>,
     /// `KeyMaterialDescription` of the last import that had one, initially that of the key set.
     pub description: String,
     /// Whether the material waits for RotateKeyOnDemand, or for a multi-Region key, whether it is staged in the key

@@ -68,22 +68,22 @@ pub enum Property {
     Rotation,
     /// The tag with this name.
     Tag(String),
+    /// A fact about the resource that no request names.
+    Mark(Mark),
+    /// The deletion of imported material in a store that knew no version of the key. No earlier import returns after it.
+    AnyImport,
     /// Whether this version is imported, and when it expires.
     Import(KeyMaterialId),
 }
 
-impl Property {
-    /// The deletion of imported material in a store that knew no version of the key. No earlier import returns after it.
-    pub(crate) const ANY_IMPORT: Self = Self::Import(ANY_VERSION);
-    /// The latest tombstone of a tag that has left the [`KeyStamps`]. No tag has an empty name.
-    const MOVED_TAGS: Self = Self::Tag(String::new());
+/// A fact about a key resource that has only a stamp. It merges like the tombstone of a tag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mark {
+    /// Tombstones of tags up to the stamp have left the [`KeyStamps`].
+    MovedTags,
+    /// The resource [waits for its source](KeyStamps::mark_awaited).
+    Awaited,
 }
-
-/// The tag whose tombstone [marks](KeyStamps::mark_awaited) a resource. No caller can set a tag with this prefix.
-const AWAITED_TAG: &str = "aws:awaited";
-
-/// The ID in [`Property::ANY_IMPORT`]. No material has it, because IDs are hashes.
-pub(crate) const ANY_VERSION: KeyMaterialId = KeyMaterialId::from_bytes([0; 32]);
 
 /// The stamps of a key resource. The store has a row for them only if they differ from [`Self::since`] its creation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -136,15 +136,15 @@ impl KeyStamps {
         self.own.get(property).copied().unwrap_or(self.base)
     }
 
-    /// Records that a resource has no base because its source is still to return, and not because its age was lost. The mark is
-    /// a tombstone, so that 0.3 can read it and the first merge with a base drops it.
+    /// Records that a resource has no base because its source is still to return, and not because its age was lost. The first
+    /// merge with a base drops the mark.
     pub fn mark_awaited(&mut self) {
-        self.own.insert(Property::Tag(AWAITED_TAG.to_owned()), Stamp::UNKNOWN.next_step());
+        self.own.insert(Property::Mark(Mark::Awaited), Stamp::UNKNOWN.next_step());
     }
 
     /// Returns whether the resource continues whichever replica its first source has.
     pub(crate) fn is_awaited(&self) -> bool {
-        self.base == Stamp::UNKNOWN && self.own.contains_key(&Property::Tag(AWAITED_TAG.to_owned()))
+        self.base == Stamp::UNKNOWN && self.own.contains_key(&Property::Mark(Mark::Awaited))
     }
 
     /// Returns the stamp of a rotation schedule that has none of its own. The creation of a replica sets no schedule: the
@@ -167,8 +167,9 @@ impl KeyStamps {
     /// control log copies them, so they must not grow with the names that callers invent.
     pub(crate) fn take_oldest_tombstones(&mut self, record: &KeyRecord) -> Vec<(Removal, Stamp)> {
         let is_tombstone = |property: &Property| match property {
-            Property::Tag(name) => !name.is_empty() && !record.tags.contains_key(name),
-            Property::Import(id) => *id != ANY_VERSION && record.material(id).is_none(),
+            Property::Tag(name) => !record.tags.contains_key(name),
+            Property::Import(id) => record.material(id).is_none(),
+            Property::Mark(_) | Property::AnyImport => false,
             Property::State | Property::Policy | Property::Description | Property::Rotation => false,
         };
         let mut all: Vec<_> = self.own.iter().filter(|(it, _)| is_tombstone(it)).map(|(it, at)| (*at, it)).collect();
@@ -176,7 +177,7 @@ impl KeyStamps {
         all.truncate(all.len().saturating_sub(TOMBSTONES_PER_KEY));
         let latest_tag = all.iter().rfind(|(_, it)| matches!(it, Property::Tag(_))).map(|(stamp, _)| *stamp);
         let oldest: Vec<Property> = all.into_iter().map(|(_, property)| property.clone()).collect();
-        self.own.extend(latest_tag.max(self.moved_tags()).map(|stamp| (Property::MOVED_TAGS, stamp)));
+        self.own.extend(latest_tag.max(self.moved_tags()).map(|stamp| (Property::Mark(Mark::MovedTags), stamp)));
         oldest.iter().filter_map(|it| Removal::of(record.key_id, it).zip(self.own.remove(it))).collect()
     }
 
@@ -196,7 +197,7 @@ impl KeyStamps {
     }
 
     fn moved_tags(&self) -> Option<Stamp> {
-        self.own.get(&Property::MOVED_TAGS).copied()
+        self.own.get(&Property::Mark(Mark::MovedTags)).copied()
     }
 }
 
@@ -224,11 +225,12 @@ impl Removal {
         matches!(self, Self::Tag(key_id, _) | Self::Import(key_id, _) if !key_id.is_multi_region())
     }
 
-    /// Returns the removal of a property, unless every key resource has that property.
+    /// Returns the removal of a property, if that is a tag or an import.
     pub(crate) fn of(key_id: KeyId, property: &Property) -> Option<Self> {
         match property {
             Property::Tag(name) => Some(Self::Tag(key_id, name.clone())),
             Property::Import(id) => Some(Self::Import(key_id, *id)),
+            Property::Mark(_) | Property::AnyImport => None,
             Property::State | Property::Policy | Property::Description | Property::Rotation => None,
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::format::{Format, VERSION, pairs, parse_schedule, rotation_type, schedule, texts};
 use crate::{FormatError, state::v1 as pb};
-use kms_core::regional::{ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
+use kms_core::regional::{Expiry, ImportedMaterial, KeyRecord, Lifecycle, LocalMaterial};
 use kms_types::{NameEpoch, Timestamp};
 use pb::LifecycleState as State;
 use prost::Message;
@@ -110,16 +110,21 @@ fn parse_material(m: &pb::LocalMaterial) -> Result<LocalMaterial, FormatError> {
 fn import(value: &ImportedMaterial) -> pb::ImportedMaterial {
     pb::ImportedMaterial {
         present: value.present,
-        expires_at_ms: value.expires_at.map(Timestamp::millis),
+        expires_at_ms: value.expiry.map(|expiry| expiry.time().millis()),
         description: value.description.clone(),
         pending: value.pending,
     }
 }
 
+/// Reads an expiry. No caller can set one in the past, so the Unix epoch is free for a presumed one.
+const fn parse_expiry(millis: u64) -> Expiry {
+    if millis == 0 { Expiry::Presumed } else { Expiry::At(Timestamp::from_millis(millis)) }
+}
+
 fn parse_import(m: &pb::ImportedMaterial) -> ImportedMaterial {
     ImportedMaterial {
         present: m.present,
-        expires_at: m.expires_at_ms.map(Timestamp::from_millis),
+        expiry: m.expires_at_ms.map(parse_expiry),
         description: m.description.clone(),
         pending: m.pending,
     }

@@ -5,7 +5,7 @@ use crate::format::{Format, VERSION};
 use crate::state::v1::key_stamps::{Own, own};
 use crate::{FormatError, state::v1 as pb};
 use kms_core::disable::DisableOrder;
-use kms_core::regional::{KeyStamps, Lineage, Property, Removal, Stamp};
+use kms_core::regional::{KeyStamps, Lineage, Mark, Property, Removal, Stamp};
 use kms_types::GrantId;
 use prost::Message;
 
@@ -14,16 +14,48 @@ const SINGLE: [Property; 4] = [Property::State, Property::Policy, Property::Desc
 /// Lengths of a key ID and of an account ID in the key of a row.
 const KEY_ID_BYTES: usize = 36;
 const ACCOUNT_BYTES: usize = 12;
+/// Marks are stored as tombstones of tags that no caller can set, so that every version since 0.3 reads and merges them.
+const MOVED_TAGS: &str = "";
+const AWAITED: &str = "aws:awaited";
+/// [`Property::AnyImport`] is stored as an import of this ID. No material has it, because IDs are hashes.
+const ANY_VERSION: [u8; 32] = [0; 32];
+
+fn property_message(property: &Property) -> Option<own::Property> {
+    Some(match property {
+        Property::Tag(name) => own::Property::Tag(name.clone()),
+        Property::Mark(Mark::MovedTags) => own::Property::Tag(MOVED_TAGS.to_owned()),
+        Property::Mark(Mark::Awaited) => own::Property::Tag(AWAITED.to_owned()),
+        Property::AnyImport => own::Property::ImportedMaterialId(ANY_VERSION.to_vec()),
+        Property::Import(id) => own::Property::ImportedMaterialId(id.as_bytes().to_vec()),
+        single => own::Property::Single((1..).zip(&SINGLE).find(|(_, known)| *known == single)?.0),
+    })
+}
+
+fn parse_property(m: own::Property) -> Result<Property, FormatError> {
+    Ok(match m {
+        own::Property::Single(code) => F.required((1..).zip(SINGLE).find(|(known, _)| *known == code), "property")?.1,
+        own::Property::Tag(name) if name == MOVED_TAGS => Property::Mark(Mark::MovedTags),
+        own::Property::Tag(name) if name == AWAITED => Property::Mark(Mark::Awaited),
+        own::Property::Tag(name) => Property::Tag(name),
+        own::Property::ImportedMaterialId(id) if id == ANY_VERSION => Property::AnyImport,
+        own::Property::ImportedMaterialId(id) => Property::Import(F.material_id(&id)?),
+    })
+}
+
+/// Returns the place of a stamp in a row: single properties, then tags by name, then imports by ID.
+fn stored_order(stamp: &Own) -> (u8, &[u8]) {
+    match &stamp.property {
+        None | Some(own::Property::Single(_)) => (0, &[]),
+        Some(own::Property::Tag(name)) => (1, name.as_bytes()),
+        Some(own::Property::ImportedMaterialId(id)) => (2, id),
+    }
+}
 
 pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
-    let own = stamps.own.iter().map(|(property, stamp)| {
-        let property = match property {
-            Property::Tag(name) => Some(own::Property::Tag(name.clone())),
-            Property::Import(id) => Some(own::Property::ImportedMaterialId(id.as_bytes().to_vec())),
-            single => (1..).zip(&SINGLE).find(|(_, it)| *it == single).map(|(code, _)| own::Property::Single(code)),
-        };
-        Own { property, stamp: stamp.0 }
-    });
+    let own = stamps.own.iter().map(|(property, stamp)| Own { property: property_message(property), stamp: stamp.0 });
+    let mut own: Vec<Own> = own.collect();
+    own.sort_by(|a, b| stored_order(a).cmp(&stored_order(b)));
+
     let KeyStamps { base, listed, waits_disabled, lineage, .. } = *stamps;
     let lineage = lineage.map(|it| pb::key_stamps::Lineage {
         began: it.began.0,
@@ -34,7 +66,7 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
         format: VERSION,
         base: base.0,
         listed: listed.0,
-        own: own.collect(),
+        own,
         waits_disabled,
         disable_order: stamps.disable_order.0,
         lineage,
@@ -43,14 +75,8 @@ pub(crate) fn message(stamps: &KeyStamps) -> pb::KeyStamps {
 
 pub(crate) fn parse(m: pb::KeyStamps) -> Result<KeyStamps, FormatError> {
     F.version(m.format)?;
-    let own = m.own.into_iter().map(|own| {
-        let property = match F.required(own.property, "property")? {
-            own::Property::Single(code) => F.required((1..).zip(SINGLE).find(|(it, _)| *it == code), "property")?.1,
-            own::Property::Tag(name) => Property::Tag(name),
-            own::Property::ImportedMaterialId(id) => Property::Import(F.material_id(&id)?),
-        };
-        Ok((property, Stamp(own.stamp)))
-    });
+    let own =
+        m.own.into_iter().map(|own| Ok((parse_property(F.required(own.property, "property")?)?, Stamp(own.stamp))));
     let own = own.collect::<Result<_, FormatError>>()?;
     let lineage = m.lineage.map(|it| Lineage {
         began: Stamp(it.began),

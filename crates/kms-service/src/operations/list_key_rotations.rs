@@ -193,6 +193,6 @@ fn imported(entry: &KeyEntry, id: &KeyMaterialId) -> Option<ImportedVersion> {
     Some(ImportedVersion {
         is_imported: here.is_some_and(LocalMaterial::is_present),
         description: import.map(|import| import.description.clone()).unwrap_or_default(),
-        valid_to: import.and_then(|import| import.expires_at),
+        valid_to: here.and_then(LocalMaterial::expires_at),
     })
 }

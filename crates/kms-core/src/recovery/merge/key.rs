@@ -5,7 +5,7 @@ use super::{Replica, keep_greater};
 use crate::RotationSchedule;
 use crate::disable::DisableOrder;
 use crate::regional::{
-    ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Property, Removal, Stamp,
+    Expiry, ImportedMaterial, KeyRecord, KeyStamps, Lifecycle, Lineage, LocalMaterial, Mark, Property, Removal, Stamp,
 };
 use kms_types::{AccountId, KeyId, KeyMaterialId, KeySpec, KeyUsage, NameEpoch, Origin, RotationType, Timestamp};
 use std::collections::BTreeMap;
@@ -34,7 +34,10 @@ pub(crate) struct KeyCells {
     description: Cell<String>,
     rotation: Cell<Option<RotationSchedule>>,
     tags: BTreeMap<String, Cell<Option<String>>>,
+    marks: BTreeMap<Mark, Stamp>,
     versions: BTreeMap<KeyMaterialId, Version>,
+    /// See [`Property::AnyImport`].
+    pub(crate) any_import: Option<Stamp>,
     pub(crate) imports: BTreeMap<KeyMaterialId, Cell<Import>>,
     on_demand_rotations: u32,
 }
@@ -62,7 +65,7 @@ struct Version {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Import {
     pub(crate) is_present: bool,
-    expires_at: Option<Timestamp>,
+    expiry: Option<Expiry>,
     description: String,
 }
 
@@ -90,13 +93,17 @@ impl KeyCells {
             description: cell(stamps.of(&Property::Description), record.description.clone()),
             rotation: cell(scheduled, record.rotation),
             tags: BTreeMap::new(),
+            marks: BTreeMap::new(),
             versions: BTreeMap::new(),
+            any_import: None,
             imports: BTreeMap::new(),
             on_demand_rotations: record.on_demand_rotations,
         };
         for (property, stamp) in &stamps.own {
             match property {
                 Property::Tag(name) => drop(cells.tags.insert(name.clone(), cell(*stamp, None))),
+                Property::Mark(mark) => drop(cells.marks.insert(*mark, *stamp)),
+                Property::AnyImport => cells.any_import = Some(*stamp),
                 Property::Import(id) => drop(cells.imports.insert(*id, cell(*stamp, Import::default()))),
                 Property::State | Property::Policy | Property::Description | Property::Rotation => {}
             }
@@ -111,13 +118,12 @@ impl KeyCells {
             // The list decides, also if the clock has gone back between two rotations.
             order = if is_settled { at.max(order.next_step()) } else { at };
             cells.versions.insert(material_id, Version { is_settled, order, created_at, rotation });
-            if let Some(ImportedMaterial { present, expires_at, description, .. }) = version.import.as_deref() {
+            if let Some(ImportedMaterial { present, expiry, description, .. }) = version.import.as_deref() {
                 let known = cells
                     .imports
                     .entry(material_id)
                     .or_insert(cell(stamps.of_import(&key_id, *present), Import::default()));
-                known.value =
-                    Import { is_present: *present, expires_at: *expires_at, description: description.clone() };
+                known.value = Import { is_present: *present, expiry: *expiry, description: description.clone() };
             }
         }
         cells
@@ -150,6 +156,7 @@ impl KeyCells {
             }
         }
         self.tags.retain(|_, cell| !period.contains(&cell.stamp));
+        self.marks.retain(|_, stamp| !period.contains(stamp));
     }
 
     pub(crate) fn merge(&mut self, other: Self) {
@@ -172,6 +179,8 @@ impl KeyCells {
         keep(&mut self.description, other.description);
         keep(&mut self.rotation, other.rotation);
         keep(&mut self.on_demand_rotations, other.on_demand_rotations);
+        keep(&mut self.any_import, other.any_import);
+        other.marks.into_iter().for_each(|(mark, stamp)| keep_greater(&mut self.marks, mark, stamp));
         other.tags.into_iter().for_each(|(name, cell)| keep_greater(&mut self.tags, name, cell));
         other.versions.into_iter().for_each(|(id, version)| keep_greater(&mut self.versions, id, version));
         other.imports.into_iter().for_each(|(id, cell)| keep_greater(&mut self.imports, id, cell));
@@ -201,6 +210,7 @@ impl KeyCells {
     /// Drops the tags and pending versions of which other cells know nothing, because those may have lost the tombstones.
     pub(crate) fn keep_removable_of(&mut self, other: &Self) {
         self.tags.retain(|name, _| other.tags.contains_key(name));
+        self.marks.retain(|mark, _| other.marks.contains_key(mark));
         self.versions.retain(|id, version| version.is_settled || other.versions.contains_key(id));
     }
 
@@ -214,8 +224,8 @@ impl KeyCells {
 
     /// Takes the key state, policy, description, schedule and tags of other cells, so that a merge with those keeps them.
     pub(crate) fn take_properties(&mut self, other: &Self) {
-        let Self { resource, listed, versions, imports, on_demand_rotations, .. } = self.clone();
-        *self = Self { resource, listed, versions, imports, on_demand_rotations, ..other.clone() };
+        let Self { resource, listed, versions, any_import, imports, on_demand_rotations, .. } = self.clone();
+        *self = Self { resource, listed, versions, any_import, imports, on_demand_rotations, ..other.clone() };
     }
 
     /// Takes one value of other cells, with the step after its present stamp. The replaced value then loses every merge.
@@ -240,6 +250,8 @@ impl KeyCells {
                 }
             }
             Property::Rotation => take(&mut self.rotation, other.rotation.value),
+            // These have no value.
+            Property::Mark(_) | Property::AnyImport => {}
         }
     }
 
@@ -297,6 +309,13 @@ impl KeyCells {
         ];
         let tags = tags.map(|(name, cell)| (Property::Tag(name.clone()), cell.stamp));
         stamps.own.extend(single.into_iter().chain(tags).filter(|(_, stamp)| *stamp != self.base));
+        let marks = self.marks.iter().filter(|(_, stamp)| **stamp > self.base);
+        stamps.own.extend(marks.map(|(mark, stamp)| (Property::Mark(*mark), *stamp)));
+        if let Some(stamp) = self.any_import
+            && stamp != stamps.of_import(&key_id, false)
+        {
+            stamps.own.insert(Property::AnyImport, stamp);
+        }
         if self.rotation.stamp != stamps.of_no_schedule(&key_id) {
             stamps.own.insert(Property::Rotation, self.rotation.stamp);
         }
@@ -329,7 +348,8 @@ impl KeyCells {
 
     fn with_import(&self, mut version: LocalMaterial) -> LocalMaterial {
         if let Some((import, cell)) = version.import.as_mut().zip(self.imports.get(&version.material_id)) {
-            (import.present, import.expires_at) = (cell.value.is_present, cell.value.expires_at);
+            import.present = cell.value.is_present;
+            import.expiry = cell.value.expiry;
             // A bare tombstone has no description.
             if import.present || !cell.value.description.is_empty() {
                 import.description.clone_from(&cell.value.description);

@@ -161,9 +161,9 @@ pub(crate) fn later_replica(one: Option<Lineage>, other: Option<Lineage>) -> Opt
 /// Returns whether the present value of a property can give access. Policies can depend on tags.
 pub(super) fn may_give_access(property: &Property, state: Lifecycle) -> bool {
     match property {
-        Property::Policy | Property::Tag(_) => true,
+        Property::Policy | Property::Tag(_) | Property::Mark(_) => true,
         Property::State => state == Lifecycle::Enabled,
-        Property::Description | Property::Rotation | Property::Import(_) => false,
+        Property::Description | Property::Rotation | Property::AnyImport | Property::Import(_) => false,
     }
 }
 

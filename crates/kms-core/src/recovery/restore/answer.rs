@@ -144,7 +144,7 @@ impl Restorer {
 /// Returns a deleted replica as a source of the stored one, which adds nothing but key material.
 fn material_only(key: &KeyBackup, stamps: &KeyStamps, (stored, own): (&KeyRecord, &KeyStamps)) -> KeyBackup {
     let mut own = KeyStamps { listed: Stamp::UNKNOWN, ..own.clone() };
-    own.own.retain(|property, _| !matches!(property, Property::Import(_)));
+    own.own.retain(|property, _| !matches!(property, Property::AnyImport | Property::Import(_)));
     own.own.extend(imports(&key.record, stamps));
     let record = KeyRecord { materials: key.record.materials.clone(), ..stored.clone() }.into();
     KeyBackup { record, stamps: Some(own), aliases: Vec::new(), grants: Vec::new(), ..key.clone() }
@@ -161,7 +161,9 @@ fn replacement(
     // A base at the beginning would record it, and so prove that the successor's own backups are of a former replica.
     let base = began.replaced_at(began.time());
     let mut later = KeyStamps { base, listed: base, lineage: None, ..stamps.clone() };
-    later.own.retain(|property, stamp| *stamp > base || matches!(property, Property::Rotation | Property::Import(_)));
+    later.own.retain(|property, stamp| {
+        *stamp > base || matches!(property, Property::Rotation | Property::AnyImport | Property::Import(_))
+    });
     later.own.extend(imports(&key.record, stamps));
     if stored.lifecycle != Lifecycle::Enabled {
         // Only a later request enables the key.

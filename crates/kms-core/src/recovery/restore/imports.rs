@@ -3,8 +3,8 @@
 use super::{Obstacle, Present, Restorer, Stamping};
 use crate::control::ControlState;
 use crate::recovery::merge::{Cell, KeyCells};
-use crate::recovery::unstamped::{self, PRESUMED_EXPIRY};
-use crate::regional::{ANY_VERSION, KeyRecord, KeyStamps, LocalMaterial, Property, Removal, Stamp};
+use crate::recovery::unstamped;
+use crate::regional::{Expiry, KeyRecord, KeyStamps, LocalMaterial, Property, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
 
 impl Restorer {
@@ -23,8 +23,8 @@ impl Restorer {
             let id = existing.material(&version.material_id).filter(|it| !it.is_present())?.material_id;
             let had = Some(saved_stamps.of(&Property::Import(id)));
             let is_deleted =
-                [Property::Import(id), Property::ANY_IMPORT].iter().any(|it| stamps.own.get(it).copied() > had);
-            let has_expired = version.expires_at().is_some_and(|at| at != PRESUMED_EXPIRY && at <= reported_at);
+                [Property::Import(id), Property::AnyImport].iter().any(|it| stamps.own.get(it).copied() > had);
+            let has_expired = matches!(version.expiry(), Some(Expiry::At(at)) if at <= reported_at);
             (!is_deleted && !has_expired).then_some(Obstacle::UnexplainedImport(id))
         })
     }
@@ -36,7 +36,7 @@ impl Restorer {
             return None;
         }
         let held = existing.dates().filter(|date| present.regional.is_held(date));
-        let presumed = held.filter(|date| unstamped::is_presumed(&self.region, present.control, date));
+        let presumed = held.filter(|date| unstamped::is_presumed(&self.region, present.control, existing, date));
         presumed.filter_map(|date| date.material_id).find(|id| saved.has_material(id))
     }
 
@@ -72,8 +72,7 @@ impl Restorer {
         let stamps = present.regional.stamps(existing);
         // An import from before belongs to an earlier replica. A folder can have both replicas.
         let began = stamps.listed.min(stamps.base).max(saved_stamps.listed.min(Stamp::at(saved.created_at)));
-        let any = [own, &*offered].map(|cells| cells.imports.get(&ANY_VERSION).map(|cell| cell.stamp));
-        let any = any.into_iter().flatten().max().unwrap_or_default();
+        let any = own.any_import.max(offered.any_import).unwrap_or_default();
         for (id, cell) in
             offered.imports.iter_mut().filter(|(id, it)| it.value.is_present && !existing.has_material(id))
         {

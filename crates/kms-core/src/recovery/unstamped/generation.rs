@@ -1,7 +1,7 @@
 //! Reads the files that one store has written to a backup folder without stamps. Each record has its time, which becomes
 //! the stamp of what the record changes.
 
-use super::{PRESUMED_EXPIRY, differences, is_recovered};
+use super::{differences, is_recovered};
 use crate::recovery::merge::Cells;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Timestamp};
@@ -143,8 +143,5 @@ impl LostImports {
 /// Returns the imports that a store reports to the control log.
 fn imports(state: &RegionalState) -> BTreeSet<KeyMaterialId> {
     let versions = state.multi_region_keys().filter_map(|key_id| state.key(key_id)).flat_map(|it| &it.materials);
-    versions
-        .filter(|it| it.import.is_some() && it.is_present() && it.expires_at() != Some(PRESUMED_EXPIRY))
-        .map(|it| it.material_id)
-        .collect()
+    versions.filter(|it| it.import.is_some() && it.is_surely_present()).map(|it| it.material_id).collect()
 }

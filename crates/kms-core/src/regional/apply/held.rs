@@ -24,7 +24,7 @@ impl RegionalState {
                 import::forget_switch(&mut record);
             }
             let versions = record.materials.iter_mut().filter(|version| Some(version.material_id) == date.material_id);
-            versions.filter_map(|version| version.import.as_mut()).for_each(|import| import.expires_at = None);
+            versions.filter_map(|version| version.import.as_mut()).for_each(|import| import.expiry = None);
             records.insert(date.key_id, record);
         }
         Ok(records.into_values().map(put).collect())

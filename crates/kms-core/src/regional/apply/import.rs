@@ -5,8 +5,8 @@
 
 use super::{Step, put};
 use crate::regional::{
-    ExpectMaterial, ImportMaterial, ImportedMaterial, KeyDate, KeyRecord, Lifecycle, LocalMaterial, RegionalChange,
-    RegionalRefusal, RegionalState,
+    ExpectMaterial, Expiry, ImportMaterial, ImportedMaterial, KeyDate, KeyRecord, Lifecycle, LocalMaterial,
+    RegionalChange, RegionalRefusal, RegionalState,
 };
 use kms_types::{ImportType, KeyId, KeyMaterialId, KeySpec, KeyState, KmsOperation, Origin, RotationType, Timestamp};
 
@@ -27,7 +27,7 @@ impl RegionalState {
         };
         if let Some(import) = &mut version.import {
             import.present = true;
-            import.expires_at = body.expires_at;
+            import.expiry = body.expires_at.map(Expiry::At);
             if let Some(description) = &body.description {
                 import.description.clone_from(description);
             }
@@ -90,7 +90,7 @@ impl RegionalState {
             rotation: None,
             import: Some(Box::new(ImportedMaterial {
                 present: false,
-                expires_at: None,
+                expiry: None,
                 description: body.description.clone(),
                 pending: body.pending,
             })),
@@ -174,7 +174,7 @@ fn remove_bytes(mut record: KeyRecord, material_id: &KeyMaterialId) -> Vec<Regio
     let version = record.materials.iter_mut().find(|m| m.material_id == *material_id);
     if let Some(import) = version.and_then(|m| m.import.as_mut()) {
         import.present = false;
-        import.expires_at = None;
+        import.expiry = None;
     }
     begin_waiting(&mut record, was_waiting);
     vec![RegionalChange::DeleteMaterial(record.key_id, *material_id), put(record)]

@@ -106,7 +106,7 @@ impl RegionalState {
             }
             Body::DeleteImportedMaterial { key_id, material_id } => {
                 let current = || Some(self.key(key_id)?.current_material()?.material_id);
-                (key_id, material_id.or_else(current).map_or(Property::ANY_IMPORT, Property::Import), Request)
+                (key_id, material_id.or_else(current).map_or(Property::AnyImport, Property::Import), Request)
             }
             Body::Tag(key_id, tags) => return tags.keys().map(|name| tag(key_id, name)).collect(),
             Body::Untag(key_id, names) => {
@@ -144,7 +144,7 @@ impl RegionalState {
             set.push((Property::State, Cause::Request));
         }
         for (property, cause) in set {
-            let any = stamps.own.get(&Property::ANY_IMPORT).filter(|_| matches!(property, Property::Import(_)));
+            let any = stamps.own.get(&Property::AnyImport).filter(|_| matches!(property, Property::Import(_)));
             let removed = self.tombstone_of(old.key_id, &property);
             let last = stamps.of(&property).max(any.copied().max(removed).unwrap_or_default());
             stamps.own.insert(property, if cause == Cause::Request { last.replaced_at(now) } else { last.next_step() });

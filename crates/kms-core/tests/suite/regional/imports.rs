@@ -242,7 +242,7 @@ fn a_re_import_renews_the_expiry_and_keeps_the_description() {
     assert_eq!(region.state.expiries_due(at(100)).collect::<Vec<_>>(), [(key(1), material(1).material_id)]);
     region.does(described(None, None));
     let import = region.key(1).materials[0].import.clone().unwrap();
-    assert_eq!((import.expires_at, import.description.as_str()), (None, "first"));
+    assert_eq!((import.expiry, import.description.as_str()), (None, "first"));
     assert_eq!(region.state.expiries_due(at(u64::MAX)).count(), 0);
     region.does(described(Some("second"), None));
     assert_eq!(region.key(1).materials[0].import.as_ref().unwrap().description, "second");

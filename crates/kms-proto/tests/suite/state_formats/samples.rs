@@ -488,10 +488,14 @@ fn external_key_record() -> KeyRecord {
         rotation: (n == 2).then(|| (RotationType::OnDemand, at(5))),
         import: Some(Box::new(import)),
     };
-    let imported =
-        ImportedMaterial { present: true, expires_at: Some(at(40)), description: "of 2026".to_owned(), pending: false };
-    let deleted = ImportedMaterial { present: false, expires_at: None, ..imported.clone() };
-    let waiting = ImportedMaterial { present: true, expires_at: None, description: String::new(), pending: true };
+    let imported = ImportedMaterial {
+        present: true,
+        expiry: Some(kms_core::regional::Expiry::At(at(40))),
+        description: "of 2026".to_owned(),
+        pending: false,
+    };
+    let deleted = ImportedMaterial { present: false, expiry: None, ..imported.clone() };
+    let waiting = ImportedMaterial { present: true, expiry: None, description: String::new(), pending: true };
     KeyRecord {
         origin: Origin::External,
         materials: vec![version(1, imported), version(2, deleted), version(3, waiting)],

@@ -124,3 +124,26 @@ pub(crate) fn regional_row() -> impl Strategy<Value = RegionalChange> {
         stamp().prop_map(RegionalChange::PutUnstampedUntil),
     ]
 }
+
+#[test]
+fn marks_are_stored_as_the_tags_and_the_import_that_earlier_versions_know() {
+    use kms_core::regional::Mark;
+    use kms_proto::regional_codec::{change_to_row, row_to_change};
+    use kms_proto::state::v1::{self as pb, key_stamps::own};
+    use prost::Message as _;
+
+    let tag = |name: &str| Property::Tag(name.to_owned());
+    let marks = [Property::Mark(Mark::Awaited), Property::Mark(Mark::MovedTags), Property::AnyImport];
+    let properties = marks.into_iter().chain([tag("Team"), tag("team"), Property::Import(material(1))]);
+    let stamps = KeyStamps { own: properties.map(|property| (property, Stamp(7))).collect(), ..KeyStamps::default() };
+    let change = RegionalChange::PutStamps(single(), stamps.into());
+
+    let row = change_to_row(&change);
+    let value = row.value.unwrap();
+    let stored = pb::KeyStamps::decode(value.as_slice()).unwrap().own.into_iter().map(|own| own.property.unwrap());
+
+    let tags = ["", "Team", "aws:awaited", "team"].map(|name| own::Property::Tag(name.to_owned()));
+    let imports = [[0; 32], *material(1).as_bytes()].map(|id| own::Property::ImportedMaterialId(id.to_vec()));
+    assert_eq!(stored.collect::<Vec<_>>(), [tags.as_slice(), &imports].concat());
+    assert_eq!(row_to_change(&row.key, &value).unwrap(), change);
+}

@@ -11,8 +11,8 @@ use kms_core::control::{
 };
 use kms_core::disable::DisableOrder;
 use kms_core::regional::{
-    AliasRecord, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse, Lifecycle,
-    LocalMaterial, NewMaterial, RegionalChange,
+    AliasRecord, Expiry, GrantConstraints, GrantPrincipal, GrantRecord, ImportedMaterial, KeyRecord, LastUse,
+    Lifecycle, LocalMaterial, NewMaterial, RegionalChange,
 };
 use kms_types::{
     AccountId, AliasName, GrantId, GrantOperation, KeyId, KeyMaterialId, KeySpec, KeyUsage, KmsOperation, NameEpoch,
@@ -388,7 +388,8 @@ fn record() -> impl Strategy<Value = RegionalChange> {
 fn import() -> impl Strategy<Value = Box<ImportedMaterial>> {
     (any::<bool>(), option::of(time()), ".{0,8}", any::<bool>()).prop_map(
         |(present, expires_at, description, pending)| {
-            ImportedMaterial { present, expires_at, description, pending }.into()
+            let expiry = expires_at.map(|at| if at.millis() == 0 { Expiry::Presumed } else { Expiry::At(at) });
+            ImportedMaterial { present, expiry, description, pending }.into()
         },
     )
 }

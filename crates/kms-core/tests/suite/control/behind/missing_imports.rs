@@ -226,7 +226,7 @@ fn an_expiry_that_0_2_has_presumed_holds_on_every_clock_and_for_the_next_copy() 
     site.state = copy.0.clone();
     site.settle();
     let mut record = site.record(key()).clone();
-    record.materials[0].import.as_mut().unwrap().expires_at = Some(mark.at);
+    record.materials[0].import.as_mut().unwrap().expiry = Some(kms_core::regional::Expiry::At(mark.at));
     for row in [
         RegionalChange::PutKey(record.clone().into()),
         RegionalChange::PutHeldDate(record.dates().next().unwrap()),
