@@ -2,10 +2,11 @@
 
 use crate::ReadError;
 use crate::file::{BackupFile, Next, Opening};
-use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
 use kms_core::recovery::restore::Source;
 use kms_crypto::KeyMaterial;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, BackupItem};
+use kms_proto::coverage_codec;
 use kms_types::{KeyId, KeyMaterialId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -33,8 +34,8 @@ pub struct Backup {
     pub shared: Vec<SharedBackup>,
     /// The material of the keys.
     pub materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
-    /// The names and lengths of the files of a folder that this has whole.
-    pub files: Vec<(String, u64)>,
+    /// The files of a folder that this has whole, and the positions that it has reached.
+    pub coverage: Coverage,
 }
 
 impl Backup {
@@ -45,7 +46,7 @@ impl Backup {
     pub fn read(input: impl Read, opening: Opening<'_>) -> Result<Self, ReadError> {
         let mut file = BackupFile::open(input, opening)?;
         let (mut source, mut shared) = (Source::default(), SharedBackup::default());
-        let (mut materials, mut files, mut policies) = (BTreeMap::new(), Vec::new(), BTreeSet::<Arc<str>>::new());
+        let (mut materials, mut entries, mut policies) = (BTreeMap::new(), Vec::new(), BTreeSet::<Arc<str>>::new());
         let (end, digest) = loop {
             let (item, secrets) = match file.next()? {
                 Next::Item(item, secrets) => (*item, secrets),
@@ -54,7 +55,7 @@ impl Backup {
             match item {
                 BackupItem::Shared(part) => part.rows().for_each(|row| shared.absorb(&row)),
                 BackupItem::Removals(removals) => source.removals.extend(removals),
-                BackupItem::Coverage(covered) => files.extend(covered),
+                BackupItem::Coverage(covered) => entries.extend(covered),
                 BackupItem::Key(mut key) => {
                     let key_id = key.record.key_id;
                     materials.extend(secrets.into_iter().map(|(id, material)| ((key_id, id), material)));
@@ -73,7 +74,8 @@ impl Backup {
         if end.keys != source.keys.len() as u64 {
             return Err(ReadError::Damaged(format!("the file has {} keys instead of {}", source.keys.len(), end.keys)));
         }
-        Ok(Self { signed: Signed { header: file.header, digest, end }, source, shared: vec![shared], materials, files })
+        let signed = Signed { header: file.header, digest, end };
+        Ok(Self { signed, source, shared: vec![shared], materials, coverage: coverage_codec::decode(entries) })
     }
 
     /// Returns whether the file has stamps of its own; see `kms_core::recovery::unstamped`.

@@ -6,7 +6,8 @@
 mod sum;
 
 use crate::changes::ChangesFile;
-use crate::{Backup, FolderFile, Generation, Kind, Opening, Reach, ReadError, RegionFiles, Signed};
+use crate::{Backup, FolderFile, Generation, Kind, Opening, ReadError, RegionFiles, Signed};
+use kms_core::recovery::backup::{Coverage, Reach};
 use kms_crypto::KeyMaterial;
 use kms_proto::folder_codec::FolderChange;
 use kms_types::Timestamp;
@@ -65,7 +66,7 @@ struct Opened {
     signed: Signed,
     content: Content,
     /// This file, and the files and positions that it covers, unless it is damaged or the changes beside it are missing.
-    whole: Vec<(String, u64)>,
+    whole: Coverage,
 }
 
 enum Content {
@@ -99,11 +100,11 @@ impl FolderReader<'_> {
                         let text = format!("{} is missing", self.files.name(missing));
                         folder.damage.extend((!folder.damage.contains(&text)).then_some(text));
                         // No listing shows the missing file, so only this one can keep its generation from counting as merged.
-                        read.whole.clear();
+                        read.whole = Coverage::default();
                     }
                     let is_trusted = (self.is_own)(&read.signed) == Some(true);
                     let key = (!is_trusted).then_some(read.signed.end.signing_key_id);
-                    for (name, bytes) in &read.whole {
+                    for (name, bytes) in &read.whole.files {
                         covered.entry(name.clone()).or_insert((*bytes, key));
                     }
                     opened.push(read);
@@ -150,23 +151,24 @@ impl FolderReader<'_> {
                 return Ok(None);
             }
         }
-        let (input, mut whole) = (BufReader::new(Watched(input, self.progress)), vec![(name.clone(), bytes)]);
+        let input = BufReader::new(Watched(input, self.progress));
+        let mut whole = Coverage { files: vec![(name.clone(), bytes)], positions: Vec::new() };
         let (signed, content) = if file.kind == Kind::Changes {
             let ((mut changes, signed), mut records) = (ChangesFile::open(input, self.opening)?, Vec::new());
             let outcome =
                 std::iter::from_fn(|| changes.next().transpose()).try_for_each(|it| it.map(|it| records.push(it)));
             let at = records.last().map_or(signed.header.origin.taken_at, |(at, ..)| *at);
-            whole.extend(Reach { batch: changes.position.batches, at }.as_files(file.generation.id));
+            whole.positions.push((file.generation.id, Reach { batch: changes.position.batches, at }));
             if let Err(error) = outcome {
                 let ReadError::Damaged(why) = error else { return Err(error) };
                 folder.damage.push(format!("{name}: {why}"));
-                whole.clear();
+                whole = Coverage::default();
             }
             folder.torn.extend(changes.is_torn.then_some(name));
             (signed, Content::Changes(records))
         } else {
             let mut backup = Backup::read(input, self.opening)?;
-            whole.append(&mut backup.files);
+            whole.add(std::mem::take(&mut backup.coverage));
             (backup.signed.clone(), Content::Full(Box::new(backup)))
         };
         let (header, files) = (&signed.header, self.files);

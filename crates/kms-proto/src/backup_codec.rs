@@ -3,7 +3,7 @@
 //! Decoding accepts exactly the bytes that encoding writes. The rows of a key are encoded as in the store.
 
 use crate::format::{Format, VERSION};
-use crate::{FormatError, control_codec, regional_codec, state::v1 as pb};
+use crate::{FormatError, control_codec, coverage_codec, regional_codec, state::v1 as pb};
 use kms_core::control::{ControlChange, KeySet};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
 use kms_core::regional::{RegionalChange, Removal, Stamp};
@@ -63,9 +63,8 @@ pub enum BackupItem {
     Shared(Box<SharedBackup>),
     /// Tombstones.
     Removals(Vec<(Removal, Stamp)>),
-    /// The names and lengths of other files in the folder whose whole contents this one has, and the positions that it
-    /// has reached in the same form.
-    Coverage(Vec<(String, u64)>),
+    /// A part of what this file covers; see [`coverage_codec`].
+    Coverage(Vec<coverage_codec::Entry>),
     /// A key, or a part of one.
     Key(KeyBackup),
 }

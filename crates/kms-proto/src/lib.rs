@@ -5,6 +5,7 @@
 
 pub mod backup_codec;
 pub mod control_codec;
+pub mod coverage_codec;
 pub mod folder_codec;
 mod format;
 mod generated;

@@ -2,7 +2,7 @@
 
 use super::{Content, Opened};
 use crate::{Backup, FolderFile, ReadError, Signed};
-use kms_core::recovery::backup::{KeyBackup, SharedBackup};
+use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
 use kms_core::recovery::restore::{FolderMerge, Replay, keep_latest};
 use kms_core::recovery::unstamped;
 use kms_core::regional::{RegionalChange, RegionalState};
@@ -21,7 +21,7 @@ pub(super) struct Sum {
     written_at: Timestamp,
     merge: FolderMerge,
     materials: BTreeMap<(KeyId, KeyMaterialId), KeyMaterial>,
-    files: Vec<(String, u64)>,
+    coverage: Coverage,
     shared: Vec<SharedBackup>,
     /// The last file, and what has been read of its store.
     open: Option<(FolderFile, Rows)>,
@@ -38,13 +38,13 @@ enum Rows {
 
 impl Sum {
     pub(super) fn new(signed: Signed) -> Self {
-        let (merge, materials, files, shared) = Default::default();
+        let (merge, materials, coverage, shared) = Default::default();
         Self {
             signed,
             written_at: Timestamp::default(),
             merge,
             materials,
-            files,
+            coverage,
             shared,
             open: None,
             shared_rows: None,
@@ -81,18 +81,18 @@ impl Sum {
             Content::Changes(records) => records.into_iter().for_each(|record| self.change(record, &mut rows)),
         }
         (self.signed, self.open) = (signed, Some((file, rows)));
-        self.files.extend(whole);
+        self.coverage.add(whole);
         Ok(())
     }
 
     pub(super) fn finish(mut self) -> Result<Backup, ReadError> {
         self.end_rows();
         self.end_shared()?;
-        let Self { mut signed, written_at, merge, shared, materials, files, .. } = self;
+        let Self { mut signed, written_at, merge, shared, materials, coverage, .. } = self;
         // A backup has what happened before its time.
         signed.header.origin.taken_at = written_at.plus(Duration::from_millis(1));
         let source = merge.finish();
-        Ok(Backup { signed, source, shared, materials, files })
+        Ok(Backup { signed, source, shared, materials, coverage })
     }
 
     fn full(&mut self, mut backup: Backup, rows: &mut Rows) -> Result<(), ReadError> {

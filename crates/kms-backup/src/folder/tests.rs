@@ -118,9 +118,9 @@ impl Site {
     }
 }
 
-/// Returns the names of the files that a source covers, without its positions.
+/// Returns the names of the files that a source covers.
 fn files(backup: &Backup) -> Vec<&str> {
-    backup.files.iter().map(|(name, _)| name.as_str()).filter(|name| !name.starts_with("position/")).collect()
+    backup.coverage.files.iter().map(|(name, _)| name.as_str()).collect()
 }
 
 #[test]
@@ -129,8 +129,8 @@ fn intact_changes_reach_the_batch_at_their_beginning() {
     site.write_full((1, 1), REGION, &[1], false);
     let changes = file(1, 1, Kind::Changes);
     let batches = Position::read(&mut File::open(site.files.path(changes)).unwrap()).unwrap().batches;
-    let [name, _] = Reach::names(changes.generation.id);
-    assert!(site.read().backups[0].files.contains(&(name, batches)));
+    let positions = site.read().backups.remove(0).coverage.positions;
+    assert!(positions.iter().any(|(generation, reach)| (*generation, reach.batch) == (changes.generation.id, batches)));
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn a_full_backup_does_not_count_as_merged_without_the_changes_after_it() {
     site.write_full((1, 1), REGION, &[1], false);
     assert_eq!(files(&site.read().backups[0]).len(), 2);
     std::fs::remove_file(site.files.path(file(1, 1, Kind::Changes))).unwrap();
-    assert_eq!((site.keys(), &site.read().backups[0].files), (vec![vec![1]], &vec![]));
+    assert_eq!((site.keys(), site.read().backups[0].coverage.is_empty()), (vec![vec![1]], true));
 }
 
 #[test]
@@ -245,7 +245,7 @@ fn a_damaged_file_gives_what_comes_before_the_damage_and_does_not_count_as_merge
     let path = site.files.path(file(1, 1, Kind::Changes));
     std::fs::write(&path, std::fs::read(&path).unwrap().split_last().unwrap().1).unwrap();
     let Folder { backups, damage, .. } = site.read();
-    let merged: Vec<_> = backups[0].files.iter().map(|(name, _)| name.clone()).collect();
+    let merged: Vec<_> = backups[0].coverage.files.iter().map(|(name, _)| name.clone()).collect();
     assert_eq!((numbers(&backups[0]), merged, damage.len()), (vec![1, 2], vec![site.name(1, 1, Kind::Full)], 1));
 }
 

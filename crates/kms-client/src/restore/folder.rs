@@ -4,6 +4,7 @@ use super::{Findings, Names, Options, Source};
 use crate::{Client, ClientError, Result};
 use kms_backup::{Folder, FolderFile, Signed};
 use kms_proto::cluster::v1 as pb;
+use kms_proto::coverage_codec;
 use kms_types::RegionName;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -159,8 +160,8 @@ pub(super) async fn confirm(
     sources: &[Source],
     facts: &FolderFacts,
 ) -> Result<()> {
-    let files = sources.iter().flat_map(|source| &source.backup.files);
-    let files: Vec<_> = files.map(|(name, bytes)| pb::MergedFile { name: name.clone(), bytes: *bytes }).collect();
+    let entries = sources.iter().flat_map(|source| coverage_codec::encode(&source.backup.coverage));
+    let files: Vec<_> = entries.map(|(name, bytes)| pb::MergedFile { name, bytes }).collect();
     let mut service = client.backup_folder(region)?;
     for files in files.chunks(ITEMS_PER_CALL) {
         let request = pb::ConfirmRestoreRequest {

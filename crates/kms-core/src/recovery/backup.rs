@@ -1,8 +1,10 @@
 //! What a backup has of a Region. [`crate::recovery::restore`] decides what returns from it.
 
+mod coverage;
 mod shared;
 mod voucher;
 
+pub use coverage::{Coverage, Reach};
 pub use shared::SharedBackup;
 pub use voucher::Vouchers;
 

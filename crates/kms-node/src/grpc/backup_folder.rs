@@ -9,6 +9,7 @@ use kms_core::recovery::unstamped::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_folder_server::BackupFolder;
+use kms_proto::coverage_codec;
 use kms_proto::folder_codec::decode_amendment;
 use kms_store::StoreError;
 use kms_types::KeyId;
@@ -45,16 +46,16 @@ impl BackupFolderService {
             folder.allow_founding();
             return Ok(pb::ConfirmRestoreResponse {});
         }
-        let files: Vec<_> = request.files.into_iter().map(|file| (file.name, file.bytes)).collect();
-        if files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
+        let merged = coverage_codec::decode(request.files.into_iter().map(|file| (file.name, file.bytes)));
+        if merged.files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
             return Err(Status::invalid_argument("files: not the name of a file"));
         }
         let (at_ms, recorded) = (handles.clock.now().millis(), Arc::clone(&folder));
         let recording = off_thread(move || {
-            if !files.is_empty() {
+            if !merged.is_empty() {
                 let summary = "an operator has run `meridian restore`".to_owned();
                 let merge = pb::FolderMerge { at_ms, summary, problems: Vec::new(), is_partial: request.is_partial };
-                recorded.record_merge(&files, merge, request.keeps_files)?;
+                recorded.record_merge(&merged, merge, request.keeps_files)?;
             }
             if request.ends_wait { give_up(&handles) } else { Ok(()) }
         });

@@ -25,7 +25,8 @@ impl Handles {
 
     /// Returns the period of the changes that the control log knows of, and that this store lacks.
     pub(crate) fn missing_changes(&self) -> Option<Missing> {
-        let (from, until) = self.backups.reached.missing(&self.control.state().positions(self.service.region()))?;
+        let (from, until) =
+            self.backups.reached.missing_period(&self.control.state().positions(self.service.region()))?;
         Some(Missing { from: time(from), until: time(until) })
     }
 

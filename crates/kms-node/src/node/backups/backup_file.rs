@@ -7,13 +7,14 @@ use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_control::ControlNode;
 use kms_core::control::FormatLevel;
-use kms_core::recovery::backup::{BackupOrigin, KeyBackup, SharedBackup};
+use kms_core::recovery::backup::{BackupOrigin, Coverage, KeyBackup, SharedBackup};
 use kms_core::regional::{Removal, Stamp};
 use kms_crypto::{BackupRecipient, BackupSealer, CryptoError, KeyMaterial};
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, BackupItem, encode_end, encode_header, encode_item, encode_key, encode_shared,
     signed_bytes,
 };
+use kms_proto::coverage_codec;
 use kms_service::{Clock, KmsError, Service};
 use kms_types::ClusterId;
 use std::sync::Arc;
@@ -56,7 +57,7 @@ pub(crate) struct Snapshot {
     /// The tombstones but those of grants, which are read from the store later.
     removals: Vec<(Removal, Stamp)>,
     /// The other files of a folder whose contents this state has, and the positions that it has reached.
-    covered: Vec<(String, u64)>,
+    covered: Coverage,
     /// `None` unless this is a file from which the Region restores itself.
     lacking: Option<Lacking>,
 }
@@ -74,13 +75,13 @@ impl Snapshot {
             header.signing_key_id = is_stamped.then(|| source.registration.signer.public().id());
             let removals = regional.removals().filter(|_| is_stamped).map(|(removal, stamp)| (removal.clone(), stamp));
             let (shared, keys) = (SharedBackup::of(control), KeyBackup::all(&header.region, regional, control));
-            Self { header, shared, keys, removals: removals.collect(), covered: Vec::new(), lacking: None }
+            Self { header, shared, keys, removals: removals.collect(), covered: Coverage::default(), lacking: None }
         })
     }
 
     /// Makes this a full backup in the folder. It covers these files, and the Region can open it if it restores itself.
-    pub(crate) fn in_folder(self, mut covered: Vec<(String, u64)>, lacking: Option<Lacking>) -> Self {
-        covered.retain(|_| self.header.signing_key_id.is_some());
+    pub(crate) fn in_folder(self, covered: Coverage, lacking: Option<Lacking>) -> Self {
+        let covered = if self.header.signing_key_id.is_some() { covered } else { Coverage::default() };
         Self { covered, lacking, ..self }
     }
 
@@ -100,7 +101,8 @@ impl Snapshot {
         let (mut sealer, start) = begun.map_err(BackupError::from)?;
         let mut keys = 0_u64;
         sink(&start, keys).await?;
-        let covered = self.covered.chunks(ITEMS_PER_RECORD).map(|files| BackupItem::Coverage(files.to_vec()));
+        let covered = coverage_codec::encode(&self.covered);
+        let covered = covered.chunks(ITEMS_PER_RECORD).map(|entries| BackupItem::Coverage(entries.to_vec()));
         let removals = self.removals.chunks(ITEMS_PER_RECORD).map(|some| BackupItem::Removals(some.to_vec()));
         for item in covered.chain(removals) {
             sink(&sealer.seal(&encode_item(&item), [], entropy).map_err(BackupError::from)?, keys).await?;

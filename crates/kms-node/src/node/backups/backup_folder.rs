@@ -26,7 +26,7 @@ use super::positions::Reached;
 use crate::config::{BackupFolderConfig, NodeConfig};
 use kms_backup::Generation;
 use kms_core::control::{ControlChange, FormatLevel, Positions};
-use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::backup_folder::{Evidence, lacks_import};
 use kms_core::verdict;
 use kms_crypto::BackupRecipient;
@@ -286,7 +286,7 @@ impl BackupFolder {
     /// are never removed, because they have a key that was skipped.
     pub(crate) fn record_merge(
         &self,
-        files: &[(String, u64)],
+        merged: &Coverage,
         merge: FolderMerge,
         keeps_files: bool,
     ) -> Result<(), StoreError> {
@@ -298,16 +298,16 @@ impl BackupFolder {
         }
         // Files are removed a week after this time.
         let at = if keeps_files { u64::MAX } else { merge.at_ms };
-        self.ledger().add_merged(files, Timestamp::from_millis(at))?;
+        self.ledger().add_merged(merged, Timestamp::from_millis(at))?;
         if is_needless {
             return Ok(());
         }
         self.update(|health| {
-            health.has_merged |= !merge.is_partial && !files.is_empty();
+            health.has_merged |= !merge.is_partial && !merged.is_empty();
             health.last_merge = Some(merge);
         });
         // A full backup that covers the files spares the next restore from reading them.
-        self.needs_full.fetch_or(!files.is_empty(), Ordering::AcqRel);
+        self.needs_full.fetch_or(!merged.is_empty(), Ordering::AcqRel);
         Ok(())
     }
 
@@ -362,7 +362,7 @@ impl BackupFolder {
         self.health.send_modify(|health| {
             change(health);
             let recorded = self.recorded();
-            health.evidence.lacks_position = !recorded.0.iter().all(|position| self.reached.has(position));
+            health.evidence.lacks_position = !recorded.0.iter().all(|position| self.reached.includes(position));
             health.evidence.is_suspect = health.suspect_since.is_some();
             health.evidence.lacks_import = health.suspect_since.is_some_and(|since| self.lacks_import(since));
             self.published.set_folder(health.surveys == 0, self.waits(health));

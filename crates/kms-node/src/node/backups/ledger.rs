@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! regional  0x0b GENERATION-ID      batches of a generation that this store has written
-//! node      backup/merged/FILE      bytes of a file that it has merged, and when; also positions ([`kms_backup::Reach`])
+//! node      backup/merged/FILE      bytes of a file that it has merged, and when; also positions ([`coverage_codec`])
 //!           backup/noticed/GEN      bytes of a generation for which it has held its dates
 //!           backup/awaited/GEN      bytes of a generation for which it has begun a wait
 //!           backup/second/ID        a generation that another node has begun beside this one
@@ -13,7 +13,9 @@
 //! Numbers and times in milliseconds have 8 bytes, big endian.
 
 use kms_backup::Generation;
+use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::cluster::v1::FolderMerge;
+use kms_proto::coverage_codec;
 use kms_store::{Keyspace, Store, StoreError, WriteBatch};
 use kms_types::Timestamp;
 use prost::Message as _;
@@ -73,9 +75,12 @@ impl Ledger {
         Ok(row.filter(|[merged, _]| *merged >= bytes).map(|[_, at]| Timestamp::from_millis(at)))
     }
 
-    /// Returns how many bytes of a file this store has merged.
-    pub(super) fn merged_bytes(&self, file: &str) -> Result<u64, StoreError> {
-        Ok(self.numbers(Keyspace::Node, &merged_key(file))?.map_or(0, |[bytes, _]| bytes))
+    /// Returns how far this store has merged a generation.
+    pub(super) fn merged_reach(&self, generation: u64) -> Result<Reach, StoreError> {
+        let [batch, time] = coverage_codec::position_names(generation).map(|name| {
+            Ok::<_, StoreError>(self.numbers(Keyspace::Node, &merged_key(&name))?.map_or(0, |[number, _]| number))
+        });
+        Ok(Reach { batch: batch?, at: Timestamp::from_millis(time?) })
     }
 
     /// Returns whether another node has begun a generation while this store was writing the folder.
@@ -87,9 +92,10 @@ impl Ledger {
         self.0.put_durably(Keyspace::Node, &second_writer_key(generation), &[])
     }
 
-    /// Records that this store has these bytes of these files.
-    pub(super) fn add_merged(&self, files: &[(String, u64)], at: Timestamp) -> Result<(), StoreError> {
-        let (mut batch, mut files) = (WriteBatch::new(), files.to_vec());
+    /// Records that this store has everything that a source covers.
+    pub(super) fn add_merged(&self, merged: &Coverage, at: Timestamp) -> Result<(), StoreError> {
+        let mut batch = WriteBatch::new();
+        let mut files = coverage_codec::encode(merged);
         // Several files name the same position, and the furthest one must be written last.
         files.sort();
         for (file, bytes) in &files {

@@ -1,12 +1,16 @@
-//! How far this store has come in its Region's changes; see [`kms_core::control::Position`].
+//! How far this store has come in its Region's changes.
+//!
+//! Changes are numbered by generation and batch ([`Position`]). A store gets a batch in one of two ways: it makes the change
+//! itself, or it merges a backup that has it. The control log keeps the positions that the Region has reported, so a later store
+//! of the Region compares those *recorded* positions with what it has reached.
 //!
 //! ```text
 //! regional  0x0c    the positions of this store's own latest changes: generation, batch and two times, 8 bytes each
 //! ```
 
 use super::ledger::{Ledger, batches_key};
-use kms_backup::Reach;
 use kms_core::control::{Position, Positions};
+use kms_core::recovery::backup::{Coverage, Reach};
 use kms_proto::regional_codec::Row;
 use kms_store::{Keyspace, StoreError};
 use kms_types::Timestamp;
@@ -19,9 +23,10 @@ const OWN_KEY: &[u8] = &[0x0c];
 #[derive(Debug)]
 pub(crate) struct Reached {
     pub(super) ledger: Ledger,
+    /// The latest changes that callers have made in this store.
     own: Mutex<Positions>,
     /// The generation of this run's changes that miss the folder. It has no files, so only a full backup covers them.
-    missed: u64,
+    unfiled_generation: u64,
 }
 
 impl Reached {
@@ -33,11 +38,11 @@ impl Reached {
             Position { generation, batch, began: Timestamp::from_millis(began), at: Timestamp::from_millis(at) }
         });
         let ledger = Ledger(std::sync::Arc::clone(store));
-        Ok(Self { ledger, own: Mutex::new(Positions(own.collect())), missed: random_id() })
+        Ok(Self { ledger, own: Mutex::new(Positions(own.collect())), unfiled_generation: random_id() })
     }
 
     /// Returns the positions of this store's own latest changes.
-    pub(super) fn own(&self) -> Positions {
+    pub(super) fn own_changes(&self) -> Positions {
         self.own.lock().clone()
     }
 
@@ -51,42 +56,47 @@ impl Reached {
 
     /// Notes a change that has missed the folder. Returns the rows that the store must get with it.
     pub(super) fn note_missed(&self, at: Timestamp) -> Vec<Row> {
-        let batch = self.ledger.batches(self.missed).ok().flatten().unwrap_or_default().saturating_add(1);
-        let counted = Row { key: batches_key(self.missed), value: Some(batch.to_be_bytes().to_vec()) };
-        vec![counted, self.note_change(self.missed, batch, at)]
+        let batch = self.ledger.batches(self.unfiled_generation).ok().flatten().unwrap_or_default().saturating_add(1);
+        let counted = Row { key: batches_key(self.unfiled_generation), value: Some(batch.to_be_bytes().to_vec()) };
+        vec![counted, self.note_change(self.unfiled_generation, batch, at)]
     }
 
     /// Returns how far this store has come in a generation. After an error of the store it claims nothing.
-    fn of(&self, generation: u64) -> Reach {
-        let [batch, at] = Reach::names(generation).map(|name| self.ledger.merged_bytes(&name).unwrap_or_default());
+    fn in_generation(&self, generation: u64) -> Reach {
+        let merged = self.ledger.merged_reach(generation).unwrap_or_default();
         let written = self.ledger.batches(generation).ok().flatten().unwrap_or_default();
-        let own = self.own.lock().of(generation).map(|it| it.at).unwrap_or_default();
-        Reach { batch: batch.max(written), at: own.max(Timestamp::from_millis(at)) }
+        let last_own_change = self.own.lock().of(generation).map(|position| position.at).unwrap_or_default();
+        Reach { batch: merged.batch.max(written), at: merged.at.max(last_own_change) }
     }
 
     /// Returns whether this store has every change up to a position, or an operator has given them up.
-    pub(super) fn has(&self, position: &Position) -> bool {
-        self.of(position.generation).batch >= position.batch
+    pub(super) fn includes(&self, position: &Position) -> bool {
+        self.in_generation(position.generation).batch >= position.batch
     }
 
     /// Returns the period of the changes that the control log knows of and this store lacks.
-    pub(crate) fn missing(&self, recorded: &Positions) -> Option<(Timestamp, Timestamp)> {
-        let lacking = recorded.0.iter().filter(|it| !self.has(it));
-        let periods = lacking.map(|it| (self.of(it.generation).at.max(it.began).min(it.at), it.at));
+    pub(crate) fn missing_period(&self, recorded: &Positions) -> Option<(Timestamp, Timestamp)> {
+        let lacking = recorded.0.iter().filter(|position| !self.includes(position));
+        let periods = lacking.map(|position| {
+            let last_known_change = self.in_generation(position.generation).at;
+            (last_known_change.max(position.began).min(position.at), position.at)
+        });
         periods.reduce(|(from, until), (other_from, other_until)| (from.min(other_from), until.max(other_until)))
     }
 
-    /// Returns what a full backup of the present state covers of the `recorded` positions and of this store's own.
-    pub(super) fn covered(&self, recorded: &Positions) -> Vec<(String, u64)> {
-        let own = self.own();
-        let others = recorded.0.iter().filter(|it| own.of(it.generation).is_none());
-        others.chain(&own.0).flat_map(|it| self.of(it.generation).as_files(it.generation)).collect()
+    /// Returns how far this store has come in the `recorded` generations and in its own. A backup passes that on.
+    pub(super) fn in_each_generation(&self, recorded: &Positions) -> Vec<(u64, Reach)> {
+        let own = self.own_changes();
+        let others = recorded.0.iter().filter(|position| own.of(position.generation).is_none());
+        let generations = others.chain(&own.0).map(|position| position.generation);
+        generations.map(|generation| (generation, self.in_generation(generation))).collect()
     }
 
     /// Counts the `recorded` positions as reached; durable afterwards. The next full backup passes that on.
     pub(crate) fn give_up(&self, recorded: &Positions, now: Timestamp) -> Result<(), StoreError> {
-        let files = recorded.0.iter().flat_map(|it| Reach { batch: it.batch, at: it.at }.as_files(it.generation));
-        self.ledger.add_merged(&files.collect::<Vec<_>>(), now)
+        let reach = |position: &Position| (position.generation, Reach { batch: position.batch, at: position.at });
+        let positions = recorded.0.iter().map(reach).collect();
+        self.ledger.add_merged(&Coverage { files: Vec::new(), positions }, now)
     }
 }
 
@@ -116,20 +126,20 @@ mod tests {
             for row in first.note_missed(at(time)) {
                 store.put_durably(Keyspace::Regional, &row.key, &row.value.unwrap()).unwrap();
             }
-            backups.push(first.covered(&Positions::default()));
+            backups.push(first.in_each_generation(&Positions::default()));
         }
-        let recorded = Reached::open(&store).unwrap().own();
-        assert_eq!((first.missing(&recorded), recorded.0.len()), (None, 1));
+        let recorded = Reached::open(&store).unwrap().own_changes();
+        assert_eq!((first.missing_period(&recorded), recorded.0.len()), (None, 1));
 
         let (_, second) = empty();
-        assert_eq!(second.missing(&recorded), Some((at(5), at(9))));
+        assert_eq!(second.missing_period(&recorded), Some((at(5), at(9))));
         for (backup, is_complete) in backups.iter().zip([false, true]) {
-            second.ledger.add_merged(backup, at(10)).unwrap();
-            assert_eq!(second.missing(&recorded).is_none(), is_complete);
+            second.ledger.add_merged(&Coverage { files: Vec::new(), positions: backup.clone() }, at(10)).unwrap();
+            assert_eq!(second.missing_period(&recorded).is_none(), is_complete);
         }
 
         let (_, third) = empty();
         third.give_up(&recorded, at(10)).unwrap();
-        assert_eq!((third.missing(&recorded), third.covered(&recorded)), (None, backups[1].clone()));
+        assert_eq!((third.missing_period(&recorded), third.in_each_generation(&recorded)), (None, backups[1].clone()));
     }
 }

@@ -11,6 +11,7 @@ use crate::node::membership::catch_up::CaughtUp;
 use crate::signatures::RegionKeys;
 use kms_audit::ServiceEvent;
 use kms_backup::{Generation, RegionFiles};
+use kms_core::recovery::backup::Coverage;
 use kms_core::recovery::backup_folder::FolderEvidence;
 use kms_proto::backup_codec::BackupHeader;
 use kms_proto::cluster::v1::FolderMerge;
@@ -223,7 +224,9 @@ impl Inspector {
             Ok(outcome) => {
                 (found.as_deref().unwrap_or("nothing was missing").to_owned(), outcome.problems(), outcome.merged)
             }
-            Err(error) => ("it was interrupted and will continue".to_owned(), vec![format!("{error:#}")], Vec::new()),
+            Err(error) => {
+                ("it was interrupted and will continue".to_owned(), vec![format!("{error:#}")], Coverage::default())
+            }
         };
         if last.is_none_or(|last| last.problems != problems) {
             let (elapsed_ms, all) = (began.elapsed().as_millis(), problems.join("; "));

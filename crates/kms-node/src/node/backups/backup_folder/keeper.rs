@@ -18,6 +18,7 @@ use crate::node::process::system::SystemEntropy;
 use kms_audit::Signer as _;
 use kms_backup::{FolderFile, Generation, Kind, RegionFiles};
 use kms_core::control::FormatLevel;
+use kms_core::recovery::backup::{Coverage, Reach};
 use kms_crypto::BackupSealer;
 use kms_files::files::NewFile;
 use kms_proto::backup_codec::{BackupEnd, BackupHeader, encode_end, signed_bytes};
@@ -64,8 +65,8 @@ struct Keeper {
 struct Opened {
     changes: FolderFile,
     snapshot: Snapshot,
-    /// The positions that the state has reached, as covered files.
-    positions: Vec<(String, u64)>,
+    /// How far the state has come in each generation.
+    positions: Vec<(u64, Reach)>,
     /// The files whose contents the state has.
     survey: Survey,
 }
@@ -186,7 +187,7 @@ impl Keeper {
         let is_stamped = snapshot.header.signing_key_id.is_some();
         let removable = survey.removable(file, taken_at, is_stamped);
         let covered = survey.covered(file).filter(|it| it.file.kind != Kind::Restored);
-        let covered = covered.map(|it| (self.files.name(it.file), it.bytes)).chain(positions).collect();
+        let covered = Coverage { files: covered.map(|it| (self.files.name(it.file), it.bytes)).collect(), positions };
         snapshot.header = self.marked(snapshot.header);
         let snapshot = snapshot.in_folder(covered, self.lacking(&survey));
         let written = self.write_full(file, snapshot).and_then(|bytes| {
@@ -299,7 +300,7 @@ impl Keeper {
     /// Takes the present state. The caller holds the recorder, so that no batch is in progress.
     fn state_at(&self, changes: FolderFile, survey: Survey) -> Opened {
         // Before the rows, because a merge records its positions after them.
-        let positions = self.folder.reached.covered(&self.folder.recorded());
+        let positions = self.folder.reached.in_each_generation(&self.folder.recorded());
         Opened { changes, positions, snapshot: Snapshot::take(&self.source, &self.folder.recipient), survey }
     }
 

@@ -51,7 +51,7 @@ async fn report(folder: &Arc<BackupFolder>, control: &ControlNode, now: Timestam
         Ok::<_, StoreError>(of_thread.settled_positions())
     });
     let own = own.await??;
-    if let Some(report) = folder.recorded().report(&own, |position| folder.reached.has(position)) {
+    if let Some(report) = folder.recorded().report(&own, |position| folder.reached.includes(position)) {
         control.propose(ControlBody::Recovery(RecoveryBody::ReportPositions(report))).await?;
     }
     Ok(())
@@ -87,12 +87,12 @@ impl BackupFolder {
     }
 
     fn has_unreported(&self) -> bool {
-        self.may_report() && self.recorded().report(&self.reached.own(), |_| false).is_some()
+        self.may_report() && self.recorded().report(&self.reached.own_changes(), |_| false).is_some()
     }
 
     /// Returns whether the store has keys from before it counted its changes, as after an upgrade or with a new folder.
     fn needs_first_position(&self) -> bool {
-        self.reached.own().0.is_empty()
+        self.reached.own_changes().0.is_empty()
             && self.may_report()
             && self.recorded().0.is_empty()
             && self.is_current()
@@ -107,6 +107,6 @@ impl BackupFolder {
         if let Some(Err(error)) = recorder.as_ref().map(|it| it.appender.append(Vec::new(), self.deadline)) {
             self.fail(&mut recorder, error.to_string());
         }
-        self.reached.own()
+        self.reached.own_changes()
     }
 }

@@ -5,7 +5,7 @@ use crate::node::backups::backup_file::BackupSource;
 use crate::signatures::RegionKeys;
 use kms_audit::{Signature, SigningKeyId, Verifier as _};
 use kms_backup::{Backup, FolderReader, Generation, ReadError, RegionFiles, Signed};
-use kms_core::recovery::backup::SharedBackup;
+use kms_core::recovery::backup::{Coverage, SharedBackup};
 use kms_core::recovery::restore::{Batch, Consent, Fate, KeyReport, SharedFate, Stamping, Terms};
 use kms_proto::backup_codec::{BackupHeader, signed_bytes};
 use kms_service::{AuditDetails, KmsError, Materials, OfferedKey, RestoredItem};
@@ -30,7 +30,7 @@ pub(super) struct Pass<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     /// The files whose whole contents the store has now.
-    pub(super) merged: Vec<(String, u64)>,
+    pub(super) merged: Coverage,
     /// See [`kms_backup::Folder::is_partial`].
     pub(super) is_partial: bool,
     /// Whether a key was skipped although nothing shows its destruction.
@@ -83,7 +83,9 @@ impl Pass<'_> {
         for backup in folder.backups {
             outcome.is_incomplete = !self.is_certain;
             runtime.block_on(self.merge(&backup, &mut outcome))?;
-            outcome.merged.extend(backup.files.into_iter().filter(|_| !outcome.is_incomplete));
+            if !outcome.is_incomplete {
+                outcome.merged.add(backup.coverage);
+            }
         }
         Ok(outcome)
     }
