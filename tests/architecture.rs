@@ -382,3 +382,14 @@ fn the_build_context_of_the_image_has_every_file_of_deploy_that_the_source_inclu
     }
     assert!(checked > 0, "the search finds no included file");
 }
+
+#[test]
+fn only_the_legacy_module_decides_by_the_age_of_a_source() {
+    let kinds = ["Folder", "Missed", "Own"].map(|kind| format!("Stamping::{kind}"));
+    let is_in_core = |path: &Path| path.starts_with(root().join("crates/kms-core/src"));
+    let is_legacy = |path: &Path| path.starts_with(root().join("crates/kms-core/src/recovery/legacy"));
+
+    let deciding = sources().into_iter().filter(|(_, text)| kinds.iter().any(|kind| text.contains(kind)));
+    let deciding: Vec<PathBuf> = deciding.map(|(path, _)| path).filter(|path| is_in_core(path)).collect();
+    assert!(!deciding.is_empty() && deciding.iter().all(|path| is_legacy(path)), "{deciding:?}");
+}

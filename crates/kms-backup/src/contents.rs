@@ -78,7 +78,7 @@ impl Backup {
         Ok(Self { signed, source, shared: vec![shared], materials, coverage: coverage_codec::decode(entries) })
     }
 
-    /// Returns whether the file has stamps of its own; see `kms_core::recovery::unstamped`.
+    /// Returns whether the file has stamps of its own; see `kms_core::recovery::legacy`.
     #[must_use]
     pub const fn is_stamped(&self) -> bool {
         self.signed.header.signing_key_id.is_some()

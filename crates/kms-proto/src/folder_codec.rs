@@ -8,7 +8,7 @@ use crate::regional_codec::{self, ALIAS_PREFIX, GRANT_PREFIX, KEY_PREFIX, stamps
 use crate::state::v1::folder_record::Kind;
 use crate::{FormatError, state::v1 as pb};
 use kms_core::recovery::backup::KeyBackup;
-use kms_core::recovery::unstamped::Amendment;
+use kms_core::recovery::legacy::Amendment;
 use kms_core::regional::{RegionalChange, Removal};
 use kms_types::Timestamp;
 use prost::Message;

@@ -10,11 +10,11 @@ pub use shared::RestoredItem;
 use crate::{AuditDetails, KmsError, Progress, RegionalLogError, Service};
 use kms_core::control::{Refusal, SealedBox};
 use kms_core::recovery::backup::KeyBackup;
+use kms_core::recovery::legacy::Amendment;
 use kms_core::recovery::merge::stamp_time;
 use kms_core::recovery::restore::{
     Action, Consent, KeyPlan, KeyReport, Obstacle, Offer, Present, Restorer, Step, Terms,
 };
-use kms_core::recovery::unstamped::Amendment;
 use kms_core::regional::{RegionalBody, RegionalRefusal, Removal, Stamp};
 use kms_crypto::{KeyMaterial, SigningPublicKey};
 use kms_types::{GrantId, KeyId, KeyMaterialId};

@@ -3,8 +3,8 @@
 use super::{Content, Opened};
 use crate::{Backup, FolderFile, ReadError, Signed};
 use kms_core::recovery::backup::{Coverage, KeyBackup, SharedBackup};
+use kms_core::recovery::legacy;
 use kms_core::recovery::restore::{FolderMerge, Replay, keep_latest};
-use kms_core::recovery::unstamped;
 use kms_core::regional::{RegionalChange, RegionalState};
 use kms_crypto::KeyMaterial;
 use kms_proto::control_codec::{change_to_row, row_to_change};
@@ -33,7 +33,7 @@ enum Rows {
     /// A full backup, if the flag says so, and the changes after it.
     Stamped(Replay, bool),
     /// All files of a store.
-    Unstamped(unstamped::Generation),
+    Unstamped(legacy::Generation),
 }
 
 impl Sum {
@@ -73,7 +73,7 @@ impl Sum {
         let mut rows = match continued {
             Some((_, rows)) => rows,
             None if is_stamped => Rows::Stamped(Replay::default(), false),
-            None => Rows::Unstamped(unstamped::Generation::new(origin.store_since, is_first)),
+            None => Rows::Unstamped(legacy::Generation::new(origin.store_since, is_first)),
         };
         self.written_at = self.written_at.max(origin.taken_at);
         match content {

@@ -6,11 +6,11 @@ use crate::control::{
     RecoveryBody, RegionEntry, ReportImport, RestoreMaterial,
 };
 use crate::recovery::behind::{Knowledge, change, later_in_log};
+use crate::recovery::legacy::migrated_expiries;
 use crate::recovery::lost_versions;
 use crate::recovery::merge::{Cells, Replica, is_destroyed, later_replica};
 use crate::recovery::restore::{Addition, Offered};
 use crate::recovery::set_aside::{follows_deletion, is_set_aside};
-use crate::recovery::unstamped::migrated_expiries;
 use crate::regional::{
     InstallMaterial, KeyRecord, KeyStamps, Lifecycle, NewMaterial, Property, RegionalBody, RegionalState, Removal,
     Stamp,

@@ -7,9 +7,9 @@
 
 use crate::control::{ControlState, FormatLevel, Holder, KeySet};
 use crate::reconcile::{Step, next_step};
+use crate::recovery::legacy;
 use crate::recovery::merge::{Cells, KeyCells, Replica};
 use crate::recovery::set_aside::{deleted_in, follows_deletion, is_set_aside};
-use crate::recovery::unstamped;
 use crate::regional::{GrantRange, KeyDate, KeyRecord, Property, RegionalBody, RegionalState, Removal, Stamp};
 use kms_types::{KeyId, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +82,7 @@ impl Baseline {
                 let then = self.unstamped.get(&key_id).and_then(|set| set.holders.get(&self.region));
                 if let Some(until) = until {
                     let copy =
-                        unstamped::OlderCopy { region: &self.region, regional, control, started: self.started, until };
+                        legacy::OlderCopy { region: &self.region, regional, control, started: self.started, until };
                     // Different properties may be requests that the log has not seen. A missing import is evidence of a copy.
                     let properties = is_copy.then(|| copy.later_in_log(record, then, holder)).flatten();
                     let cells = [properties, copy.expired_imports(record)];

@@ -7,12 +7,9 @@
 //! later settings.
 
 mod addition;
-mod answer;
-mod dispute;
 mod diverged;
 mod imports;
 mod key_set;
-mod kinship;
 mod report;
 mod rows;
 mod settings;
@@ -20,9 +17,8 @@ mod shared;
 mod source;
 mod step;
 
+pub use super::legacy::{Answer, Preference, ReplicaName, Stamping};
 pub(crate) use addition::{Addition, Offered};
-pub use answer::{Answer, ReplicaName};
-pub use dispute::Preference;
 pub use diverged::LostChanges;
 pub use report::{Fate, KeyReport, Obstacle};
 pub use shared::{SharedFate, SharedItem, SharedPlan};
@@ -36,19 +32,6 @@ use crate::regional::{KeyRecord, KeyStamps, Property, RegionalState, Removal};
 use kms_types::{GrantId, KeyId, KeyMaterialId, NameEpoch, RegionName, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use step::Draft;
-
-/// Where the stamps of a source come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stamping {
-    /// The source has them.
-    Recorded,
-    /// It is a folder without stamps that has the Region's present store too. They are the times of its records.
-    Folder,
-    /// It has none, and the store has missed its state ([`crate::recovery::unstamped::StoreHistory`]).
-    Missed,
-    /// It is a file without stamps that the store has made. So the store has lost nothing of it.
-    Own,
-}
 
 /// How a source is restored.
 #[derive(Clone, Debug)]
@@ -165,8 +148,8 @@ pub struct KeyPlan {
 /// Compares a backup with the present state of its Region.
 #[derive(Clone, Debug)]
 pub struct Restorer {
-    region: RegionName,
-    terms: Terms,
+    pub(super) region: RegionName,
+    pub(super) terms: Terms,
     /// The destructions that the control log has on record.
     destroyed: BTreeMap<KeyId, Timestamp>,
     /// The epochs of the landmarks in this cluster, by their epochs in the backup.
@@ -238,7 +221,7 @@ impl Restorer {
             }
             // No residency rule applies: the key can be in no other Region.
             report.fate = Fate::Returns;
-            if self.terms.stamping == Stamping::Own && !self.terms.brought_back.contains(&key_id) {
+            if self.is_superseded_by_store(&key_id) {
                 // The record of its destruction may have been dropped.
                 report.obstacle = Some(Obstacle::Unexplained);
                 return None;
@@ -259,15 +242,9 @@ impl Restorer {
     /// Returns whether a key that the Region lacks was destroyed after its last state in the source.
     fn is_destroyed(&self, (record, stamps): &(KeyRecord, KeyStamps), present: &Present<'_>) -> bool {
         let (key_id, destroyed) = (&record.key_id, self.destruction(&record.key_id, present));
-        let is_unstamped = match self.terms.stamping {
-            _ if record.is_multi_region() || self.terms.brought_back.contains(key_id) => false,
-            Stamping::Recorded | Stamping::Folder => false,
-            // A later file may be from an older copy. Below this level the record also outlasts a key's return.
-            Stamping::Missed => destroyed.is_some() && present.control.format_level() >= FormatLevel::COPIES,
-            Stamping::Own => destroyed.is_some(),
-        };
+        let is_outweighed = destroyed.is_some() && self.yields_to_any_destruction(record, present.control);
         let is_unreported = present.regional.is_unreported(key_id) && destroyed.is_none();
-        is_unstamped
+        is_outweighed
             || is_destroyed(stamps.of(&Property::State), destroyed)
             || is_unreported && !self.terms.brought_back.contains(key_id)
     }

@@ -124,7 +124,7 @@ pub enum RegionalChange {
     PutRemoval(Removal, Stamp),
     /// Drops a tombstone.
     DeleteRemoval(Removal),
-    /// Gives a stamp to all that a version without stamps has written; see [`crate::recovery::unstamped`].
+    /// Gives a stamp to all that a version without stamps has written; see [`crate::recovery::legacy`].
     PutUnstampedUntil(Stamp),
     /// Records a destroyed single-Region key until the control log has it on record.
     PutUnreported(KeyId),

@@ -28,7 +28,7 @@ pub struct Condition {
     pub keys_without_material: u64,
     /// Whether it has not tried to install them yet, or has no usable multi-Region key at all.
     pub has_too_little_material: bool,
-    /// See [`crate::recovery::unstamped::presumed_expiries`].
+    /// See [`crate::recovery::legacy::presumed_expiries`].
     pub presumed_expiries: BTreeSet<KeyId>,
     /// How its wall clock differs from others by more than a signature allows, and whether a majority contradicts it.
     pub wrong_clock: Option<(String, bool)>,

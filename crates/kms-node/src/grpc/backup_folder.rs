@@ -5,7 +5,7 @@ use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
-use kms_core::recovery::unstamped::Amendment;
+use kms_core::recovery::legacy::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
 use kms_proto::cluster::v1::backup_folder_server::BackupFolder;

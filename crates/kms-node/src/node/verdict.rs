@@ -3,7 +3,7 @@
 use super::handles::Handles;
 use super::process::clock_watch;
 use kms_control::{ControlRole, ControlStatus, Doubt};
-use kms_core::recovery::unstamped::presumed_expiries;
+use kms_core::recovery::legacy::presumed_expiries;
 use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Missing, Start, Trust};
 use kms_types::Timestamp;
 

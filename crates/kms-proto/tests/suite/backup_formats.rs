@@ -2,7 +2,7 @@
 
 use kms_core::control::ControlChange;
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
-use kms_core::recovery::unstamped::Amendment;
+use kms_core::recovery::legacy::Amendment;
 use kms_core::regional::RegionalChange;
 use kms_proto::backup_codec::{
     BackupEnd, BackupHeader, BackupItem, decode_end, decode_header, decode_item, decode_key, encode_end, encode_header,

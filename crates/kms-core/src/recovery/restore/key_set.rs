@@ -2,7 +2,7 @@
 
 use super::addition::addressed;
 use super::step::Draft;
-use super::{Action, Addition, Consent, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Stamping, Step};
+use super::{Action, Addition, Consent, Fate, KeyReport, Obstacle, Offer, Offered, Present, Restorer, Step};
 use crate::control::{
     Activation, ControlState, FormatLevel, Holder, HolderStatus, HoldingEnd, KeptProperties, KeyEnd, KeySet,
     MaterialVersion, Placement, ResealMaterial, RestoreMaterial, SealedBox, Subject,
@@ -105,7 +105,7 @@ impl Restorer {
         present: &Present<'_>,
     ) -> bool {
         let control = present.control;
-        let is_alive = self.terms.stamping == Stamping::Recorded && !self.is_destroyed(rows, present);
+        let is_alive = self.has_tombstones() && !self.is_destroyed(rows, present);
         offered(saved, &rows.0).map(|version| &version.material_id).any(|id| match set.is_external() {
             true => self.was_only_here(set, id, control) || is_alive && !self.has_given_up(&set.key_id, id, control),
             false => is_alive && !has_opened_boxes(set, control),

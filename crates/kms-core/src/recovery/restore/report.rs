@@ -131,7 +131,7 @@ pub struct KeyReport {
 }
 
 impl KeyReport {
-    pub(super) const fn new(key_id: KeyId) -> Self {
+    pub(in crate::recovery) const fn new(key_id: KeyId) -> Self {
         Self {
             key_id,
             fate: Fate::Exists,

@@ -1,13 +1,12 @@
 //! What a restore changes in the Region's own rows: it offers the source's cells to the merge, and reports the difference.
 
-use super::kinship::{Kinship, obstacle_to_succession};
 use super::step::Draft;
-use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Stamping, Step};
+use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer, Step};
 use crate::control::FormatLevel;
 use crate::control::identity::{IdentityState, Meant};
 use crate::recovery::backup::KeyBackup;
+use crate::recovery::legacy::{Kinship, obstacle_to_succession};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed};
-use crate::recovery::unstamped;
 use crate::regional::{
     AliasRecord, GrantRange, GrantRecord, KeyRecord, KeyStamps, Lifecycle, Merge, Property, RegionalBody,
     RegionalChange, RegionalState, Removal, Stamp,
@@ -44,15 +43,9 @@ impl Restorer {
     }
 
     /// Returns a key as it is offered to this cluster: with stamps, and with the epochs that its names have here.
-    pub(super) fn translated(&self, key: &KeyBackup, present: &Present<'_>) -> (KeyRecord, KeyStamps) {
-        let (origin, key_id) = (self.terms.origin, key.record.key_id);
-        let mut stamps = match &key.stamps {
-            Some(stamps) => stamps.dated(&key.record).into_owned(),
-            None => unstamped::stamps(&key.record, origin.taken_at, origin.store_since),
-        };
-        if self.terms.stamping != Stamping::Recorded && !self.terms.new_cluster {
-            unstamped::backdate_copy(&mut stamps, &key.record, &present.control.positions(&self.region));
-        }
+    pub(in crate::recovery) fn translated(&self, key: &KeyBackup, present: &Present<'_>) -> (KeyRecord, KeyStamps) {
+        let key_id = key.record.key_id;
+        let mut stamps = self.stamps_of(key, present.control);
         // Earlier versions refuse a store with a lineage. Only here and for a renewed replica does one begin.
         let is_recorded = key_id.is_multi_region() && present.control.format_level() >= FormatLevel::EVIDENCE;
         stamps.lineage = Replica::of(&key.record, &stamps).continued_at(present.now).filter(|_| is_recorded);
@@ -87,9 +80,8 @@ impl Restorer {
         report: &mut KeyReport,
     ) -> Option<Step> {
         let (key, regional) = (offer.key, present.regional);
-        let is_named = self.terms.brought_back.contains(&record.key_id);
         let is_same = existing.is_some_and(|existing| existing.created_at == record.created_at);
-        if is_same && self.terms.stamping == Stamping::Own && !is_named {
+        if is_same && self.is_superseded_by_store(&record.key_id) {
             return None;
         }
         let kinship = self.kinship(record, stamps, regional);
@@ -158,7 +150,7 @@ impl Restorer {
     }
 
     /// Returns the cells of a [translated](Self::translated) key, and the number of its grants whose grantee is gone.
-    pub(super) fn offered_cells(
+    pub(in crate::recovery) fn offered_cells(
         &self,
         key: &KeyBackup,
         record: &KeyRecord,
@@ -180,7 +172,7 @@ impl Restorer {
         present: &Present<'_>,
         report: &mut KeyReport,
     ) -> Option<Step> {
-        let is_wanted = self.terms.stamping == Stamping::Recorded && !self.terms.keys_only;
+        let is_wanted = self.has_tombstones() && !self.terms.keys_only;
         let is_orphaned = |it: &&Arc<AliasRecord>| {
             let known = present.regional.alias(&it.account, &it.name).filter(|known| known.updated_at >= it.updated_at);
             known.is_none() || present.regional.key(&report.key_id).is_none()

@@ -2,8 +2,8 @@
 
 use crate::control::{ControlChange, ControlState, KeySet, MaterialVersion, SealedBox};
 use crate::recovery::backup::{KeyBackup, SharedBackup, Vouchers};
+use crate::recovery::legacy::{Generation, LostImports};
 use crate::recovery::merge::{Cells, KeyCells, Replica, is_destroyed, keep_greater};
-use crate::recovery::unstamped::{Generation, LostImports};
 use crate::regional::{Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{GrantId, KeyId, KeyMaterialId, RegionName, Timestamp};
 use std::cmp::Reverse;

@@ -10,8 +10,8 @@ use kms_core::control::{FormatLevel, KeptProperties, OfferImportedMaterial, Reco
 use kms_core::reconcile::{Place, Task};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::recovery::behind::Baseline;
+use kms_core::recovery::legacy::Generation;
 use kms_core::recovery::restore::{Action, Consent, Offer, Present, Restorer, Stamping, Terms};
-use kms_core::recovery::unstamped::Generation;
 use kms_core::regional::{CreateKey, ImportMaterial, KeyRecord, Property, Resolution};
 use kms_types::{DayLength, ImportType, KeyState, NameEpoch};
 

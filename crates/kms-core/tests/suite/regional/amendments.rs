@@ -2,7 +2,7 @@
 
 use super::restored::grant;
 use super::*;
-use kms_core::recovery::unstamped::Amendment;
+use kms_core::recovery::legacy::Amendment;
 use std::sync::Arc;
 
 impl Region {

@@ -8,9 +8,9 @@ use super::{
 use kms_core::control::{ControlState, FormatLevel, KeptProperties};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
 use kms_core::recovery::backup_folder::keys_without_backup;
+use kms_core::recovery::legacy::Generation;
 use kms_core::recovery::merge::Cells;
 use kms_core::recovery::restore::{Consent, FolderMerge, KeyReport, Replay, Stamping, Terms};
-use kms_core::recovery::unstamped::Generation;
 use kms_core::regional::{
     CreateReplica, ExpectMaterial, KeyRecord, KeyStamps, Lifecycle, NewGrant, RegionalBody, RegionalChange,
     RegionalState, Stamp,

@@ -123,7 +123,7 @@ impl History {
         let of_file = |level| {
             let source = back_up(region, level).source;
             let of_key = |key: &KeyBackup| {
-                let unstamped = || kms_core::recovery::unstamped::stamps(&key.record, at(region.now), at(0));
+                let unstamped = || kms_core::recovery::legacy::stamps(&key.record, at(region.now), at(0));
                 Cells::of_key(key, &key.stamps.clone().unwrap_or_else(unstamped))
             };
             source.keys.iter().map(of_key).fold(Cells::of_removals(source.removals.clone()), merged)

@@ -3,11 +3,11 @@
 use super::{Region, account, alias, at, create, create_alias, delete_at, imports, key, material, policy};
 use kms_core::control::{ControlChange, ControlState, FormatLevel};
 use kms_core::recovery::backup::{BackupOrigin, KeyBackup};
+use kms_core::recovery::legacy::StoreHistory;
 use kms_core::recovery::merge::Cells;
 use kms_core::recovery::restore::{
     Action, Batch, Consent, Fate, KeyReport, Obstacle, Offer, Present, Restorer, Source, Stamping, Terms,
 };
-use kms_core::recovery::unstamped::StoreHistory;
 use kms_core::regional::{
     GrantConstraints, GrantPrincipal, GrantRecord, Lifecycle, RegionalBody, RegionalChange, RegionalRefusal as Refusal,
     RegionalState, Resolution, RotateMaterial,

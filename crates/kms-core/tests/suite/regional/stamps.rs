@@ -3,8 +3,8 @@
 use super::restored::{back_up, grant, restore};
 use super::*;
 use kms_core::control::{ControlState, FormatLevel};
+use kms_core::recovery::legacy::stamp_store;
 use kms_core::recovery::restore::Restorer;
-use kms_core::recovery::unstamped::stamp_store;
 use kms_types::ImportType;
 
 impl Region {

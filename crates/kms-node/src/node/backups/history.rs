@@ -6,7 +6,7 @@
 
 use crate::error::NodeError;
 use kms_core::recovery::backup_folder::keys_without_backup;
-use kms_core::recovery::unstamped::StoreHistory;
+use kms_core::recovery::legacy::StoreHistory;
 use kms_service::PublishedState;
 use kms_store::{Keyspace, Store, StoreError};
 use kms_types::Timestamp;

@@ -1,4 +1,4 @@
-//! Gives stamps to a store that a version without them has written last; see `kms_core::recovery::unstamped`.
+//! Gives stamps to a store that a version without them has written last; see `kms_core::recovery::legacy`.
 //!
 //! Until `upgrade finish`, that version can open the store again. It ignores the rows of stamps, so they are void
 //! afterwards. The sequence number of the regional log shows whether it has written.
@@ -12,7 +12,7 @@ use crate::node::backups::history;
 use crate::node::keys::last_uses;
 use crate::node::membership::review;
 use kms_audit::{DiskVolume, Filter, LogFiles, LogName, TAIL_RECORDS_MAX};
-use kms_core::recovery::unstamped::stamp_store;
+use kms_core::recovery::legacy::stamp_store;
 use kms_proto::regional_codec::{REMOVAL_PREFIX, STAMPS_PREFIX, UNSTAMPED_PREFIX, change_to_row, restoration_key};
 use kms_service::Clock;
 use kms_store::{Keyspace, Store, WriteBatch, scan_prefix};

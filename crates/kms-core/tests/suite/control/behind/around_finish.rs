@@ -2,9 +2,9 @@
 //! a request that the control log has seen, whenever the operator runs `upgrade finish`.
 
 use super::*;
+use kms_core::recovery::legacy::stamp_store;
 use kms_core::recovery::merge::Cells;
 use kms_core::recovery::restore::{Obstacle, Preference};
-use kms_core::recovery::unstamped::stamp_store;
 use kms_core::regional::RegionalChange;
 
 #[derive(Clone, Copy, Debug)]

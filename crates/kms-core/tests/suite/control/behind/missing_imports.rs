@@ -1,8 +1,8 @@
 //! Below format level 8, the control log shows that a Region lacks an import, but not whether a caller has deleted it.
 
 use super::*;
+use kms_core::recovery::legacy::presumed_expiries;
 use kms_core::recovery::restore::Obstacle;
-use kms_core::recovery::unstamped::presumed_expiries;
 use kms_core::regional::{KeyStamps, RegionalChange, Stamp};
 
 /// A key in a source, and the terms of its restore.

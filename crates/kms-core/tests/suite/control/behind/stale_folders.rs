@@ -3,8 +3,8 @@
 use super::*;
 use kms_core::control::{Position, ReportPositions};
 use kms_core::recovery::backup_folder::lacks_import;
+use kms_core::recovery::legacy::Amendment;
 use kms_core::recovery::restore::{FolderMerge, Obstacle, Preference};
-use kms_core::recovery::unstamped::Amendment;
 use kms_core::regional::RegionalChange;
 use std::sync::Arc;
 

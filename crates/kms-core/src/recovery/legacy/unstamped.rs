@@ -1,17 +1,8 @@
 //! Gives stamps to what has none: the stores of 0.1 and 0.2, and backups, folders and kept properties from below
-//! [`crate::control::FormatLevel::STAMPS`]. Everything else in a restore deals with stamps only.
+//! [`crate::control::FormatLevel::STAMPS`].
 //!
 //! A source gets the time at which it was last written, never the time of the upgrade: an old copy may be upgraded last.
 //! It had no tombstones, so whatever it lacks from before that time counts as removed ([`KeyStamps::listed`]).
-
-mod amendment;
-mod generation;
-mod store_history;
-
-pub use amendment::Amendment;
-pub use generation::Generation;
-pub(crate) use generation::LostImports;
-pub use store_history::StoreHistory;
 
 use crate::control::{ControlState, Holder, HoldingEnd, Positions};
 use crate::recovery::merge::{Cells, KeyCells};
@@ -53,7 +44,7 @@ pub fn stamp_store(
 
 /// Returns whether a store has a key from the control log, and so without the aliases, grants and imports of the store
 /// before it.
-fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
+pub(super) fn is_recovered(record: &KeyRecord, since: Timestamp) -> bool {
     record.is_multi_region() && record.created_at < since
 }
 
@@ -125,7 +116,7 @@ pub(crate) fn disputed(
 }
 
 /// Returns the properties in which two states of a key resource differ.
-fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
+pub(super) fn differences(old: &KeyRecord, new: &KeyRecord) -> Vec<Property> {
     let single = [
         (Property::State, old.lifecycle != new.lifecycle),
         (Property::Policy, (&old.policy, old.policy_names) != (&new.policy, new.policy_names)),

@@ -3,16 +3,17 @@
 //! No guess is safe. One would give a successor the policy of a deleted replica, and the other would drop a replica's own
 //! later policy, which may be stricter. So the restore asks the operator whenever the answer changes the key.
 
-use super::{Answer, Consent, Obstacle, Present, Restorer};
+use super::Answer;
 use crate::control::FormatLevel;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::{Cells, Replica};
+use crate::recovery::restore::{Consent, Obstacle, Present, Restorer};
 use crate::recovery::set_aside::is_held;
 use crate::regional::{GrantRange, KeyRecord, KeyStamps, Property, RegionalChange, RegionalState, Stamp};
 
 /// How the replica in a source relates to the one in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kinship {
+pub(in crate::recovery) enum Kinship {
     /// They are one replica, so the later request wins.
     Same,
     /// The earlier one was deleted, so it gives no access to the later one.
@@ -21,7 +22,12 @@ pub(super) enum Kinship {
 
 impl Restorer {
     /// Returns what the stamps show, or else what the operator has decided. `None` if that is open, or the store lacks the key.
-    pub(super) fn kinship(&self, record: &KeyRecord, stamps: &KeyStamps, store: &RegionalState) -> Option<Kinship> {
+    pub(in crate::recovery) fn kinship(
+        &self,
+        record: &KeyRecord,
+        stamps: &KeyStamps,
+        store: &RegionalState,
+    ) -> Option<Kinship> {
         let stored = store.key(&record.key_id).filter(|it| it.is_multi_region())?;
         let (own, saved) = (Replica::of(stored, &store.stamps(stored)), Replica::of(record, stamps));
         if own.succeeds(saved) || saved.succeeds(own) {
@@ -35,7 +41,7 @@ impl Restorer {
     }
 
     /// Returns whether the kinship of a multi-Region key is open, and decides the result of the restore.
-    pub(super) fn kinship_matters(
+    pub(in crate::recovery) fn kinship_matters(
         &self,
         key: &KeyBackup,
         (record, stamps): &(KeyRecord, KeyStamps),
@@ -67,7 +73,12 @@ impl Restorer {
 
     /// Returns the stamps with which a source's replica joins its key set. The reconciler compares them with those of a
     /// resource that is set aside, and must reach the same [`Kinship`] from them alone.
-    pub(super) fn joining_stamps(&self, record: &KeyRecord, stamps: &KeyStamps, present: &Present<'_>) -> KeyStamps {
+    pub(in crate::recovery) fn joining_stamps(
+        &self,
+        record: &KeyRecord,
+        stamps: &KeyStamps,
+        present: &Present<'_>,
+    ) -> KeyStamps {
         let (store, mut joining) = (present.regional, stamps.clone());
         let Some(stored) = store.key(&record.key_id) else { return joining };
         let own = store.stamps(stored);
@@ -87,7 +98,7 @@ impl Restorer {
 }
 
 /// Returns why a restore cannot replace the stored replica with its successor, if the cells are those of a successor.
-pub(super) fn obstacle_to_succession(
+pub(in crate::recovery) fn obstacle_to_succession(
     cells: &Cells,
     kinship: Option<Kinship>,
     consent: Consent,

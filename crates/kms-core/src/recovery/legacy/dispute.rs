@@ -3,9 +3,10 @@
 //! The source may be stale, or it may have requests that the Region has answered without a majority. Below
 //! [`crate::control::FormatLevel::STAMPS`] the log keeps no times, so both cases look the same.
 
-use super::{Obstacle, Present, Restorer, Stamping};
+use super::Stamping;
+use super::unstamped::disputed;
 use crate::recovery::merge::KeyCells;
-use crate::recovery::unstamped::disputed;
+use crate::recovery::restore::{Obstacle, Present, Restorer};
 use crate::regional::KeyRecord;
 
 /// The operator's answer to [`Obstacle::Dispute`].
@@ -19,7 +20,7 @@ pub enum Preference {
 
 impl Restorer {
     /// Adapts the `offered` cells of the `saved` key. Returns the question, if an operator must decide.
-    pub(super) fn settle_dispute(
+    pub(in crate::recovery) fn settle_dispute(
         &self,
         offered: &mut KeyCells,
         (saved, existing): (&KeyRecord, &KeyRecord),

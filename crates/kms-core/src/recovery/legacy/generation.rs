@@ -1,7 +1,7 @@
 //! Reads the files that one store has written to a backup folder without stamps. Each record has its time, which becomes
 //! the stamp of what the record changes.
 
-use super::{differences, is_recovered};
+use super::unstamped::{differences, is_recovered};
 use crate::recovery::merge::Cells;
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, RegionalChange, RegionalState, Removal, Stamp};
 use kms_types::{KeyId, KeyMaterialId, Timestamp};

@@ -3,10 +3,10 @@
 //! The merge takes the replica that seems to have begun later for the new one. Without a recorded beginning that can be wrong: a
 //! deleted replica looks new after its restore. The restore then offers the merge a source that has the opposite effect.
 
-use super::{Consent, KeyReport, Obstacle, Offer, Present, Restorer};
 use crate::control::FormatLevel;
 use crate::recovery::backup::KeyBackup;
 use crate::recovery::merge::Replica;
+use crate::recovery::restore::{Consent, KeyReport, Obstacle, Offer, Present, Restorer};
 use crate::recovery::set_aside::{follows_deletion, is_set_aside};
 use crate::regional::{KeyRecord, KeyStamps, Lifecycle, Property, Stamp};
 use kms_types::{KeyId, Timestamp};
@@ -69,14 +69,14 @@ impl FromStr for ReplicaName {
 
 impl Restorer {
     /// Returns the operator's answer about two replicas of a key, unless it names neither of them.
-    pub(super) fn answer(&self, key_id: &KeyId, replicas: [Replica; 2]) -> Option<Answer> {
+    pub(in crate::recovery) fn answer(&self, key_id: &KeyId, replicas: [Replica; 2]) -> Option<Answer> {
         let is_named = |answer| replicas.iter().any(|it| answer == Answer::NewReplica(it.seen_at()));
         self.terms.answers.get(key_id).copied().filter(|answer| *answer == Answer::SameReplica || is_named(*answer))
     }
 
     /// Returns the source to offer instead, if the operator has reversed the apparent order of the replicas. Returns the question
     /// if it has no answer, and the result depends on one.
-    pub(super) fn as_answered(
+    pub(in crate::recovery) fn as_answered(
         &self,
         offer: &Offer<'_>,
         saved: &(KeyRecord, KeyStamps),

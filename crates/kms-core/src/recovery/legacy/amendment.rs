@@ -1,6 +1,6 @@
 //! The changes that the command line of 0.2 sends when it restores a folder, as cells.
 
-use super::{differences, disputed};
+use super::unstamped::{differences, disputed};
 use crate::control::ControlState;
 use crate::recovery::merge::{Cells, KeyCells};
 use crate::regional::{
