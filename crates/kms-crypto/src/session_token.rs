@@ -41,10 +41,32 @@ pub fn seal_session_token(
     claims: &SessionClaims,
     entropy: &dyn Entropy,
 ) -> Result<Vec<u8>, CryptoError> {
+    seal_padded_session_token(key, epoch, cluster_id, claims, 0, entropy)
+}
+
+/// Seals claims like [`seal_session_token`], into a token of at least `padded_to` bytes.
+///
+/// # Errors
+/// As [`seal_session_token`].
+pub fn seal_padded_session_token(
+    key: &SessionTokenKey,
+    epoch: u64,
+    cluster_id: &ClusterId,
+    claims: &SessionClaims,
+    padded_to: usize,
+    entropy: &dyn Entropy,
+) -> Result<Vec<u8>, CryptoError> {
+    const OVERHEAD: usize = HEADER_BYTES + NONCE_BYTES + TAG_BYTES;
+
     let mut header = MAGIC.to_vec();
     header.extend_from_slice(&epoch.to_be_bytes());
-    let content = claims.to_bytes()?;
-    let length = HEADER_BYTES.saturating_add(NONCE_BYTES).saturating_add(content.len()).saturating_add(TAG_BYTES);
+    let mut content = claims.to_bytes(0)?;
+    let padding = padded_to.saturating_sub(content.len().saturating_add(OVERHEAD));
+    if padding > 0 {
+        content = claims.to_bytes(padding)?;
+    }
+
+    let length = content.len().saturating_add(OVERHEAD);
     if length > SESSION_TOKEN_BYTES_MAX {
         return Err(CryptoError::Length { what: "a session token", found: length });
     }

@@ -34,6 +34,8 @@ pub struct AssumeRoleRequest {
     pub tags: SessionTags,
     /// Keys of `tags`.
     pub transitive_tag_keys: BTreeSet<String>,
+    /// `MinimumSessionTokenSize`: the least length of the token in Base64.
+    pub minimum_token_bytes: u32,
 }
 
 /// The response.
@@ -54,6 +56,14 @@ pub struct AssumeRoleResponse {
     pub packed_policy_size: Option<u64>,
     /// The source identity of the session.
     pub source_identity: Option<String>,
+}
+
+impl AssumeRoleResponse {
+    /// Returns how much of the greatest possible size the session token has, in percent.
+    #[must_use]
+    pub fn token_utilisation(&self) -> u32 {
+        u32::try_from((self.session_token.len() * 100).div_ceil(SESSION_TOKEN_BYTES_MAX)).unwrap_or(100)
+    }
 }
 
 impl fmt::Debug for AssumeRoleResponse {
@@ -123,7 +133,8 @@ impl Service {
         // Authorisation fails for a role that does not exist, so this is unreachable.
         let role = role.ok_or(AssumeRoleError::Internal)?;
         let chained = matches!(caller.identity.kind, IdentityKind::Session { .. });
-        let seconds = duration(&request, role.entry.max_session_seconds, chained)?;
+        let token_max = web_identity(&caller).and_then(WebIdentity::session_seconds_max);
+        let seconds = duration(&request, token_max, role.entry.max_session_seconds, chained)?;
         let federated = web_identity(&caller).map(|identity| FederatedClaims {
             provider: identity.provider().to_owned(),
             subject: identity.subject().to_owned(),
@@ -137,6 +148,8 @@ impl Service {
         let internal = |_| AssumeRoleError::Internal;
         // The response has the expiration in seconds, so the session starts and ends at full seconds.
         let issued_at = Timestamp::from_millis(self.now().millis() / 1_000 * 1_000);
+        // Base64 has four characters for three bytes.
+        let padded_to = (request.minimum_token_bytes as usize * 3).div_ceil(4);
         let AssumeRoleRequest { role_session_name: session_name, policy, tags, transitive_tag_keys, .. } = request;
         let claims = SessionClaims {
             access_key_id: self.draw_id("ASIA", 16).map_err(|_unavailable| AssumeRoleError::Internal)?,
@@ -156,7 +169,7 @@ impl Service {
             federated,
         };
         let session = role.session(&claims.session_name, issued_at);
-        let session_token = sessions.keyring().seal_session(*epoch, key, &claims).map_err(internal)?;
+        let session_token = sessions.keyring().seal_session(*epoch, key, &claims, padded_to).map_err(internal)?;
         Ok(AssumeRoleResponse {
             session_token,
             expiration: claims.expires_at,
@@ -252,9 +265,15 @@ fn source_identity(caller: &Caller, request: &AssumeRoleRequest) -> Result<Optio
     }
 }
 
-/// Returns the length of the session in seconds.
-fn duration(request: &AssumeRoleRequest, role_max: u32, chained: bool) -> Result<u32, AssumeRoleError> {
-    let seconds = request.duration_seconds.unwrap_or(DURATION_SECONDS_DEFAULT);
+/// Returns the length of the session in seconds. A token's limit shortens it, and the other limits refuse it.
+fn duration(
+    request: &AssumeRoleRequest,
+    token_max: Option<u32>,
+    role_max: u32,
+    chained: bool,
+) -> Result<u32, AssumeRoleError> {
+    let requested = request.duration_seconds.unwrap_or(DURATION_SECONDS_DEFAULT);
+    let seconds = token_max.map_or(requested, |limit| limit.min(requested));
     let text = if chained && seconds > CHAINED_SECONDS_MAX {
         "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining"
     } else if seconds > role_max {

@@ -1,4 +1,4 @@
-//! Claims about the session that a token asks for: its roles, tags and source identity (IAM User Guide, "Passing session tags
+//! Claims about the session that a token asks for: its roles, name, length, tags and source identity (IAM User Guide, "Passing session tags
 //! using AssumeRoleWithWebIdentity" and "Monitor and control actions taken with assumed roles").
 
 use crate::token::OneOrMany;
@@ -12,6 +12,8 @@ const PRINCIPAL_TAG: &str = "/principal_tags/";
 const TRANSITIVE_TAG_KEYS: &str = "/transitive_tag_keys";
 const SOURCE_IDENTITY: &str = "https://aws.amazon.com/source_identity";
 const ROLES: &str = "https://aws.amazon.com/roles";
+pub(crate) const SESSION_NAME: &str = "https://aws.amazon.com/role_session_name";
+pub(crate) const SESSION_DURATION: &str = "https://aws.amazon.com/session_duration";
 
 /// The claims, none of them checked.
 #[derive(Debug, Default)]
@@ -21,6 +23,36 @@ pub(crate) struct SessionClaims {
     pub(crate) source_identity: Option<String>,
     /// The only roles that the token may assume.
     pub(crate) roles: Option<OneOrMany>,
+    pub(crate) session_name: Option<ClaimValue>,
+    pub(crate) session_duration: Option<ClaimValue>,
+}
+
+/// A claim of any type, so that a wrong type is refused under the claim's own name.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum ClaimValue {
+    Number(f64),
+    Text(String),
+    Other(IgnoredAny),
+}
+
+impl ClaimValue {
+    /// Returns the name of a session, if the value meets the constraints of `RoleSessionName`.
+    pub(crate) fn into_session_name(self) -> Option<String> {
+        let Self::Text(name) = self else { return None };
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
+        ((2..=64).contains(&name.len()) && name.chars().all(is_legal)).then_some(name)
+    }
+
+    /// Returns the length of a session in seconds, if the value is a whole number that `DurationSeconds` may have.
+    pub(crate) fn into_session_seconds(self) -> Option<u32> {
+        let digits = match self {
+            Self::Number(number) => number.to_string(),
+            Self::Text(text) => text,
+            Self::Other(_) => return None,
+        };
+        digits.parse().ok().filter(|seconds| (900..=43_200).contains(seconds))
+    }
 }
 
 /// The claim that holds all tags. Providers without nested claims have one claim for each tag instead.
@@ -66,6 +98,8 @@ impl<'de> Visitor<'de> for Claims {
                 }
                 None if name == SOURCE_IDENTITY => found.source_identity.replace(claims.next_value()?).is_none(),
                 None if name == ROLES => found.roles.replace(claims.next_value()?).is_none(),
+                None if name == SESSION_NAME => found.session_name.replace(claims.next_value()?).is_none(),
+                None if name == SESSION_DURATION => found.session_duration.replace(claims.next_value()?).is_none(),
                 Some(_) | None => {
                     claims.next_value::<IgnoredAny>()?;
                     true

@@ -3,7 +3,7 @@
 use crate::condition_claims::{ConditionClaims, flatten};
 use crate::issuer::TokenIssuer;
 use crate::keys::VerificationKey;
-use crate::session_claims::SessionClaims;
+use crate::session_claims::{SESSION_DURATION, SESSION_NAME, SessionClaims};
 use crate::{TokenIssuers, es512};
 use jsonwebtoken::dangerous::insecure_decode_claims;
 use jsonwebtoken::{Validation, decode, decode_header};
@@ -34,6 +34,8 @@ pub struct WebIdentity {
     transitive_tag_keys: Vec<String>,
     source_identity: Option<String>,
     roles: Option<Vec<String>>,
+    session_name: Option<String>,
+    session_seconds: Option<u32>,
     claims: ConditionClaims,
 }
 
@@ -79,6 +81,12 @@ pub enum TokenError {
     /// A session tag has no value, or several.
     #[error("The session tag {0} of the ID Token must have one value")]
     SessionTag(String),
+    /// The name that the token gives to the session is not a valid one.
+    #[error("The claim {SESSION_NAME} must have 2 to 64 letters, digits or characters of _+=,.@-")]
+    SessionName,
+    /// The limit that the token sets on the length of the session is not a valid one.
+    #[error("The claim {SESSION_DURATION} must be a whole number of seconds from 900 to 43200")]
+    SessionDuration,
     /// The token has expired.
     #[error("Token expired: current date/time {now} must be before the expiration date/time {end}")]
     Expired {
@@ -209,7 +217,12 @@ fn judge(
         return Err(TokenError::NotYetValid);
     }
     let methods = amr.map(OneOrMany::into_vec).unwrap_or_default();
-    let SessionClaims { tags, transitive_tag_keys, source_identity, roles } = of_session;
+    let SessionClaims { tags, transitive_tag_keys, source_identity, roles, session_name, session_duration } =
+        of_session;
+    let session_name =
+        session_name.map(|claim| claim.into_session_name().ok_or(TokenError::SessionName)).transpose()?;
+    let session_seconds =
+        session_duration.map(|claim| claim.into_session_seconds().ok_or(TokenError::SessionDuration)).transpose()?;
     let one_value = |(key, value): (String, OneOrMany)| match <[String; 1]>::try_from(value.into_vec()) {
         Ok([value]) => Ok((key, value)),
         Err(_) => Err(TokenError::SessionTag(key)),
@@ -233,6 +246,8 @@ fn judge(
         transitive_tag_keys,
         source_identity,
         roles,
+        session_name,
+        session_seconds,
         claims: all,
     })
 }
@@ -265,6 +280,18 @@ impl WebIdentity {
     #[must_use]
     pub fn names_role(&self, role_arn: &str) -> Option<bool> {
         self.roles.as_ref().map(|roles| roles.iter().any(|role| role == role_arn))
+    }
+
+    /// Returns the only name that the session may have.
+    #[must_use]
+    pub fn session_name(&self) -> Option<&str> {
+        self.session_name.as_deref()
+    }
+
+    /// Returns the longest time that the session may last, in seconds.
+    #[must_use]
+    pub const fn session_seconds_max(&self) -> Option<u32> {
+        self.session_seconds
     }
 
     /// Returns the tags for the session.

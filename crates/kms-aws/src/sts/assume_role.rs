@@ -39,10 +39,11 @@ pub(super) fn write_session(response: &AssumeRoleResponse, result: &mut Members<
         packed_policy_size,
         source_identity,
     } = response;
+    let token = BASE64_STANDARD.encode(session_token);
     result.within("Credentials", |credentials| {
         credentials.text("AccessKeyId", access_key_id);
         credentials.text("SecretAccessKey", secret.expose());
-        credentials.text("SessionToken", &BASE64_STANDARD.encode(session_token));
+        credentials.text("SessionToken", &token);
         credentials.time("Expiration", *expiration);
     });
     result.within("AssumedRoleUser", |user| {
@@ -55,13 +56,16 @@ pub(super) fn write_session(response: &AssumeRoleResponse, result: &mut Members<
     if let Some(source) = source_identity {
         result.text("SourceIdentity", source);
     }
+    result.integer("SessionTokenUtilization", response.token_utilisation());
+    result.integer("SessionTokenSize", u32::try_from(token.len()).unwrap_or(u32::MAX));
 }
 
 /// Returns the recorded part of the request, like CloudTrail.
 pub(super) fn shown_request(request: &AssumeRoleRequest) -> Elements<'static> {
-    let mut shown = Elements::new()
-        .text(Member::ROLE_ARN, request.role_arn.clone())
-        .text(Member::ROLE_SESSION_NAME, request.role_session_name.clone());
+    let mut shown = Elements::new().text(Member::ROLE_ARN, request.role_arn.clone());
+    if !request.role_session_name.is_empty() {
+        shown = shown.text(Member::ROLE_SESSION_NAME, request.role_session_name.clone());
+    }
     if let Some(seconds) = request.duration_seconds {
         shown = shown.number(Member::DURATION_SECONDS, seconds.into());
     }

@@ -66,6 +66,8 @@ impl StsFault {
                 | TokenError::LongSubject(_)
                 | TokenError::Role
                 | TokenError::SessionTag(_)
+                | TokenError::SessionName
+                | TokenError::SessionDuration
                 | TokenError::NotYetValid,
             ) => ("InvalidIdentityToken", StatusCode::BAD_REQUEST),
             Self::MissingToken => of_signature(&SignatureFault::MissingToken),

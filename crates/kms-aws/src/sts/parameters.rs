@@ -19,7 +19,7 @@ struct Constraint {
 
 const ARN: Constraint = Constraint { length: 20..=2048, pattern: POLICY_PATTERN, legal: is_policy_character };
 const SESSION_NAME: Constraint = Constraint { length: 2..=64, pattern: r"[\w+=,.@-]*", legal: is_name_character };
-const SOURCE_IDENTITY: Constraint = SESSION_NAME;
+const SOURCE_IDENTITY: Constraint = Constraint { length: 2..=256, ..SESSION_NAME };
 /// The model has no pattern for it.
 const TOKEN: Constraint = Constraint { length: 4..=20_000, pattern: "", legal: |_| true };
 const POLICY: Constraint = Constraint { length: 1..=2048, pattern: POLICY_PATTERN, legal: is_policy_character };
@@ -31,6 +31,7 @@ const EXTERNAL_ID: Constraint = Constraint {
 const TAG_KEY: Constraint = Constraint { length: 1..=128, pattern: TAG_PATTERN, legal: is_tag_character };
 const TAG_VALUE: Constraint = Constraint { length: 0..=256, pattern: TAG_PATTERN, legal: is_tag_character };
 const DURATION_SECONDS: RangeInclusive<u32> = 900..=43_200;
+const MINIMUM_TOKEN_BYTES: RangeInclusive<u32> = 0..=4_096;
 
 const POLICY_PATTERN: &str = r"[\u0009\u000A\u000D\u0020-\u00FF]+";
 const TAG_PATTERN: &str = r"[\p{L}\p{Z}\p{N}_.:/=+\-@]*";
@@ -74,14 +75,15 @@ pub(super) fn assume_role(form: &Form) -> Result<AssumeRoleRequest, StsFault> {
         source_identity: violations.optional(form.only("SourceIdentity")?, "sourceIdentity", &SOURCE_IDENTITY),
         tags: violations.tags(listed_tags(form)?)?,
         transitive_tag_keys: violations.transitive_keys(form)?,
+        minimum_token_bytes: violations.minimum_token_bytes(form)?,
     };
     violations.finish()?;
     account_of_role(&request.role_arn)?;
     with_known_keys(request)
 }
 
-/// Adds the session tags and the source identity of a verified token to a request, under the same constraints as
-/// parameters.
+/// Adds the session name, the session tags and the source identity of a verified token to a request, under the same
+/// constraints as parameters.
 ///
 /// # Errors
 /// As [`assume_role`].
@@ -90,6 +92,7 @@ pub(super) fn with_claims(request: AssumeRoleRequest, identity: &WebIdentity) ->
     let pairs = identity.tags().iter().map(|(key, value)| [Some(key.as_str()), Some(value.as_str())]);
     let listed = (1..).zip(pairs).collect();
     let request = AssumeRoleRequest {
+        role_session_name: violations.required(session_name(&request, identity)?, "roleSessionName", &SESSION_NAME),
         source_identity: violations.optional(identity.source_identity(), "sourceIdentity", &SOURCE_IDENTITY),
         tags: violations.tags(listed)?,
         transitive_tag_keys: identity.transitive_tag_keys().iter().cloned().collect(),
@@ -97,6 +100,17 @@ pub(super) fn with_claims(request: AssumeRoleRequest, identity: &WebIdentity) ->
     };
     violations.finish()?;
     with_known_keys(request)
+}
+
+/// Returns the name that the token or the request gives to the session. If both give one, they must agree.
+fn session_name<'a>(request: &'a AssumeRoleRequest, identity: &'a WebIdentity) -> Result<Option<&'a str>, StsFault> {
+    let requested = Some(request.role_session_name.as_str()).filter(|name| !name.is_empty());
+    match (requested, identity.session_name()) {
+        (Some(requested), Some(claimed)) if requested != claimed => {
+            Err(invalid("RoleSessionName must match the claim role_session_name of the token.".to_owned()))
+        }
+        (requested, claimed) => Ok(requested.or(claimed)),
+    }
 }
 
 /// Spells the transitive keys as the tags do. Case does not distinguish keys.
@@ -126,7 +140,8 @@ fn listed_tags(form: &Form) -> Result<ListedTags<'_>, StsFault> {
     Ok(listed)
 }
 
-/// Reads the form of AssumeRoleWithWebIdentity: the account of the role, the token and the rest.
+/// Reads the form of AssumeRoleWithWebIdentity: the account of the role, the token and the rest. The name of the session is
+/// empty if the request leaves it to the token.
 ///
 /// # Errors
 /// As [`assume_role`].
@@ -138,9 +153,12 @@ pub(super) fn with_web_identity(form: &Form) -> Result<(AccountId, &str, AssumeR
     violations.required(token, "webIdentityToken", &TOKEN);
     let request = AssumeRoleRequest {
         role_arn: violations.required(form.only("RoleArn")?, "roleArn", &ARN),
-        role_session_name: violations.required(form.only("RoleSessionName")?, "roleSessionName", &SESSION_NAME),
+        role_session_name: violations
+            .optional(form.only("RoleSessionName")?, "roleSessionName", &SESSION_NAME)
+            .unwrap_or_default(),
         duration_seconds: violations.seconds(form.only("DurationSeconds")?)?,
         policy: violations.optional(form.only("Policy")?, "policy", &POLICY),
+        minimum_token_bytes: violations.minimum_token_bytes(form)?,
         policy_arns: violations.policy_arns(form)?,
         ..AssumeRoleRequest::default()
     };
@@ -207,22 +225,28 @@ impl Violations {
     }
 
     fn seconds(&mut self, value: Option<&str>) -> Result<Option<u32>, StsFault> {
-        let Some(text) = value else { return Ok(None) };
-        let Ok(seconds) = text.parse::<i32>() else {
-            return Err(invalid(format!("The value '{text}' of DurationSeconds is not a number.")));
+        value.map(|text| self.number(text, "DurationSeconds", "durationSeconds", &DURATION_SECONDS)).transpose()
+    }
+
+    fn minimum_token_bytes(&mut self, form: &Form) -> Result<u32, StsFault> {
+        let Some(text) = form.only("MinimumSessionTokenSize")? else { return Ok(0) };
+        self.number(text, "MinimumSessionTokenSize", "minimumSessionTokenSize", &MINIMUM_TOKEN_BYTES)
+    }
+
+    fn number(&mut self, text: &str, name: &str, member: &str, range: &RangeInclusive<u32>) -> Result<u32, StsFault> {
+        let Ok(number) = text.parse::<i32>() else {
+            return Err(invalid(format!("The value '{text}' of {name} is not a number.")));
         };
-        let seconds = u32::try_from(seconds).unwrap_or_default();
-        let (least, most) = (DURATION_SECONDS.start(), DURATION_SECONDS.end());
-        if seconds < *least {
-            self.add(
-                &shown(text, "durationSeconds"),
-                &format!("Member must have value greater than or equal to {least}"),
-            );
+
+        if i64::from(number) < i64::from(*range.start()) {
+            let least = range.start();
+            self.add(&shown(text, member), &format!("Member must have value greater than or equal to {least}"));
         }
-        if seconds > *most {
-            self.add(&shown(text, "durationSeconds"), &format!("Member must have value less than or equal to {most}"));
+        if i64::from(number) > i64::from(*range.end()) {
+            let most = range.end();
+            self.add(&shown(text, member), &format!("Member must have value less than or equal to {most}"));
         }
-        Ok(Some(seconds))
+        Ok(u32::try_from(number).unwrap_or_default())
     }
 
     fn policy_arns(&mut self, form: &Form) -> Result<Vec<String>, StsFault> {

@@ -14,6 +14,9 @@
 //! subject, audience, the number of authentication methods in decimal, and each method. If bit 3 is set, the number of
 //! managed session policies and the unique ID of each follow. A version that does not know a flag refuses the token, so it
 //! never decides without a policy, or without the claims that a Deny may name.
+//!
+//! Zeros before the number of managed session policies pad a token to a size that its caller has asked for. Regions of
+//! earlier versions read such a token too, which a new flag would prevent.
 
 use crate::kdf::fields;
 use crate::{CryptoError, SecretAccessKey, Zeroizing};
@@ -89,9 +92,9 @@ impl FederatedClaims {
 }
 
 impl SessionClaims {
-    pub(super) fn to_bytes(&self) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
+    pub(super) fn to_bytes(&self, padding: usize) -> Result<Zeroizing<Vec<u8>>, CryptoError> {
         let method_count = self.federated.as_ref().map_or(0, |claims| claims.methods.len()).to_string();
-        let policy_count = self.managed_policies.len().to_string();
+        let policy_count = format!("{}{}", "0".repeat(padding), self.managed_policies.len());
         let mut parts: Vec<&[u8]> = vec![
             self.access_key_id.as_bytes(),
             self.secret.expose().as_bytes(),
@@ -105,7 +108,7 @@ impl SessionClaims {
         if let Some(FederatedClaims { provider, subject, audience, methods }) = &self.federated {
             parts.extend([provider, subject, audience, &method_count].into_iter().chain(methods).map(String::as_bytes));
         }
-        let has_managed = !self.managed_policies.is_empty();
+        let has_managed = !self.managed_policies.is_empty() || padding > 0;
         if has_managed {
             parts.extend([&policy_count].into_iter().chain(&self.managed_policies).map(String::as_bytes));
         }
