@@ -71,7 +71,9 @@ def follow(block: str, active: str | None = None) -> None:
 def copy_directory() -> None:
     """Copies the Region's directory to its machines, changed as the comment in pacemaker.xml says for other storage."""
     configuration = ElementTree.parse(prod / US / "pacemaker.xml")
-    configuration.getroot().remove(configuration.find("constraints"))
+    constraints = configuration.find("constraints")
+    for constraint in [constraint for constraint in constraints if "drbd" in constraint.get("id")]:
+        constraints.remove(constraint)
     configuration.find("resources").remove(configuration.find("resources/clone"))
     configuration.write(prod / US / "pacemaker.xml")
     for machine in PAIR:
@@ -219,7 +221,7 @@ def a_replaced_node_restores_itself_and_moves() -> None:
     machines.run("left", f"{role} Stopped; crm_resource --wait")
     machines.run("left", "mkfs.ext4 -q -F -I 256 /dev/drbd/by-res/meridian/0")
     # The command then writes the directory from nothing, as `region add` does.
-    for file in ("node.toml", "pacemaker.xml", "standby.conf", "recipient.pub"):
+    for file in ("node.toml", "pacemaker.xml", "meridian.res", "standby.conf", "recipient.pub"):
         (prod / US / file).unlink()
     command = [BINARY, "region", "replace", US, "--systemd", "--standby", "--yes", "--cluster", prod]
     printed = subprocess.run([*command, "--no-wait"], capture_output=True, text=True, check=True, timeout=120).stderr

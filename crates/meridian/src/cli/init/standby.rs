@@ -14,7 +14,8 @@ pub(in crate::cli) const WATCH_MS: i64 = 10_000;
 
 const DROP_IN: &str = include_str!("../../../../../deploy/standby/standby.conf");
 const PACEMAKER: &str = include_str!("../../../../../deploy/standby/pacemaker.xml");
-/// The Region's address in that file.
+const DRBD: &str = include_str!("../../../../../deploy/standby/meridian.res");
+/// The Region's address in Pacemaker's configuration.
 const EXAMPLE_ADDRESS: &str = "192.0.2.10";
 
 /// The commands, which docs/standby.md explains.
@@ -25,7 +26,7 @@ install -D -m 0644 standby.conf /etc/systemd/system/meridian-node.service.d/stan
 install -d /srv/meridian /srv/meridian-backup
 systemctl daemon-reload
 
-Then on one of them, with both volumes formatted and Pacemaker's fencing set up (docs/standby.md):
+Then on one of them, with meridian.res in force, both volumes formatted and Pacemaker's fencing set up (docs/standby.md):
 mount /dev/drbd/by-res/meridian/0 /srv/meridian
 mount /dev/drbd/by-res/meridian/1 /srv/meridian-backup
 install -d -m 0700 -o meridian -g meridian /srv/meridian/data /srv/meridian-backup/folder /srv/meridian-backup/cache
@@ -47,9 +48,10 @@ pub(in crate::cli) fn address(host: &str) -> Result<IpAddr, Failure> {
     })
 }
 
-/// Adds the unit's drop-in and Pacemaker's configuration to a Region's directory.
+/// Adds the unit's drop-in and the configurations of DRBD and Pacemaker to a Region's directory.
 pub(in crate::cli) fn write(directory: &Path, address: IpAddr) -> std::io::Result<()> {
     files::replace(&directory.join("standby.conf"), DROP_IN.as_bytes(), 0o644)?;
+    files::replace(&directory.join("meridian.res"), DRBD.as_bytes(), 0o644)?;
     let configuration = PACEMAKER.replace(EXAMPLE_ADDRESS, &address.to_string());
     files::replace(&directory.join("pacemaker.xml"), configuration.as_bytes(), 0o644)
 }
@@ -70,5 +72,18 @@ mod tests {
             assert!(PACEMAKER.contains(&format!("value=\"{volume}\"")), "{volume}");
         }
         assert_eq!(PACEMAKER.matches(EXAMPLE_ADDRESS).count(), 1);
+    }
+
+    #[test]
+    fn drbd_gives_up_a_standby_long_before_the_watch_ends_the_node() {
+        let setting = |name: &str| -> i64 {
+            let value = DRBD.lines().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix(' '));
+            value.unwrap().trim_end_matches(';').parse().unwrap()
+        };
+        let dead_ms = setting("ping-int") * 1_000 + setting("ping-timeout") * 100;
+        let hanging_ms = setting("timeout") * 100 * setting("ko-count");
+
+        assert!(dead_ms.max(hanging_ms) <= WATCH_MS / 2, "{dead_ms} and {hanging_ms} ms");
+        assert!(setting("timeout") * 100 < setting("ping-int") * 1_000, "DRBD refuses another order");
     }
 }
