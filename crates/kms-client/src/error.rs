@@ -38,7 +38,10 @@ impl ClientError {
 
     /// Converts the gRPC status with which a call to a Region has ended.
     pub fn from_status(region: &RegionName, status: &Status) -> Self {
+        // A status that was created on this machine has its reason in its sources. The connection has failed then.
+        let source = std::error::Error::source(status);
         let kind = match status.code() {
+            Code::Unknown | Code::Internal if source.is_some() || is_cut_off(status) => ErrorKind::Unavailable,
             Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::ResourceExhausted | Code::Aborted => {
                 ErrorKind::Unavailable
             }
@@ -55,8 +58,7 @@ impl ClientError {
         };
         let code = status.metadata().get("x-meridian-error").and_then(|value| value.to_str().ok());
         let code = code.map(|code| format!("{code}: ")).unwrap_or_default();
-        // A status that was created on this machine has its reason in its sources.
-        let reason = std::error::Error::source(status).map_or_else(|| status.message().to_owned(), with_causes);
+        let reason = source.map_or_else(|| status.message().to_owned(), with_causes);
         // HTTP/2 passes on only the text of rustls's error.
         let is_handshake = ["invalid peer certificate", "received fatal alert"].iter().any(|it| reason.contains(it));
         Self { kind, message: format!("Region {region}: {code}{reason}"), is_handshake }
@@ -105,9 +107,25 @@ impl ClientError {
     }
 }
 
+/// Returns whether tonic reports an answer that has ended early. It gives no source for that.
+fn is_cut_off(status: &Status) -> bool {
+    ["Unexpected EOF", "missing grpc-status", "h2 protocol error"].iter().any(|text| status.message().contains(text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_that_dies_during_a_call_is_unavailable() {
+        let region = RegionName::parse("eu-west-1").unwrap();
+        let kind = |status: Status| ClientError::from_status(&region, &status).kind();
+
+        let reset = Status::from_error(Box::new(std::io::Error::from(std::io::ErrorKind::ConnectionReset)));
+        assert_eq!(kind(reset), ErrorKind::Unavailable);
+        assert_eq!(kind(Status::internal("Unexpected EOF decoding stream.")), ErrorKind::Unavailable);
+        assert_eq!(kind(Status::internal("the store has failed")), ErrorKind::Internal);
+    }
 
     #[test]
     fn a_refusal_tells_more_than_a_missing_answer() {
