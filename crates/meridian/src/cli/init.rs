@@ -160,5 +160,11 @@ fn report(args: &InitArgs, members: &[Member], backups: Option<&Backups>) -> any
         std::path::absolute(args.out.join(AWS_CONFIG))?.display().to_string().replace('\'', r"'\''"),
     ));
     members::warnings(members).iter().for_each(|warning| output::note(format_args!("meridian: warning: {warning}")));
+    if backups.is_none() {
+        output::note(
+            "meridian: warning: the Regions have no backup folder, so a lost disk takes its single-Region keys, aliases, grants \
+             and imported key material. Repeat the command with --backup-recipient; see docs/backups.md",
+        );
+    }
     Ok(())
 }
