@@ -129,7 +129,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        // openraft enforces its deadline for heartbeats itself. Entries may take longer.
+        // openraft waits for the end of this call, and sends no other heartbeat meanwhile. Our own deadline bounds that.
         Box::pin(async move {
             if self.is_given_up() {
                 let answers = given_up::confirm(self.given_up.clone(), self.target, input).map(Ok);

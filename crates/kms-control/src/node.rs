@@ -144,6 +144,7 @@ pub(crate) struct Inner {
     position_at_start: Option<Position>,
     /// Epoch of the group that no longer includes this node, once another member has reported it.
     former: watch::Sender<Option<u64>>,
+    former_progress: former::FormerProgress,
     sightings: Sightings,
     agreement: Mutex<Agreement>,
     probes: probes::ProbeBoard,
@@ -201,6 +202,7 @@ impl ControlNode {
             founding_id,
             position_at_start,
             former: watch::Sender::default(),
+            former_progress: former::FormerProgress::default(),
             sightings: Sightings::load(&log)?,
             agreement: Mutex::default(),
             permits: Semaphore::new(PROPOSALS_MAX as usize),

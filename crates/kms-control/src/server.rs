@@ -283,7 +283,9 @@ impl Peer for PeerService {
         self.inner.take_introduction(region, request.get_ref());
         if !self.inner.is_node_of(node_id, region) {
             let former = self.inner.members.is_former(node_id, region);
-            return former.then(|| Response::new(self.inner.answer_former(node_id))).ok_or_else(no_member);
+            return former
+                .then(|| Response::new(self.inner.answer_former(node_id, request.get_ref().applied_index)))
+                .ok_or_else(no_member);
         }
         if !request.get_ref().relayed {
             self.inner.heard.note(node_id);

@@ -9,7 +9,20 @@ use super::Inner;
 use crate::ControlError;
 use crate::members::Progress;
 use kms_proto::peer::v1 as pb;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// How far former members have applied the log. They are no longer probed, so their own probes show that.
+#[derive(Debug, Default)]
+pub(super) struct FormerProgress(Mutex<BTreeMap<u64, u64>>);
+
+impl FormerProgress {
+    /// Returns whether a former member has reported that it has applied the entry at `index`.
+    pub(super) fn has_applied(&self, node_id: u64, index: u64) -> bool {
+        let applied = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        applied.get(&node_id).is_some_and(|applied| *applied >= index)
+    }
+}
 
 /// Stops this node permanently once another member has confirmed that it is a former one.
 pub(super) async fn stop_permanently(inner: Arc<Inner>) {
@@ -30,7 +43,9 @@ pub(super) async fn stop_permanently(inner: Arc<Inner>) {
 
 impl Inner {
     /// Answers the probe of a former member. It gets nothing but what it needs to stop.
-    pub(crate) fn answer_former(&self, node_id: u64) -> pb::ProbeResponse {
+    pub(crate) fn answer_former(&self, node_id: u64, its_applied: u64) -> pb::ProbeResponse {
+        self.former_progress.0.lock().unwrap_or_else(PoisonError::into_inner).insert(node_id, its_applied);
+
         let Progress { group_epoch, applied } = self.members.progress();
         pb::ProbeResponse {
             cluster_id: self.config.cluster_id.to_string(),

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 /// Pause between two passes while the next step has to wait, and after a step that failed.
 const PASS_PAUSE: Duration = Duration::from_millis(200);
-/// Longest wait for a former member to get the entry that says so. It also learns it from the answers to its probes.
+/// Longest wait for a former member to apply the entry that says so. It also learns it from the answers to its probes.
 const NOTICE_MAX: Duration = Duration::from_secs(10);
 /// Most entries that a new member may lack when it gets its vote. The others may have to wait for these.
 const MISSING_ENTRIES_MAX: u64 = 100;
@@ -49,7 +49,8 @@ enum Step {
 
 /// What only the leader knows of the other nodes.
 trait Others {
-    /// Returns whether a former member has the entry that says so, or has had enough time to get it.
+    /// Returns whether a former member has applied the entry that says so, or has had enough time for that. Without
+    /// it, the node would stop and keep its keys.
     fn knows_its_removal(&self, node_id: u64) -> bool;
     /// Returns whether a member without a vote has caught up and trusts its store.
     fn may_vote(&self, node_id: u64) -> bool;
@@ -147,7 +148,9 @@ struct Seen<'a> {
 impl Others for Seen<'_> {
     fn knows_its_removal(&self, node_id: u64) -> bool {
         let notice = self.notices.0.get(&node_id);
-        notice.is_some_and(|notice| self.inner.has_entry(node_id, notice.index) || notice.since.elapsed() >= NOTICE_MAX)
+        notice.is_some_and(|notice| {
+            self.inner.former_progress.has_applied(node_id, notice.index) || notice.since.elapsed() >= NOTICE_MAX
+        })
     }
 
     fn may_vote(&self, node_id: u64) -> bool {
@@ -297,14 +300,6 @@ impl Inner {
             tracing::debug!(%fatal, "the control log has stopped before leadership was handed over");
         }
         tokio::time::sleep(Duration::from_millis(self.config.election_max_ms)).await;
-    }
-
-    /// Returns whether a node has confirmed the entry at `index` to this leader.
-    fn has_entry(&self, node_id: u64, index: u64) -> bool {
-        let metrics = self.raft.metrics();
-        let now = metrics.borrow_watched();
-        let confirmed = now.replication.as_ref().and_then(|all| *all.get(&node_id)?);
-        confirmed.is_some_and(|last| last.index >= index)
     }
 }
 
