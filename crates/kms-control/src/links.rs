@@ -15,10 +15,24 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 /// Largest message that a node accepts: entries of 1 MiB, or one entry with the largest value of a store.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 18 * 1024 * 1024;
+
+/// The header with the caller's [`ProcessId`].
+const PROCESS_HEADER: &str = "meridian-process";
+
+/// Identifies one run of a node, so that the others can tell it from a clone of its machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ProcessId(pub(crate) u64);
+
+impl ProcessId {
+    /// Returns the process that has made a call; `None` for an earlier version.
+    pub(crate) fn of_caller<T>(request: &Request<T>) -> Option<Self> {
+        request.metadata().get(PROCESS_HEADER)?.to_str().ok()?.parse().ok().map(Self)
+    }
+}
 
 /// Links to the nodes that are or were members. Each is created when it is first used, and again when the node's
 /// address or this node's certificates have changed. Clones share them.
@@ -27,6 +41,7 @@ pub(crate) struct Links {
     members: Arc<Members>,
     dialer: Arc<dyn PeerDialer>,
     founding: Arc<FoundingId>,
+    pub(crate) own_process: ProcessId,
     links: Arc<Mutex<BTreeMap<u64, Link>>>,
     /// Relayed links that are used in place of broken direct ones.
     preferred: watch::Sender<BTreeMap<u64, Link>>,
@@ -38,6 +53,7 @@ pub(crate) struct Link {
     client: PeerClient,
     snapshots: PeerClient,
     founding: Arc<FoundingId>,
+    own_process: ProcessId,
     /// [`PeerDialer::generation`] when the link was created.
     generation: u64,
     /// Cancelled when the link is no longer used, so that open streams move to the one that replaces it.
@@ -73,9 +89,15 @@ pub(crate) enum CallError {
 }
 
 impl Links {
-    pub(crate) fn new(members: &Arc<Members>, dialer: &Arc<dyn PeerDialer>, founding: &Arc<FoundingId>) -> Self {
+    pub(crate) fn new(
+        members: &Arc<Members>,
+        dialer: &Arc<dyn PeerDialer>,
+        founding: &Arc<FoundingId>,
+        own_process: ProcessId,
+    ) -> Self {
         Self {
             founding: Arc::clone(founding),
+            own_process,
             members: Arc::clone(members),
             dialer: Arc::clone(dialer),
             links: Arc::default(),
@@ -145,7 +167,7 @@ impl Links {
         if let Some(link) = links.get(&member.node_id).filter(is_current) {
             return link.clone();
         }
-        let link = Link::dial(member, &*self.dialer, &self.founding);
+        let link = Link::dial(member, &*self.dialer, &self.founding, self.own_process);
         // After a change of the address alone, the former connection may be the only one that works.
         if let Some(former) = links.insert(member.node_id, link.clone()).filter(|it| it.generation != link.generation) {
             former.replaced.cancel();
@@ -159,9 +181,10 @@ fn client(channel: Channel) -> PeerClient {
 }
 
 impl Link {
-    fn dial(member: &Member, dialer: &dyn PeerDialer, founding: &Arc<FoundingId>) -> Self {
+    fn dial(member: &Member, dialer: &dyn PeerDialer, founding: &Arc<FoundingId>, own_process: ProcessId) -> Self {
         Self {
             founding: Arc::clone(founding),
+            own_process,
             member: member.clone(),
             generation: dialer.generation(),
             client: client(dialer.channel(&member.region, &member.address)),
@@ -180,6 +203,7 @@ impl Link {
         Self {
             founding: Arc::new(FoundingId::open(&store, true).unwrap()),
             member: Member { node_id: 2, region, address: address.to_owned(), role },
+            own_process: ProcessId(1),
             generation: 0,
             client: PeerClient::new(channel.clone()),
             snapshots: PeerClient::new(channel),
@@ -189,12 +213,16 @@ impl Link {
 
     /// Returns a client for short messages.
     pub(crate) fn client(&self) -> PeerClient {
-        self.founding.introduce(self.client.clone())
+        self.introduce(self.client.clone())
     }
 
     /// Returns a client for snapshots, which has a connection of its own.
     pub(crate) fn snapshot_client(&self) -> PeerClient {
-        self.founding.introduce(self.snapshots.clone())
+        self.introduce(self.snapshots.clone())
+    }
+
+    fn introduce(&self, client: PeerClient) -> PeerClient {
+        self.founding.introduce(client).with_header(PROCESS_HEADER, self.own_process.0.into())
     }
 
     pub(crate) async fn probe(

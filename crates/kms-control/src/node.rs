@@ -3,6 +3,7 @@
 mod agreement;
 mod catch_up;
 mod clocks;
+mod clones;
 mod confirmation;
 mod currency;
 mod divergence;
@@ -36,7 +37,7 @@ mod withdrawals;
 use crate::ControlError;
 use crate::config::{ControlConfig, Member};
 use crate::founding_id::FoundingId;
-use crate::links::Links;
+use crate::links::{Links, ProcessId};
 use crate::log_store::{LogStore, Position};
 use crate::members::Members;
 use crate::network::{GivenUp, Network};
@@ -72,6 +73,7 @@ use tokio_util::task::TaskTracker;
 
 pub use agreement::StateFault;
 pub use clocks::PeerClocks;
+pub(crate) use clones::Unconfirmed;
 pub(crate) use follow::LocalRefusal;
 pub use hold::Hold;
 pub use member_status::{MemberPart, MemberStatus};
@@ -148,6 +150,7 @@ pub(crate) struct Inner {
     sightings: Sightings,
     agreement: Mutex<Agreement>,
     probes: probes::ProbeBoard,
+    processes: clones::Processes,
     permits: Semaphore,
     holds: Hold,
     tasks: TaskTracker,
@@ -187,7 +190,8 @@ impl ControlNode {
             && remembered.iter().all(|member| member.node_id == config.node_id);
         let standing = joining::standing_at_start(is_alone, &ports, &log)?;
         let founding_id = Arc::new(FoundingId::open(&ports.store, log.is_pristine()?)?);
-        let links = Links::new(&members, &ports.dialer, &founding_id);
+        let [_, _, _, _, _, _, _, _, random @ ..] = (ports.draw_proposal_id)().0;
+        let links = Links::new(&members, &ports.dialer, &founding_id, ProcessId(u64::from_be_bytes(random)));
         let given_up = GivenUp::default();
         let network = Network::new(&config, links.clone(), given_up.clone(), log.clone());
         let position_at_start = log.position()?;
@@ -197,6 +201,7 @@ impl ControlNode {
         let inner = Arc::new(Inner {
             transfers: transfer::Transfers::default(),
             probes: probes::ProbeBoard::default(),
+            processes: clones::Processes::default(),
             joining: Joining::new(standing),
             founding: founding::Founding::default(),
             founding_id,

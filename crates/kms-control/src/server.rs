@@ -6,8 +6,8 @@ mod relay;
 mod snapshots;
 
 use crate::config::Member;
-use crate::links::MESSAGE_BYTES_MAX;
-use crate::node::{Inner, LocalRefusal};
+use crate::links::{MESSAGE_BYTES_MAX, ProcessId};
+use crate::node::{Inner, LocalRefusal, Unconfirmed};
 use crate::ports::PeerRegion;
 use crate::types::{TypeConfig, Vote};
 use crate::wire;
@@ -81,11 +81,12 @@ impl PeerService {
     }
 
     /// Checks that the vote in a Raft message names a node of the calling Region, and that the message is for this
-    /// node.
-    fn check_ballot<T>(&self, request: &Request<T>, vote: &Vote, to_node_id: u64) -> Result<(), Status> {
+    /// node. Returns that Region.
+    fn check_ballot<T>(&self, request: &Request<T>, vote: &Vote, to_node_id: u64) -> Result<RegionName, Status> {
         let region = self.raft_caller(request)?;
         check_addressee(&self.inner, to_node_id)?;
-        speaks_for_itself(&self.inner, &region, vote)
+        speaks_for_itself(&self.inner, &region, vote)?;
+        Ok(region)
     }
 
     fn not_leader(refusal: LocalRefusal) -> Result<pb::NotLeader, Status> {
@@ -102,6 +103,7 @@ impl Peer for PeerService {
         request: Request<Streaming<pb::AppendEntriesRequest>>,
     ) -> Result<Response<Messages<pb::AppendEntriesResponse>>, Status> {
         let region = self.raft_caller(&request)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         self.inner.founding_id.join(&request)?;
         let permit = Arc::clone(&self.raft_calls).try_acquire_owned().map_err(|_none| too_many())?;
         let answers = append::answers(Arc::clone(&self.inner), region, request.into_inner(), permit);
@@ -110,8 +112,9 @@ impl Peer for PeerService {
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let vote = wire::vote_from_pb(request.get_ref().vote).map_err(malformed)?;
-        self.check_ballot(&request, &vote, request.get_ref().to_node_id)?;
+        let region = self.check_ballot(&request, &vote, request.get_ref().to_node_id)?;
         let _permit = permit(&self.raft_calls)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         let pre_vote = request.get_ref().pre_vote;
         let ballot = wire::vote_request_from_pb(*request.get_ref()).map_err(malformed)?;
         // A node that may have lost votes and entries does not vote.
@@ -133,7 +136,8 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         let vote = wire::vote_from_pb(request.get_ref().from_leader).map_err(malformed)?;
         // Every voter gets this message, and it names the next leader.
-        self.check_ballot(&request, &vote, 0)?;
+        let region = self.check_ballot(&request, &vote, 0)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         if !self.inner.joining.is_done() {
             return Err(not_joined());
         }
@@ -149,6 +153,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::InstallSnapshotResponse>, Status> {
         let region = self.raft_caller(&request)?;
         let _permit = permit(&self.raft_calls)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         self.inner.founding_id.join(&request)?;
         let vote = snapshots::receive(&self.inner, &region, request.into_inner()).await?;
         Ok(Response::new(pb::InstallSnapshotResponse { vote: Some(wire::vote_to_pb(&vote)) }))
@@ -167,6 +172,7 @@ impl Peer for PeerService {
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
         let Member { region, node_id, role, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Refuse).await?;
         let pb::ProposeRequest { command: bytes, node_id: proposer } = request.into_inner();
         if proposer != 0 && proposer != node_id {
             tracing::warn!(%region, proposer, node_id, "a former node of a Region proposed a change");
@@ -203,6 +209,7 @@ impl Peer for PeerService {
     ) -> Result<Response<pb::Committed>, Status> {
         let Member { region, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Refuse).await?;
         let command = decode_command(&request.get_ref().command).map_err(malformed)?;
         let committed = self.inner.confirm(&region, command.body).await;
         let committed = committed.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -214,8 +221,9 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        self.caller(&request)?;
+        let Member { region, .. } = self.caller(&request)?;
         let _permit = permit(&self.client_calls)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         let (result, entry) = match self.within_deadline(self.inner.read_index_here()).await? {
             Ok(entry) => (pb::read_index_response::Result::Index(entry.index), Some(wire::log_id_to_pb(&entry))),
             Err(refusal) => (pb::read_index_response::Result::NotLeader(Self::not_leader(refusal)?), None),
@@ -268,8 +276,9 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::SetClosedRequest>,
     ) -> Result<Response<pb::SetClosedResponse>, Status> {
-        self.caller(&request)?;
+        let Member { region, .. } = self.caller(&request)?;
         check_addressee(&self.inner, request.get_ref().to_node_id)?;
+        self.inner.refuse_clone(&region, ProcessId::of_caller(&request), Unconfirmed::Accept).await?;
         self.inner.ports.local.set_closed(request.get_ref().closed).await;
         Ok(Response::new(pb::SetClosedResponse {}))
     }
@@ -287,6 +296,7 @@ impl Peer for PeerService {
                 .then(|| Response::new(self.inner.answer_former(node_id, request.get_ref().applied_index)))
                 .ok_or_else(no_member);
         }
+        self.inner.note_prober(region, ProcessId::of_caller(&request));
         if !request.get_ref().relayed {
             self.inner.heard.note(node_id);
         }

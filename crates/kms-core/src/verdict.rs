@@ -66,7 +66,7 @@ const KEYS_NAMED: usize = 5;
 #[must_use]
 pub fn findings(condition: &Condition) -> Vec<Finding> {
     let mut all: Vec<Finding> =
-        [of_process, of_founding, of_membership, of_start, of_requests, folder::findings, of_files]
+        [of_process, of_founding, of_clones, of_membership, of_start, of_requests, folder::findings, of_files]
             .iter()
             .flat_map(|part| part(condition))
             .collect();
@@ -110,6 +110,19 @@ fn of_founding(it: &Condition) -> Vec<Finding> {
         Finding::new(Finding::OTHER_FOUNDING, Impact::Unhealthy, cause, step)
     });
     held.into_iter().chain(other).collect()
+}
+
+fn of_clones(condition: &Condition) -> Vec<Finding> {
+    let region = &condition.region;
+    let finding = |cloned: &String| {
+        let cause = format!(
+            "{region} refuses a second node of {cloned}, such as a clone of its machine. That node has the Region's keys, \
+             and may serve its own callers."
+        );
+        let step = format!("Stop the node that does not have the address of {cloned}.");
+        Finding::new("second-node", Impact::Unhealthy, cause, step)
+    };
+    condition.cloned_regions.iter().map(finding).collect()
 }
 
 fn of_membership(it: &Condition) -> Vec<Finding> {

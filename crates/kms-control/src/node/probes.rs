@@ -5,7 +5,7 @@ use super::status::{ControlRole, PeerProbe};
 use super::{Inner, relaying};
 use crate::ControlError;
 use crate::config::Member;
-use crate::links::Link;
+use crate::links::{Link, ProcessId};
 use crate::log_store::Position;
 use crate::members::Progress;
 use crate::ports::MissingMaterial;
@@ -255,6 +255,7 @@ impl Inner {
         if answer.node_id != member.node_id {
             return false;
         }
+        self.processes.note_answer(&member.region, answer.process_id.map(ProcessId));
         let compared = async {
             self.sighted(member.node_id, answer, progress)?;
             self.compare_with_sighting(answer.seen.map(Position::from_pb).transpose()?).await
@@ -307,6 +308,7 @@ impl Inner {
             seen: self.furthest_seen(node_id).map(Position::to_pb),
             digest: digest.map(|digest| digest.to_vec().into()),
             former: false,
+            process_id: Some(self.links.own_process.0),
             group_epoch: self.members.progress().group_epoch,
             voters: self.voters().into_iter().collect(),
         })

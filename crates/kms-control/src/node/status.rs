@@ -85,6 +85,8 @@ pub struct ControlStatus {
     pub is_unfounded: bool,
     /// The Regions that it refuses, because they belong to another founding.
     pub of_other_founding: Vec<RegionName>,
+    /// The Regions in whose name a second process calls it.
+    pub cloned_regions: Vec<RegionName>,
     /// The other members.
     pub peers: Vec<PeerProbe>,
 }
@@ -171,6 +173,7 @@ impl Inner {
             state_fault: self.state_fault(),
             is_unfounded: self.founding_id.is_unset() && !self.founding.exists(),
             of_other_founding: self.founding_id.refused(),
+            cloned_regions: self.processes.cloned_regions(),
             peers,
         }
     }

@@ -16,6 +16,8 @@ pub struct Condition {
     pub partition_fault: Option<String>,
     /// The Regions that it refuses, because they belong to another founding.
     pub of_other_founding: Vec<String>,
+    /// The Regions in whose name a second node calls it.
+    pub cloned_regions: Vec<String>,
     /// Why it takes no part in elections.
     pub distrust: Option<Distrust>,
     /// Whether the other Regions accept its keys.

@@ -42,6 +42,7 @@ impl Handles {
             is_log_stopped: status.role == ControlRole::Stopped,
             partition_fault: self.peers.partitions.disagreement(),
             of_other_founding: status.of_other_founding.iter().map(ToString::to_string).collect(),
+            cloned_regions: status.cloned_regions.iter().map(ToString::to_string).collect(),
             distrust: distrust(&status),
             trust: self.trust(),
             start: self.start(&status, is_folder_read.unwrap_or(true)),
