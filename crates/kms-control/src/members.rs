@@ -28,13 +28,14 @@ pub(crate) struct Progress {
 #[derive(Debug)]
 pub(crate) struct Members {
     own: u64,
-    configured: Vec<Member>,
     known: Mutex<Known>,
     view: watch::Sender<Arc<View>>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
+    /// The members in the configuration, or those with which an operator has ordered a new founding.
+    configured: Vec<Member>,
     /// The table in the control state.
     table: BTreeMap<u64, Arc<MemberEntry>>,
     progress: Progress,
@@ -58,8 +59,8 @@ pub(crate) struct View {
 
 impl Members {
     pub(crate) fn new(config: &ControlConfig) -> Arc<Self> {
-        let (own, configured) = (config.node_id, config.members.clone());
-        let members = Self { own, configured, known: Mutex::default(), view: watch::Sender::default() };
+        let known = Known { configured: config.members.clone(), ..Known::default() };
+        let members = Self { own: config.node_id, known: Mutex::new(known), view: watch::Sender::default() };
         members.publish(&members.lock());
         Arc::new(members)
     }
@@ -67,6 +68,18 @@ impl Members {
     /// Returns an observer that updates the members before it passes each change on.
     pub(crate) fn observe(self: &Arc<Self>, next: Arc<dyn ControlObserver>) -> Arc<dyn ControlObserver> {
         Arc::new(Followed { members: Arc::clone(self), next })
+    }
+
+    /// Returns the members with which this node would found a cluster.
+    pub(crate) fn founders(&self) -> Vec<Member> {
+        self.lock().configured.clone()
+    }
+
+    /// Replaces the members of the configuration until this node ends.
+    pub(crate) fn set_founders(&self, founders: Vec<Member>) {
+        let mut known = self.lock();
+        known.configured = founders;
+        self.publish(&known);
     }
 
     /// Returns the members now.
@@ -163,10 +176,10 @@ impl Members {
         let members: BTreeMap<u64, Member> = match &known.reported {
             Some((_, members)) => by_number(members.iter().cloned()),
             None if known.table.contains_key(&self.own) => by_number(known.present()),
-            None => by_number(self.configured.iter().cloned()),
+            None => by_number(known.configured.iter().cloned()),
         };
         // The table's address of a node takes precedence.
-        let others = self.configured.iter().cloned().chain(known.table.values().map(|entry| member_of(entry)));
+        let others = known.configured.iter().cloned().chain(known.table.values().map(|entry| member_of(entry)));
         let others = by_number(others.filter(|other| !members.contains_key(&other.node_id)));
         let view = View { members, others, changed: known.changed };
         self.view.send_if_modified(|current| {

@@ -2,7 +2,8 @@
 
 use crate::members::{Progress, Supervision};
 use crate::status::answered;
-use crate::{Client, FolderState, Result};
+use crate::{Client, ClientError, FolderState, Result, Role};
+use kms_core::control::FormatLevel;
 use kms_core::verdict::Finding;
 use kms_proto::cluster::v1 as pb;
 use kms_types::RegionName;
@@ -17,17 +18,40 @@ pub async fn unfounded(client: &Client) -> Result<Vec<RegionName>> {
     Ok(unfounded.map(|(region, _)| region.clone()).collect())
 }
 
-/// Lets these Regions found a cluster, and waits until each has read its folder. They then lack the changes of the lost one.
+/// Founds a cluster of all Regions in the cluster file, and waits until each of the `unfounded` ones has read its folder.
+/// They then lack the changes of the lost cluster.
 ///
 /// # Errors
 /// Fails when a Region cannot be reached, or no cluster is founded within a minute.
-pub async fn found_again(client: &Client, regions: &[RegionName]) -> Result<()> {
-    for region in regions {
-        let request = pb::ConfirmRestoreRequest { allows_founding: true, ..Default::default() };
+pub async fn found_again(client: &Client, unfounded: &[RegionName]) -> Result<()> {
+    let mut founders = Vec::new();
+    let mut others = Vec::new();
+    for (region, answer) in client.statuses().await? {
+        let status = answer.map_err(|error| {
+            let step = "start it, or remove it from the cluster file if it is no longer a member";
+            ClientError::new(error.kind(), format!("the new cluster needs {region}; {step}: {error}"))
+        })?;
+        founders.push(pb::Founder {
+            node_id: status.node_id,
+            region: region.to_string(),
+            address: client.address_of(&region).unwrap_or_default().to_owned(),
+            witness: status.role == Role::Witness,
+        });
+        // An earlier version ignores the members, and may refuse the call.
+        if !unfounded.contains(&region) && status.readable_format_level >= Some(FormatLevel::APPLICATIONS.0) {
+            others.push(region);
+        }
+    }
+
+    // The unfounded Regions come last, because they prevent the founding until every node has the same members.
+    for region in others.iter().chain(unfounded) {
+        let request =
+            pb::ConfirmRestoreRequest { allows_founding: true, founders: founders.clone(), ..Default::default() };
         client.change(region, client.backup_folder(region)?.confirm_restore(request)).await?;
     }
+
     let mut progress = Progress::new(Supervision::Automatic);
-    for region in regions {
+    for region in unfounded {
         loop {
             let status = client.status_of(region).await?;
             let is_read = status.backup_folder.as_ref().is_none_or(|folder| folder.state != FolderState::Opening);

@@ -9,8 +9,13 @@
 //! - No member of an existing cluster has called it or another founder during the founding wait. Members probe each
 //!   other several times a second.
 //! - No node that answers has a backup folder of this installation ([`crate::LocalReplicas::prevents_founding`]).
+//!
+//! After the loss of all stores the configurations may name different members, and none may have `bootstrap`. An operator
+//! then gives every node the same members ([`ControlNode::order_founding`]). They take the place of both lists above, and the one with
+//! the lowest number founds the cluster.
 
-use super::Inner;
+use super::{ControlNode, Inner};
+use crate::ControlError;
 use crate::config::Member;
 use crate::types::MemberNode;
 use futures::future::join_all;
@@ -22,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// Pause between two rounds of asking the others.
 const ROUND_PAUSE: Duration = Duration::from_millis(50);
@@ -33,6 +38,8 @@ pub(crate) struct Founding {
     exists: AtomicBool,
     /// Whether a founder runs a version that sends no ID of its founding. The others would refuse it if there was one.
     has_earlier_version: AtomicBool,
+    /// The node that founds the cluster on an operator's order.
+    ordered_founder: watch::Sender<Option<u64>>,
     /// Notified when other nodes can call this one.
     pub(super) listens: Notify,
 }
@@ -49,24 +56,61 @@ impl Founding {
     }
 }
 
-/// Founds the cluster if this is its bootstrap node and it does not exist. `remembered` are the members that this node
+impl ControlNode {
+    /// Lets this empty node take part in a founding with these members. Has no effect once it knows of a cluster.
+    ///
+    /// # Errors
+    /// [`ControlError::Configuration`] when the members contradict each other, or lack this node.
+    pub fn order_founding(&self, mut members: Vec<Member>) -> Result<(), ControlError> {
+        let inner = &self.inner;
+        // The operator may reach a node at another address than the Regions do.
+        for member in &mut members {
+            if let Some(configured) = inner.config.members.iter().find(|known| known.node_id == member.node_id) {
+                member.address.clone_from(&configured.address);
+            }
+        }
+        crate::ControlConfig { members: members.clone(), ..inner.config.clone() }.check()?;
+
+        if inner.status().is_unfounded {
+            let founder = members.iter().map(|member| member.node_id).min();
+            inner.members.set_founders(members);
+            inner.founding.ordered_founder.send_replace(founder);
+        }
+        Ok(())
+    }
+}
+
+/// Founds the cluster if it does not exist, and this node is to do that. `remembered` are the members that this node
 /// knew before its start, if they were not the founders.
-pub(super) async fn found_cluster(inner: Arc<Inner>, remembered: Vec<Member>) {
-    if !inner.config.bootstrap || !matches!(inner.log.is_pristine(), Ok(true)) {
+pub(super) async fn found_cluster(inner: Arc<Inner>, mut remembered: Vec<Member>) {
+    if !matches!(inner.log.is_pristine(), Ok(true)) {
         return;
     }
-    if inner.config.founding_wait_ms > 0 {
+    let own = inner.config.node_id;
+    let is_founder = |ordered: &Option<u64>| ordered.map_or(inner.config.bootstrap, |founder| founder == own);
+    let mut order = inner.founding.ordered_founder.subscribe();
+
+    if inner.config.bootstrap && inner.config.founding_wait_ms > 0 {
         inner.founding.listens.notified().await;
         tokio::time::sleep(Duration::from_millis(inner.config.founding_wait_ms)).await;
     }
-    let founders = &inner.config.members;
+
     let mut has_warned = false;
     while !inner.founding.exists() {
+        let Ok(ordered) = order.wait_for(is_founder).await.map(|ordered| *ordered) else { return };
+        if ordered.is_some() {
+            remembered.clear();
+        }
+        let founders = &inner.members.founders();
         let (founders_are_empty, others_are_empty) =
             tokio::join!(are_empty(&inner, founders, false), are_empty(&inner, &remembered, false));
+        if *order.borrow() != ordered {
+            continue;
+        }
+
         // The second round allows the others to vote for the founder.
         if founders_are_empty && others_are_empty && are_empty(&inner, founders, true).await {
-            return initialise(&inner).await;
+            return initialise(&inner, founders).await;
         }
         if !others_are_empty && !inner.founding.exists() && !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
@@ -98,13 +142,9 @@ async fn are_empty(inner: &Inner, members: &[Member], founding: bool) -> bool {
     empty.len() >= witnesses_needed(members.len()) && !is_prevented && !inner.founding.exists()
 }
 
-async fn initialise(inner: &Inner) {
-    let members: BTreeMap<u64, MemberNode> = inner
-        .config
-        .members
-        .iter()
-        .map(|member| (member.node_id, MemberNode { region: member.region.to_string() }))
-        .collect();
+async fn initialise(inner: &Inner, founders: &[Member]) {
+    let members: BTreeMap<u64, MemberNode> =
+        founders.iter().map(|member| (member.node_id, MemberNode { region: member.region.to_string() })).collect();
     let has_id = !inner.founding.has_earlier_version.load(Ordering::Acquire);
     let id = has_id.then(|| u128::from_be_bytes((inner.ports.draw_proposal_id)().0));
     match inner.founding_id.take(id) {

@@ -213,7 +213,7 @@ impl Inner {
         match step {
             Step::Complete => self.change_raft(ChangeMembers::AddVoterIds(BTreeSet::new())).await,
             Step::Record => {
-                let founders = self.config.members.iter().map(new_member).collect();
+                let founders = self.members.founders().iter().map(new_member).collect();
                 self.propose_change(MembershipBody::Record(founders)).await
             }
             Step::TakeOut(node_id) => {

@@ -5,6 +5,7 @@ use super::status::check_count;
 use crate::node::handles::Handles;
 use crate::signatures::RegionKeys;
 use kms_audit::{Elements, Member, Signature, SigningKeyId, Verifier as _};
+use kms_core::control::{MEMBERS_MAX, RegionRole};
 use kms_core::recovery::legacy::Amendment;
 use kms_proto::backup_codec::signed_bytes;
 use kms_proto::cluster::v1 as pb;
@@ -12,7 +13,7 @@ use kms_proto::cluster::v1::backup_folder_server::BackupFolder;
 use kms_proto::coverage_codec;
 use kms_proto::folder_codec::decode_amendment;
 use kms_store::StoreError;
-use kms_types::KeyId;
+use kms_types::{KeyId, RegionName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -36,16 +37,15 @@ impl BackupFolderService {
 
     async fn confirm(&self, request: pb::ConfirmRestoreRequest) -> Result<pb::ConfirmRestoreResponse, Status> {
         check_count("files", request.files.len(), ITEMS_MAX)?;
+        if request.allows_founding {
+            return self.allow_founding(request.founders).map(|()| pb::ConfirmRestoreResponse {});
+        }
         let handles = Arc::clone(&self.handles);
         if request.ends_wait && handles.backups.folder.is_none() {
             return off_thread(move || give_up(&handles)).await;
         }
         let folder = handles.backups.folder.clone();
         let folder = folder.ok_or_else(|| Status::failed_precondition("this Region has no backup folder"))?;
-        if request.allows_founding {
-            folder.allow_founding();
-            return Ok(pb::ConfirmRestoreResponse {});
-        }
         let merged = coverage_codec::decode(request.files.into_iter().map(|file| (file.name, file.bytes)));
         if merged.files.iter().any(|(name, _)| name.len() > NAME_BYTES_MAX) {
             return Err(Status::invalid_argument("files: not the name of a file"));
@@ -66,6 +66,21 @@ impl BackupFolderService {
         Ok(answer)
     }
 
+    fn allow_founding(&self, founders: Vec<pb::Founder>) -> Result<(), Status> {
+        check_count("founders", founders.len(), MEMBERS_MAX)?;
+        let founders: Vec<_> = founders.into_iter().map(founder).collect::<Result<_, _>>()?;
+
+        let control = &self.handles.control;
+        if !founders.is_empty() && control.status().is_unfounded {
+            control.order_founding(founders.clone()).map_err(|error| Status::invalid_argument(error.to_string()))?;
+            founders.iter().for_each(|member| self.handles.peers.addresses.note_node(&member.region, member.node_id));
+        }
+        if let Some(folder) = &self.handles.backups.folder {
+            folder.allow_founding();
+        }
+        Ok(())
+    }
+
     /// Describes what an operator gives up, for the record of the call.
     fn lost(&self) -> Elements<'static> {
         let period = self.handles.missing_changes().map(|it| format!("changes between {} and {}", it.from, it.until));
@@ -75,6 +90,12 @@ impl BackupFolderService {
         let unknown = || vec!["changes of which the cluster has no record".to_owned()];
         Elements::new().texts(Member::ACCEPTED_LOSSES, if all.is_empty() { unknown() } else { all })
     }
+}
+
+fn founder(founder: pb::Founder) -> Result<kms_control::Member, Status> {
+    let region = RegionName::parse(&founder.region).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let role = if founder.witness { RegionRole::Witness } else { RegionRole::Full };
+    Ok(kms_control::Member { node_id: founder.node_id, region, address: founder.address, role })
 }
 
 /// Lets the Region count as complete without the changes that it lacks.

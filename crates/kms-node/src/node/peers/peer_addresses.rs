@@ -19,6 +19,8 @@ struct Known {
     configured: BTreeMap<RegionName, (u64, String)>,
     /// Nodes that are no longer members.
     removed: BTreeSet<u64>,
+    /// The latest node of each Region. A cluster that was founded again has no record of the nodes before it.
+    latest: BTreeMap<RegionName, u64>,
 }
 
 impl PeerAddresses {
@@ -43,7 +45,8 @@ impl PeerAddresses {
     /// Returns the address of a Region. `recorded` is the one in the control log.
     pub(crate) fn address_of(&self, region: &RegionName, recorded: &str) -> String {
         let known = self.0.lock();
-        let configured = known.configured.get(region).filter(|(node_id, _)| !known.removed.contains(node_id));
+        let serves = |node_id: &u64| !known.removed.contains(node_id) && known.latest.get(region) <= Some(node_id);
+        let configured = known.configured.get(region).filter(|(node_id, _)| serves(node_id));
         configured.map_or(recorded, |(_, address)| address).to_owned()
     }
 
@@ -61,6 +64,14 @@ impl PeerAddresses {
         if entry.standing == MemberStanding::Removed {
             self.0.lock().removed.insert(entry.node.node_id);
         }
+        self.note_node(&entry.node.region, entry.node.node_id);
+    }
+
+    /// Records that a node serves a Region, or has served it. Node numbers only grow.
+    pub(crate) fn note_node(&self, region: &RegionName, node_id: u64) {
+        let mut known = self.0.lock();
+        let latest = known.latest.entry(region.clone()).or_default();
+        *latest = node_id.max(*latest);
     }
 }
 
