@@ -32,6 +32,11 @@ use outlook::Outlook;
 use redundancy::Redundancy;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How long after a node's start the cluster may still be settling, and the pause between two readings in that time.
+const SETTLING_TIME: Duration = Duration::from_secs(3);
+const SETTLING_PAUSE: Duration = Duration::from_millis(100);
 
 /// One Region's status, or the reason why it did not answer.
 pub type StatusAnswer = Answer<RegionStatus>;
@@ -102,6 +107,25 @@ pub async fn read(client: &Client) -> Result<Status> {
     let answers = client.statuses().await?;
     let redundancy = Redundancy::ask(client, &answers).await;
     Ok(Status::of(answers, redundancy))
+}
+
+/// Reads the state of the cluster like [`read`]. If a node has just started, and the cluster is not healthy yet, it reads again
+/// for a moment: the other Regions notice that node only with their next probe.
+///
+/// # Errors
+/// As [`read`].
+pub async fn read_settled(client: &Client) -> Result<Status> {
+    let deadline = Instant::now() + SETTLING_TIME;
+    loop {
+        let status = read(client).await?;
+        let has_young_node =
+            answered(&status.regions).any(|(_, region)| Duration::from_millis(region.uptime_ms) < SETTLING_TIME);
+        let may_settle = has_young_node && status.regions_up == status.regions.len();
+        if status.problem.is_none() || !may_settle || Instant::now() >= deadline {
+            return Ok(status);
+        }
+        tokio::time::sleep(SETTLING_PAUSE).await;
+    }
 }
 
 /// Counts the usable copies of keys, as [`read`] does after these answers.

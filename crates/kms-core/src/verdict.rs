@@ -7,7 +7,7 @@
 mod condition;
 mod folder;
 
-pub use condition::{Condition, Distrust, Folder, Missing, Start, Trust};
+pub use condition::{Condition, Distrust, Folder, Listener, Missing, Start, Trust};
 
 /// What a finding means for callers, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,11 +65,20 @@ const KEYS_NAMED: usize = 5;
 /// Returns everything that is wrong with a Region, worst first.
 #[must_use]
 pub fn findings(condition: &Condition) -> Vec<Finding> {
-    let mut all: Vec<Finding> =
-        [of_process, of_founding, of_clones, of_membership, of_start, of_requests, folder::findings, of_files]
-            .iter()
-            .flat_map(|part| part(condition))
-            .collect();
+    let mut all: Vec<Finding> = [
+        of_process,
+        of_founding,
+        of_clones,
+        of_membership,
+        of_start,
+        of_requests,
+        of_certificates,
+        folder::findings,
+        of_files,
+    ]
+    .iter()
+    .flat_map(|part| part(condition))
+    .collect();
     all.sort_by_key(|finding| std::cmp::Reverse(finding.impact));
     all
 }
@@ -226,6 +235,20 @@ fn of_requests(it: &Condition) -> Vec<Finding> {
         Finding::new(Finding::LEASE_EXPIRED, impact, cause, step).of_start()
     });
     [audit, material, expiry, clock, lease].into_iter().flatten().collect()
+}
+
+fn of_certificates(condition: &Condition) -> Vec<Finding> {
+    let finding = |listener: &Listener| {
+        let (name, setting) = match listener {
+            Listener::Api => ("AWS API", "api.cert"),
+            Listener::ExternalKeyStore => ("external key store", "xks.cert"),
+        };
+        let cause = format!("The certificate of the {name} of {} has expired, so clients refuse it.", condition.region);
+        let step = format!("Renew the file that {setting} names, and reload the node.");
+        // The Region stays ready, because a proxy in front of it may not check the certificate.
+        Finding::new("certificate-expired", Impact::Unhealthy, cause, step)
+    };
+    condition.expired_certificates.iter().map(finding).collect()
 }
 
 fn of_files(it: &Condition) -> Vec<Finding> {

@@ -26,7 +26,9 @@ pub struct Condition {
     pub start: Option<Start>,
     /// Why it cannot record requests.
     pub audit_refusal: Option<String>,
-    /// Multi-Region keys whose newest material it has yet to install.
+    /// The listeners whose certificates have expired.
+    pub expired_certificates: Vec<Listener>,
+    /// Multi-Region keys whose newest material it should have installed by now.
     pub keys_without_material: u64,
     /// Whether it has not tried to install them yet, or has no usable multi-Region key at all.
     pub has_too_little_material: bool,
@@ -46,6 +48,15 @@ pub struct Condition {
     pub has_former_root_key: bool,
     /// The kinds of file of which it uses a former one again, each with the Regions that have replaced it.
     pub former_files: Vec<(&'static str, Vec<String>)>,
+}
+
+/// A listener for callers that has a certificate of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listener {
+    /// The AWS API.
+    Api,
+    /// The external key store.
+    ExternalKeyStore,
 }
 
 /// Why a Region takes no part in elections. The texts are reasons for operators.

@@ -4,7 +4,7 @@ use super::handles::Handles;
 use super::process::clock_watch;
 use kms_control::{ControlRole, ControlStatus, Doubt};
 use kms_core::recovery::legacy::presumed_expiries;
-use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Missing, Start, Trust};
+use kms_core::verdict::{self, Condition, Distrust, Finding, Impact, Listener, Missing, Start, Trust};
 use kms_types::Timestamp;
 
 impl Handles {
@@ -47,7 +47,8 @@ impl Handles {
             trust: self.trust(),
             start: self.start(&status, is_folder_read.unwrap_or(true)),
             audit_refusal: self.audit.refusal().map(str::to_owned),
-            keys_without_material: u64::try_from(self.keys.missing.count().not_installed).unwrap_or(u64::MAX),
+            expired_certificates: self.expired_certificates(),
+            keys_without_material: u64::try_from(self.keys.missing.overdue()).unwrap_or(u64::MAX),
             has_too_little_material: self.keys.missing.serves_too_few(),
             presumed_expiries: published.read(|regional, control| presumed_expiries(region, regional, control)),
             wrong_clock: clock_watch::doubt(&status).map(|doubt| match doubt {
@@ -62,6 +63,18 @@ impl Handles {
             has_former_root_key: self.member.fingerprints.has_former_root_key(),
             former_files: self.member.fingerprints.former_files(&state),
         }
+    }
+
+    fn expired_certificates(&self) -> Vec<Listener> {
+        if self.is_witness() {
+            return Vec::new();
+        }
+        let now = jiff::Timestamp::now().as_second();
+        let ends = self.tls.certificate_ends();
+        let has_expired = |name: &str| ends.iter().any(|end| end.certificate == name && end.ends_at < now);
+
+        let listeners = [("api", Listener::Api), ("xks", Listener::ExternalKeyStore)];
+        listeners.into_iter().filter(|(name, _)| has_expired(name)).map(|(_, listener)| listener).collect()
     }
 
     fn trust(&self) -> Trust {

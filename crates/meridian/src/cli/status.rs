@@ -34,7 +34,7 @@ pub(crate) struct StatusArgs {
 pub(crate) fn run(args: StatusArgs) -> anyhow::Result<()> {
     let client = args.cluster.connect()?;
     let runtime = super::runtime()?;
-    let status = runtime.block_on(status::read(&client))?;
+    let status = runtime.block_on(status::read_settled(&client))?;
     match args.output {
         Format::Table => {
             print_table(&status.regions);

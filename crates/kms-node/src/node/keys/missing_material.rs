@@ -8,17 +8,20 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
 /// Pause between two checks of the first installation.
 const TRY_PAUSE: Duration = Duration::from_millis(50);
+/// Every new replica and every rotation lacks its material for a moment. It is a fault only after this time.
+const INSTALLATION_TIME: Duration = Duration::from_secs(5);
 
 /// What the keys lack, kept up to date key by key, so that neither probes nor health checks read all keys.
 #[derive(Debug)]
 pub(crate) struct MissingMaterial {
     published: Arc<PublishedState>,
-    keys: Mutex<BTreeMap<KeyId, Import>>,
+    /// Each key with the time since which it lacks material.
+    keys: Mutex<BTreeMap<KeyId, (Import, Instant)>>,
     /// Whether every key has been tried since the start.
     tried: AtomicBool,
 }
@@ -60,7 +63,7 @@ impl MissingMaterial {
             });
             let mut keys = self.keys.lock();
             match missing {
-                Some(import) => drop(keys.insert(key_id, import)),
+                Some(import) => drop(keys.entry(key_id).or_insert_with(|| (import, Instant::now()))),
                 None => drop(keys.remove(&key_id)),
             }
         }
@@ -98,8 +101,17 @@ impl MissingMaterial {
     /// Returns the number of keys without their material.
     pub(crate) fn count(&self) -> MissingCount {
         let keys = self.keys.lock();
-        let not_installed = keys.values().filter(|import| **import == Import::ControlLog).count();
+        let not_installed = keys.values().filter(|(import, _)| *import == Import::ControlLog).count();
         MissingCount { all: keys.len(), not_installed }
+    }
+
+    /// Returns the number of keys whose material the Region should have installed by now. After a start that is all material.
+    pub(crate) fn overdue(&self) -> usize {
+        let is_starting = !self.tried.load(Ordering::Acquire);
+        let is_overdue = |(import, since): &&(Import, Instant)| {
+            *import == Import::ControlLog && (is_starting || since.elapsed() >= INSTALLATION_TIME)
+        };
+        self.keys.lock().values().filter(is_overdue).count()
     }
 
     /// Returns every key without its material.
