@@ -9,6 +9,8 @@ mod folder;
 
 pub use condition::{Condition, Distrust, Folder, Listener, Missing, Start, Trust};
 
+use crate::control::FileKind;
+
 /// What a finding means for callers, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Impact {
@@ -47,6 +49,8 @@ impl Finding {
     pub const INCOMPLETE: &str = "incomplete";
     /// The name of the finding of a store that is new or a copy, until a leader has filled it.
     pub const NO_VOTE: &str = "no-vote";
+    /// The name of the finding that `meridian region accept-files` ends.
+    pub const FORMER_FILE: &str = "former-file";
 
     fn new(name: &'static str, impact: Impact, cause: String, next_step: impl Into<String>) -> Self {
         Self { name, impact, is_part_of_start: false, cause, next_step: next_step.into() }
@@ -259,14 +263,18 @@ fn of_files(it: &Condition) -> Vec<Finding> {
         let step = "Name the latest one in [root_key] and this one in [previous_root_key], and reload.";
         Finding::new("former-root-key", Impact::Unhealthy, cause, step)
     });
-    let others = it.former_files.iter().map(|(file, regions)| {
-        let cause = format!("{region} has gone back to a {file} that {} replaced.", regions.join(" and "));
-        Finding::new(
-            "former-file",
-            Impact::Unhealthy,
-            cause,
-            "Copy the present file from one of them, and restart the node.",
-        )
+    let others = it.former_files.iter().map(|kind| {
+        let (file, action) = match kind {
+            FileKind::Principals => ("principals file", "reload"),
+            FileKind::Recipient => ("backup recipient", "restart"),
+            FileKind::RootKey => ("root key", "reload"),
+        };
+        let cause = format!("{region} has gone back to a {file} that it had replaced, so withdrawn secrets may work.");
+        let step = format!(
+            "Put the later file in place again, and {action} the node. If you went back on purpose, run: meridian region \
+             accept-files {region}"
+        );
+        Finding::new(Finding::FORMER_FILE, Impact::Unhealthy, cause, step)
     });
     root_key.into_iter().chain(others).collect()
 }

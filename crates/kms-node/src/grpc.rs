@@ -21,6 +21,7 @@ mod identity;
 mod inspection;
 mod members;
 mod operators;
+mod own_entry;
 mod pages;
 mod principals;
 mod recording;

@@ -59,6 +59,12 @@ impl Fingerprints {
         former.is_some_and(|former| former.iter().any(|it| it == fingerprint))
     }
 
+    /// Returns whether a Region that uses this file has gone back: it has replaced the file with one that is still on record.
+    #[must_use]
+    pub fn has_gone_back_to(&self, kind: FileKind, fingerprint: &str) -> bool {
+        !fingerprint.is_empty() && self.present(kind).is_some() && self.has_withdrawn(kind, fingerprint)
+    }
+
     /// Returns the history after a report of the files in use.
     #[must_use]
     pub fn after(&self, report: &BTreeMap<FileKind, String>) -> Self {
@@ -90,21 +96,10 @@ impl ClusterFingerprints {
         self.regions.iter().filter(move |(_, it)| it.has_withdrawn(kind, fingerprint)).map(|(region, _)| region)
     }
 
-    /// Returns the members that have replaced a file and use another one, each with that one. A member does not count if
-    /// more Regions have replaced its own file: it is the one that is out of date.
-    pub fn replaced_by(&self, kind: FileKind, fingerprint: &str) -> Vec<(&RegionName, &str)> {
-        let withdrawals = |file: &str| self.withdrawn_in(kind, file).count();
-        let has_withdrawn = |region: &RegionName| self.withdrawn_in(kind, fingerprint).any(|it| it == region);
-        let others = self.in_use(kind).filter(|(region, other)| *other != fingerprint && has_withdrawn(region));
-        others.filter(|(_, other)| withdrawals(other) <= withdrawals(fingerprint)).collect()
-    }
-
-    /// Returns the members whose replacement of a file a Region has undone: it had their file, and uses the former again.
-    #[must_use]
-    pub fn undone_by(&self, kind: FileKind, region: &RegionName) -> Vec<&RegionName> {
-        let Some(own) = self.regions.get(region) else { return Vec::new() };
-        let replaced = own.present(kind).map(|present| self.replaced_by(kind, present)).unwrap_or_default();
-        replaced.into_iter().filter(|(_, other)| own.has_withdrawn(kind, other)).map(|(member, _)| member).collect()
+    /// Returns the members that have replaced a file, and use another one.
+    pub fn replaced_by(&self, kind: FileKind, fingerprint: &str) -> impl Iterator<Item = &RegionName> {
+        let members = self.regions.iter().filter(|(region, _)| self.members.contains(*region));
+        members.filter(move |(_, history)| history.has_gone_back_to(kind, fingerprint)).map(|(region, _)| region)
     }
 
     /// Returns the members that have such a file, each with its fingerprint.

@@ -1,5 +1,6 @@
 //! The facts about a Region from which its findings follow. The default is a healthy Region.
 
+use crate::control::FileKind;
 use kms_types::KeyId;
 use std::collections::BTreeSet;
 
@@ -46,8 +47,8 @@ pub struct Condition {
     pub folder: Option<Folder>,
     /// Whether it uses a root key that it has replaced.
     pub has_former_root_key: bool,
-    /// The kinds of file of which it uses a former one again, each with the Regions that have replaced it.
-    pub former_files: Vec<(&'static str, Vec<String>)>,
+    /// The other kinds of file of which it uses one that it has replaced.
+    pub former_files: Vec<FileKind>,
 }
 
 /// A listener for callers that has a certificate of its own.

@@ -41,7 +41,7 @@ pub struct Principal {
     /// SPIFFE URI of the client certificate that identifies this principal on gRPC.
     pub certificate: Option<String>,
     /// SHA-256 of all fields, for [`principals_fingerprint`].
-    digest: [u8; 32],
+    pub(crate) digest: [u8; 32],
 }
 
 impl Principal {

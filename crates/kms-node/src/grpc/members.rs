@@ -197,6 +197,22 @@ impl Members for MembersService {
         Ok(Response::new(pb::ListFingerprintsResponse { fingerprints: all.collect() }))
     }
 
+    async fn accept_files(
+        &self,
+        request: Request<pb::AcceptFilesRequest>,
+    ) -> Result<Response<pb::AcceptFilesResponse>, Status> {
+        let accept = async |_request| {
+            let files = self.handles.member.fingerprints.former_files(&self.handles.control.state());
+            let kinds = files.keys().map(|kind| kind.as_str().to_owned()).collect();
+            if !files.is_empty() {
+                super::own_entry::report(&self.handles, kms_core::control::RecoveryBody::ReportFingerprints(files))
+                    .await?;
+            }
+            Ok(pb::AcceptFilesResponse { kinds })
+        };
+        Call::change("AcceptFiles", Elements::new()).make(&self.handles, request, accept).await
+    }
+
     async fn add_member(
         &self,
         request: Request<pb::AddMemberRequest>,

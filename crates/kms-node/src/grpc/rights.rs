@@ -65,7 +65,11 @@ const TABLE: &[(&str, Need, &[&str])] = &[
     ("meridian.cluster.v1.Inspection", READ, &["ListKeyProperties", "ListKeyAccess"]),
     ("meridian.cluster.v1.Members", Need::Anyone, &["ListAddresses"]),
     ("meridian.cluster.v1.Members", READ, &["ListMembers", "ListHeldKeys", "ListSettings"]),
-    ("meridian.cluster.v1.Members", ADMIN, &["AddMember", "ReplaceMember", "RemoveMember", "ListFingerprints"]),
+    (
+        "meridian.cluster.v1.Members",
+        ADMIN,
+        &["AddMember", "ReplaceMember", "RemoveMember", "ListFingerprints", "AcceptFiles"],
+    ),
     ("meridian.cluster.v1.Operators", READ, &["ListOperators", "DescribeCertificates"]),
     ("meridian.cluster.v1.Operators", ADMIN, &["CreateOperator", "RevokeOperator", "RevokeCertificate"]),
     ("meridian.cluster.v1.Recovery", READ, &["Survey"]),

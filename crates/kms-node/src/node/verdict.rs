@@ -61,7 +61,7 @@ impl Handles {
             missing: self.missing_changes(),
             folder,
             has_former_root_key: self.member.fingerprints.has_former_root_key(),
-            former_files: self.member.fingerprints.former_files(&state),
+            former_files: self.member.fingerprints.former_files(&state).into_keys().collect(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! `meridian region`: the Regions of the cluster, and what belongs to one alone, such as the epochs of its KEK.
 
+mod accept_files;
 mod add;
 mod directory;
 mod extend_lease;
@@ -142,6 +143,7 @@ enum RegionCommand {
     #[command(after_help = "Examples:
   meridian region stop-waiting eu-west-1 --cluster prod")]
     StopWaiting(stop_waiting::StopWaitingArgs),
+    AcceptFiles(accept_files::AcceptFilesArgs),
     /// Begin a new epoch of the Region KEK and wait until everything is re-wrapped.
     #[command(after_help = "Examples:
   meridian region rotate-kek eu-west-1 --destroy-old --cluster prod")]
@@ -192,6 +194,7 @@ pub(crate) fn run(args: RegionArgs) -> anyhow::Result<()> {
         RegionCommand::ExtendLease(extend) => runtime.block_on(extend_lease::run(&connect()?, &extend, args.output)),
         RegionCommand::SetAside(keys) => runtime.block_on(set_aside::run(&connect()?, &keys, args.output)),
         RegionCommand::HeldDates(held) => runtime.block_on(held_dates::run(&connect()?, &held, args.output)),
+        RegionCommand::AcceptFiles(accept) => runtime.block_on(accept_files::run(&connect()?, &accept, args.output)),
         RegionCommand::StopWaiting(stop) => runtime.block_on(stop_waiting::run(&connect()?, &stop, args.output)),
         RegionCommand::RotateKek { region, destroy_old, yes } => {
             let client = connect()?;

@@ -37,20 +37,20 @@ fn the_history_is_bounded_and_keeps_the_first_file() {
 }
 
 #[test]
-fn only_the_region_that_has_gone_back_to_a_former_file_is_named() {
+fn a_regions_own_history_shows_that_it_has_gone_back_to_a_former_file() {
     let (mut log, kind) = (Log::with_key(false), FileKind::Principals);
-    let body = RegisterRegion { sealing_public_key: vec![1], role: RegionRole::Full, signing_public_key: Vec::new() };
-    log.does(&c(), ControlBody::RegisterRegion(body));
-    let named = |log: &Log| [a(), b(), c()].map(|region| log.state.fingerprints().undone_by(kind, &region).len());
+    let has_gone_back =
+        |log: &Log, region, file| log.state.fingerprints().regions[&region].has_gone_back_to(kind, file);
     for file in ["first", "second"] {
-        for region in [a(), b(), c()] {
-            log.does(&region, report(file));
-            assert_eq!(named(&log), [0; 3], "during a change");
-        }
+        log.does(&a(), report(file));
     }
     log.does(&b(), report("first"));
-    assert_eq!(named(&log), [0, 2, 0]);
-    assert_eq!(log.state.fingerprints().replaced_by(kind, "second"), []);
-    [a(), c()].iter().for_each(|region| drop(log.does(region, report("first"))));
-    assert_eq!(named(&log), [0; 3], "all Regions may go back");
+
+    assert!(has_gone_back(&log, a(), "first"));
+    assert!(!has_gone_back(&log, a(), "second") && !has_gone_back(&log, a(), "third"));
+    assert!(!has_gone_back(&log, b(), "first"), "it has yet to change");
+    assert_eq!(log.state.fingerprints().replaced_by(kind, "first").collect::<Vec<_>>(), [&a()]);
+
+    log.does(&a(), report(""));
+    assert!(!has_gone_back(&log, a(), "second"), "a file that was only away may return");
 }

@@ -9,7 +9,7 @@ use kms_core::control::ControlChange;
 use kms_service::{Identities, Identity, Keyring, PublishedState, Service, Sessions};
 use kms_types::Partition;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -39,6 +39,10 @@ pub(crate) struct FilePrincipals {
     pub(crate) all: Vec<Arc<Identity>>,
     /// Identifies the contents of the file.
     pub(crate) fingerprint: String,
+    /// The fingerprints of the files since the start from which this one follows by the removal of principals alone.
+    pub(crate) reduced_from: BTreeSet<String>,
+    /// Identifies each principal with its secret.
+    digests: BTreeSet<[u8; 32]>,
 }
 
 impl FilePrincipals {
@@ -52,6 +56,8 @@ impl FilePrincipals {
             by_certificate: with_certificate.collect(),
             all: all.collect(),
             fingerprint: principals_fingerprint(principals),
+            reduced_from: BTreeSet::new(),
+            digests: principals.iter().map(|principal| principal.digest).collect(),
         }
     }
 }
@@ -98,7 +104,12 @@ impl KnownPrincipals {
     /// Fails when two principals have the same access key; nothing is replaced then.
     pub(crate) fn replace_file(&self, principals: &[Principal]) -> Result<(), DuplicateAccessKey> {
         self.principals.replace(signing(principals))?;
-        let file = FilePrincipals::new(principals);
+        let mut file = FilePrincipals::new(principals);
+        let former = self.file.load();
+        if file.digests.is_subset(&former.digests) {
+            file.reduced_from = former.reduced_from.iter().chain([&former.fingerprint]).cloned().collect();
+        }
+
         self.published.set_file_principals(file.all.iter().map(AsRef::as_ref));
         self.file.store(Arc::new(file));
         self.warn_of_shared_keys();

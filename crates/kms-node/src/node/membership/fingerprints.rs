@@ -3,7 +3,7 @@
 use crate::config::NodeConfig;
 use crate::node::identity::identities::KnownPrincipals;
 use crate::node::key_hierarchy::region_keys::{self, root};
-use kms_core::control::{ClusterFingerprints, ControlState, FileKind, RegionEntry, RegionRole};
+use kms_core::control::{ClusterFingerprints, ControlState, FileKind, Fingerprints, RegionEntry, RegionRole};
 use kms_crypto::BackupRecipient;
 use kms_proto::cluster::v1 as pb;
 use kms_store::Store;
@@ -61,9 +61,38 @@ impl OwnFingerprints {
         all
     }
 
+    /// Returns the files in use that the Region has replaced before. They are not reported, so that its history keeps
+    /// showing which file is the present one.
+    fn gone_back(&self, history: &Fingerprints) -> BTreeMap<FileKind, String> {
+        let mut files = self.in_use();
+        files.retain(|kind, own| match kind {
+            // `examine_root_key` has decided.
+            FileKind::RootKey => false,
+            FileKind::Principals => history.has_gone_back_to(*kind, own) && !self.has_only_lost_principals(history),
+            FileKind::Recipient => history.has_gone_back_to(*kind, own),
+        });
+        files
+    }
+
+    /// Returns whether reloads have only removed principals from the file on record. That revives no secret, although the
+    /// result can equal a former file.
+    fn has_only_lost_principals(&self, history: &Fingerprints) -> bool {
+        let on_record = history.present(FileKind::Principals);
+        let file = self.principals.as_ref().map(|principals| principals.file.load());
+        file.is_some_and(|file| file.reduced_from.iter().any(|former| Some(former.as_str()) == on_record))
+    }
+
+    /// Returns the files in use that belong in the Region's history.
+    fn to_report(&self, history: &Fingerprints) -> BTreeMap<FileKind, String> {
+        let gone_back = self.gone_back(history);
+        let mut files = self.in_use();
+        files.retain(|kind, _| !gone_back.contains_key(kind));
+        files
+    }
+
     /// Returns the fingerprints of the files in use that the Region's entry lacks.
     pub(super) fn unreported(&self, entry: &RegionEntry) -> BTreeMap<FileKind, String> {
-        let mut files = self.in_use();
+        let mut files = self.to_report(&entry.recovery.fingerprints);
         files.retain(|kind, own| entry.recovery.fingerprints.present(*kind).unwrap_or_default() != own.as_str());
         files
     }
@@ -78,7 +107,7 @@ impl OwnFingerprints {
     pub(crate) fn of_cluster(&self, state: &ControlState) -> ClusterFingerprints {
         let mut cluster = state.fingerprints();
         let own = cluster.regions.entry(self.region.clone()).or_default();
-        *own = own.after(&self.in_use());
+        *own = own.after(&self.to_report(own));
         cluster
     }
 
@@ -87,12 +116,9 @@ impl OwnFingerprints {
         *self.root_key.lock() == Some(RootKeyUse::Former)
     }
 
-    /// Returns the other files of which this node uses a former one again, each with the Regions that have replaced it.
-    pub(crate) fn former_files(&self, state: &ControlState) -> Vec<(&'static str, Vec<String>)> {
-        let cluster = self.of_cluster(state);
-        let kinds = [(FileKind::Principals, "principals file"), (FileKind::Recipient, "backup recipient")];
-        let regions = |kind| cluster.undone_by(kind, &self.region).iter().map(ToString::to_string).collect::<Vec<_>>();
-        kinds.into_iter().map(|(kind, name)| (name, regions(kind))).filter(|(_, regions)| !regions.is_empty()).collect()
+    /// Returns [`Self::gone_back`] for the Region's history in a control state.
+    pub(crate) fn former_files(&self, state: &ControlState) -> BTreeMap<FileKind, String> {
+        state.region(&self.region).map(|entry| self.gone_back(&entry.recovery.fingerprints)).unwrap_or_default()
     }
 
     /// Returns this node's files that are out of date, or not those of the other Regions.
@@ -108,8 +134,13 @@ impl OwnFingerprints {
         }
         for (kind, own) in self.in_use().into_iter().filter(|(kind, own)| *kind != FileKind::RootKey && !own.is_empty())
         {
-            let others = || cluster.in_use(kind).filter(|(_, other)| *other != own).map(|(region, _)| region);
-            let withdrawn_in = cluster.replaced_by(kind, &own).into_iter().map(|(region, _)| region.to_string());
+            let others = || {
+                cluster
+                    .in_use(kind)
+                    .filter(|(region, other)| *other != own && **region != self.region)
+                    .map(|(region, _)| region)
+            };
+            let withdrawn_in = cluster.replaced_by(kind, &own).map(ToString::to_string);
             add(kind, withdrawn_in.collect(), others().map(ToString::to_string).collect());
         }
         found
